@@ -56,6 +56,9 @@ pub enum Labels {
     Partial,
     /// The unlabelled ones were counted elsewhere, as the hourly totals of traffic are.
     Checked(LabelMargins),
+    /// As `Checked`, for labels on a sample of one predicted class. The unlabelled rows are passed too, and show whether that is a
+    /// predicted class of this model.
+    Confined(LabelMargins),
 }
 
 /// What the rows of one record share.
@@ -205,7 +208,7 @@ impl Analysis {
             metrics: plan.map(|plan| Metrics::new(plan.clone(), &scope.slices)),
             sites: sites.transpose()?,
             conditions: conditions.map(|plan| ByCondition::new(plan, &scope.classes, models)),
-            check: (is_comparable && matches!(scope.labels, Labels::Partial))
+            check: (is_comparable && matches!(scope.labels, Labels::Partial | Labels::Confined(_)))
                 .then(|| LabelCheck::new(models)),
             person: None,
             starts_record: false,

@@ -357,9 +357,15 @@ impl Assessment<'_> {
                  To score only the labelled rows, remove the others"
             )
         });
-        Allowed {
-            within_sites: margins.clone(),
-            pooled: margins,
+        Allowed::everywhere(margins)
+    }
+}
+
+impl Allowed {
+    pub(crate) fn everywhere(pooled: LabelMargins) -> Self {
+        Self {
+            within_sites: pooled.clone(),
+            pooled,
         }
     }
 }

@@ -96,8 +96,9 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
     if summary.delivered.outcome.predictions.in_windows > 0 {
         super::warn_of_overlap(global, out);
     }
-    if args.replace && summary.delivered.outcome.predictions.repeated > 0 {
-        let message = "the running node is an older version, which replaces nothing; restart it, and repeat the command";
+    let stored = &summary.delivered.outcome.predictions;
+    if args.replace && stored.replaced == 0 && stored.repeated > 0 {
+        let message = "nothing was replaced: these requests were served, not logged, or the running node is an older version and needs a restart";
         return Err(Failure::new("refused", message).into());
     }
     summary.warn(args, out);

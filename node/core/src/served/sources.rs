@@ -47,6 +47,9 @@ pub fn sample(store: &dyn Read, model: &RecordId, span_ms: Range<u64>) -> Result
         .is_some_and(|(from_ms, _)| *from_ms <= unmatched.at_ms)
     {
         sample.unmatched_labels = unmatched.latest + unmatched.earlier;
+        if let count @ 1.. = unmatched.assumed_corrected {
+            sample.notes.push(format!("{count} labels matched no request, and later labels are taken to be their corrections; if they are not, correct the ids"));
+        }
     }
     Ok(sample)
 }
@@ -144,6 +147,8 @@ pub(super) struct Unmatched {
     latest: u64,
     /// Their number in earlier ones.
     earlier: u64,
+    /// The number for which a later label matched a request.
+    assumed_corrected: u64,
 }
 
 impl Unmatched {
@@ -166,6 +171,7 @@ impl Unmatched {
         if at_ms != self.at_ms {
             self.earlier += std::mem::take(&mut self.latest);
         }
+        self.assumed_corrected += u64::from(is_matched && self.earlier > 0);
         self.earlier = self.earlier.saturating_sub(1);
         if !is_matched {
             self.at_ms = at_ms;

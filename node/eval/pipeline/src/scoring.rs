@@ -88,7 +88,8 @@ impl<'s> Scoring<'s> {
             plan: observer.map(|observer| observer.plan.clone()),
             conditions: plan,
             labels: match (&run.labels, file.unlabelled()) {
-                (Some(margins), _) => Labels::Checked(margins.clone()),
+                (Some(margins), None) => Labels::Checked(margins.clone()),
+                (Some(margins), Some(_)) => Labels::Confined(margins.clone()),
                 (None, Some(_)) => Labels::Partial,
                 (None, None) => Labels::Complete,
             },

@@ -129,15 +129,12 @@ impl Analysis {
         let check = self.check.as_ref().filter(|check| check.unlabelled() > 0);
         match (std::mem::take(&mut self.scope.labels), check) {
             (Labels::Complete, _) => Allowed::default(),
-            (Labels::Checked(pooled), _) => Allowed {
-                within_sites: pooled.clone(),
-                pooled,
-            },
+            (Labels::Checked(pooled), _) | (Labels::Confined(pooled), None) => Allowed::everywhere(pooled),
             (Labels::Partial, None) => {
                 self.sample.warn(AnalysisWarning::UncheckedLabels);
                 Allowed::default()
             }
-            (Labels::Partial, Some(check)) => {
+            (labels, Some(check)) => {
                 self.sample.unlabelled = self.sample.unlabelled.max(check.unlabelled());
                 let answers = &self.scores.answers;
                 let independent = answers.persons() + answers.records_without_person();
@@ -152,7 +149,12 @@ impl Analysis {
                         .and_then(|plan| plan.summary.positive.as_ref()),
                     design_effect: answers.records() as f64 / independent.max(1) as f64,
                 };
-                assessment.finish(&mut self.sample)
+                match (labels, assessment.finish(&mut self.sample)) {
+                    (Labels::Confined(pooled), own) if own.pooled.positive.is_none() => {
+                        Allowed::everywhere(pooled)
+                    }
+                    (_, own) => own,
+                }
             }
         }
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use fieldmark_eval::LabelMargins;
-use fieldmark_fl::registry::ACCURACY;
+use fieldmark_fl::registry::{ACCURACY, Definition};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::labelling::LabelScope;
 use fieldmark_node_core::served::report::{ROWS_MAX, is_named};
@@ -196,7 +196,39 @@ impl Selection {
         Ok(())
     }
 
-    fn of(store: &dyn Read, name: &str, has_queued: bool) -> anyhow::Result<Self> {
+    /// Refuses labels that identify no requested metric. If they identify `metric` only for the served predictions, it adds the unlabelled
+    /// requests, on which a model must show that the same holds for its own.
+    fn check_labels(
+        &mut self,
+        store: &dyn Read,
+        model: &ServedModel,
+        labels: &Labels,
+        metric: Option<&Definition>,
+    ) -> anyhow::Result<CheckedLabels> {
+        let check = labels.check(store, model, 0)?;
+        let is_identified = |metric: &Definition| {
+            (0..model.labels.len()).any(|class| check.verdict.identifies(metric, Some(class)))
+        };
+        if check.identifies(&ACCURACY) {
+            return Ok(check);
+        } else if labels.scope.default_class().is_some() || !metric.is_some_and(is_identified) {
+            return Err(selected_labels(model, &check).into());
+        }
+        view::each(store, |kept| {
+            let is_wanted = kept.release == model.id
+                && kept.truth.is_none()
+                && labels.scope.span_ms().contains(&kept.at_ms);
+            if is_wanted { self.add(store, &kept) } else { Ok(()) }
+        })?;
+        Ok(check)
+    }
+
+    fn of(
+        store: &dyn Read,
+        name: &str,
+        has_queued: bool,
+        metric: Option<&Definition>,
+    ) -> anyhow::Result<Self> {
         let (mut found, mut slices, known) = (
             Self::default(),
             BTreeMap::<String, u64>::new(),
@@ -209,8 +241,7 @@ impl Selection {
         for model in plain {
             found.models.insert(model.id, model.clone());
             let labels = Labels::saved(store, model, now_ms())?;
-            let check = labels.check(store, model, 0)?;
-            refuse_selected(model, &check)?;
+            let check = found.check_labels(store, model, &labels, metric)?;
             let before = found.requests.len();
             labels.scope.each(store, &model.id, |kept| {
                 match kept.truth.as_ref().filter(|truth| !truth.local) {
@@ -317,18 +348,15 @@ impl Selection {
     }
 }
 
-/// Labels that do not identify accuracy identify no metric, so no model needs to run.
-fn refuse_selected(model: &ServedModel, check: &CheckedLabels) -> Result<(), CommandError> {
-    if check.identifies(&ACCURACY) {
-        return Ok(());
-    }
+/// The error for labels on which no model needs to run.
+fn selected_labels(model: &ServedModel, check: &CheckedLabels) -> CommandError {
     let message = format!(
         "models cannot be evaluated on the requests to {}, because {}. Set the label options with `fieldmark feedback show {} --save`",
         model.title(),
         check.finding.as_deref().unwrap_or_default(),
         model.name
     );
-    Err(CommandError::new("insufficient-data", message))
+    CommandError::new("insufficient-data", message)
 }
 
 /// The requests that form a table, newest first.
@@ -427,6 +455,7 @@ impl Converter {
         };
         let pictures = |id: &RecordId| inputs(id).iter().map(|input| &input.picture);
         let label = match self.target(kept) {
+            _ if kept.truth.is_none() => Cell::Text(None),
             Ok(label) => label,
             Err(why) => return Ok(Err(why)),
         };
@@ -590,7 +619,13 @@ pub fn open(
         let message = "--id and --label do not apply to recorded traffic, which has its own ids and labels";
         return Err(CommandError::usage(message).into());
     }
-    let selection = Selection::of(&*store, name, purpose.has_queued)?;
+    let metric = request.metrics.metric.as_deref().and_then(Definition::named);
+    let selection = Selection::of(
+        &*store,
+        name,
+        purpose.has_queued,
+        metric.filter(|_| request.models.len() == 1 && !purpose.replays_chats),
+    )?;
     let converter = Converter::new(store, selection, purpose).context("there are no labelled requests")?;
     let mut rows = converter.rows(name)?;
     let selection = &converter.selection;

@@ -193,19 +193,8 @@ fn every_local_route_reaches_the_same_conclusion() -> Result<()> {
             METRIC
         };
         let ask = |route: &str| conclusion(&here.ask(&format!("{route} {metric}"))?);
-        let [file, registered, saved, table, log, replayed] = routes(&here, labels, &predictions)?;
+        let [file, others @ ..] = routes(&here, labels, &predictions)?;
         let expected = ask(&file)?;
-        let mut others = vec![registered, saved, table, log];
-        if labels == Labels::Selective {
-            // An exception: labels that follow the logged model identify no metric of a model that is run again.
-            let refused = here.run(&format!("{replayed} {metric}"))?;
-            ensure!(
-                refused.code != Some(0) && refused.stderr.contains("not a random sample"),
-                "{refused:?}"
-            );
-        } else {
-            others.push(replayed);
-        }
         let has = |pointer| expected.pointer(pointer).is_some();
         ensure!(
             match labels {

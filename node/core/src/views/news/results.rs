@@ -382,3 +382,34 @@ fn drift(model: &Model, release: &ReleaseView, board: &Measured) -> Vec<News> {
     let all = [(Metric::Psi, "predictions"), (Metric::InputPsi, "inputs")];
     all.into_iter().filter_map(news).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Field;
+
+    #[test]
+    fn every_warning_reaches_the_news_and_its_json() {
+        let mut field = Field::new();
+        let release = field.ada.release(&mut field.store, "1.0.0");
+        let id = field.per_site("wards", &[release], &[&[85], &[85], &[85], &[85], &[85]]);
+        let release = fieldmark_ledger::catalogue::release(&field.store, &release)
+            .unwrap()
+            .unwrap();
+        let model = Model {
+            owner: field.ada.author,
+            name: "digits".into(),
+        };
+        let mut board = measure(&field.store, &id, &field.policy()).unwrap().unwrap();
+        for warning in Warning::fixtures() {
+            board.warnings = vec![warning.clone()];
+            let news = aggregate(&model, &release, &board, None);
+            assert!(
+                news.title.ends_with("(with a warning)")
+                    && news.detail.contains(warning.message.trim_end_matches('.')),
+                "{news:?}"
+            );
+            assert_eq!(serde_json::json!(news)["warnings"][0]["code"], warning.code);
+        }
+    }
+}

@@ -127,7 +127,7 @@ impl Consistency {
     fn another_order(&self, outputs: &Outputs) -> String {
         let [classes] = outputs.syntax.options(["classes"]);
         match self.is_sorted() {
-true => "The probabilities are probably sorted by rank: log them in the order of the classes, or with their names".to_owned(),
+true => "The probabilities are probably sorted by rank: log them in the order of the classes, or with their names. If that is their order, log the predicted class too".to_owned(),
 false => format!("The probabilities are probably in another order: give that order with {classes}, or name each column after its class"),
 }
     }
