@@ -99,7 +99,10 @@ impl Metrics {
         let mut metrics = Vec::new();
         for metric in Vec::from_iter(self.plan.metrics()) {
             let (mut measured, mut info) = self.measure(metric, margins);
-            if metric.name == mean.metric && !self.plan.replaces_mean_score() {
+            if metric.name == mean.metric
+                && !self.plan.replaces_mean_score()
+                && !self.plan.lists_registry_intervals
+            {
                 measured.values.clone_from(&mean.values);
                 if *metric == ACCURACY {
                     measured.comparisons.clone_from(&mean.comparisons);

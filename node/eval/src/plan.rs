@@ -51,6 +51,8 @@ pub struct MetricPlan {
     pub shown: Vec<&'static Definition>,
     /// Its `metrics` are still empty.
     pub summary: MetricSummary,
+    /// Whether accuracy and R² are listed with the intervals of the registry, and not with those of the overall score.
+    pub lists_registry_intervals: bool,
     pub(crate) models: Vec<Capability>,
 }
 
@@ -109,6 +111,7 @@ impl MetricPlan {
                 person_rows: options.person_rows,
             },
             shown: Vec::new(),
+            lists_registry_intervals: false,
             summary: MetricSummary {
                 ranked_by: ranking.map(|metric| metric.name.to_owned()),
                 positive: positive.and_then(|class| targets.classes.get(class).cloned()),
