@@ -211,7 +211,11 @@ const LAYERS: &[Layer] = &[
     layer(PREDICTION, "node/eval/prediction", &[BASE, DATASETS, &[TENSORS]]),
     layer(PROMPTS, "node/eval/prompts", &[DATASETS, &[SCORERS]]),
     layer(PROVIDERS, "node/eval/providers", &[&[HTTP, PROMPTS]]),
-    layer(IMPORTS, "node/eval/imports", &[DATASETS, &[PROTOCOL, EVAL]]),
+    layer(
+        IMPORTS,
+        "node/eval/imports",
+        &[DATASETS, &[PROTOCOL, RESULTS, EVAL]],
+    ),
     layer(
         EXPLAIN,
         "node/eval/explain",
