@@ -20,7 +20,7 @@ warnings! {
             => "partly-replaced-log", Serious, "outdated classes",
             "these requests were logged before the model's classes were corrected; log them again with --replace";
         LabelsOfOtherClasses { requests: u64 = 40 }
-            => "labels-of-other-classes", Caution, "labels read for other classes",
+            => "labels-of-other-classes", Serious, "labels read for other classes",
             format!("the labels of {requests} requests were read before the model's classes were corrected, so codes such as 1 may have the wrong class; import them again");
         ConflictingLabels { requests: u64 = 12 }
             => "conflicting-labels", Caution, "conflicting labels",
