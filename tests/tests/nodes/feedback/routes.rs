@@ -11,7 +11,7 @@ use super::{number, text};
 use crate::modes::at;
 
 const ROWS: usize = 600;
-const METRIC: &str = "--metric accuracy --positive fraud";
+const METRIC: &str = "--metric auroc --positive fraud";
 /// Routes store probabilities with different precision.
 const TOLERANCE: f64 = 1e-6;
 
@@ -144,7 +144,6 @@ fn conclusion(result: &Value) -> Result<Value> {
     Ok(json!({
         "metric": at(conclusion, "/metric")?,
         "score": at(conclusion, "/models/0/score")?,
-        "metrics": at(result, "/models/0/metrics")?,
         "warnings": codes,
         "findings": Vec::from_iter(of_classes),
     }))
@@ -192,15 +191,26 @@ fn every_local_route_reaches_the_same_conclusion() -> Result<()> {
         } else {
             METRIC
         };
-        let ask = |route: &str| conclusion(&here.ask(&format!("{route} {metric}"))?);
+        let ask = |route: &str| -> Result<Value> {
+            let result = here.ask(&format!("{route} {metric}"))?;
+            let route = route.replace("--predictions ", "--predictions again-") + " --positive fraud";
+            let by_default = (labels != Labels::Selective)
+                .then(|| here.ask(&route))
+                .transpose()?;
+            Ok(json!({
+                "metrics": at(&result, "/models/0/metrics")?,
+                "requested": conclusion(&result)?,
+                "default": by_default.as_ref().map(conclusion).transpose()?,
+            }))
+        };
         let [file, others @ ..] = routes(&here, labels, &predictions)?;
         let expected = ask(&file)?;
         let has = |pointer| expected.pointer(pointer).is_some();
         ensure!(
             match labels {
-                Labels::Selective => has("/warnings/0") && !has("/metrics/recall"),
+                Labels::Selective => has("/requested/warnings/0") && !has("/metrics/recall"),
                 Labels::Imbalanced => has("/metrics/auroc"),
-                _ => has("/metrics/auroc") && has("/findings/0"),
+                _ => has("/metrics/auroc") && has("/default/findings/0"),
             },
             "{labels:?}: {expected}"
         );
