@@ -31,6 +31,7 @@ pub mod packed;
 mod parameters;
 mod rows;
 mod shape;
+pub mod size_class;
 mod tensor;
 pub mod values;
 mod zeros;
