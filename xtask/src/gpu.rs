@@ -2,6 +2,7 @@
 //!
 //! It gets the CUDA libraries where there is NVIDIA's driver, builds the binaries, and starts the supervisor's example `gpu`, which
 //! prints the table of `docs/reference/benchmarks.md`. Without a GPU that has the processor's column alone, which is no failure.
+//! On CUDA it also runs stateless graphs as isolated mode does.
 //! Then an end-to-end test joins a challenge in trusted mode on the GPU and on the CPU, and compares the noiseless sums.
 //!
 //! Without NVIDIA's driver, the stub-driver test ([`stub`]) runs first.

@@ -25,13 +25,14 @@ const RUNTIMES: [(&str, &str); 4] = [
 ];
 
 /// Mounts the binaries and the packages as pip would install them, so that the runners take these libraries instead of the cache's,
-/// and runs `doctor`. A process in a chroot cannot create user namespaces, which leaves the reduced level.
-const DOCTOR: &str = r#"
-binaries=$1 onnx=$2 level=$3 site=$PWD/site-packages
+/// and runs one of them. A process in a chroot cannot create user namespaces, which leaves the reduced level.
+const INSTALLED: &str = r#"
+binaries=$1 onnx=$2 level=$3 program=$4 site=$PWD/site-packages
+shift 4
 place() { mkdir -p "$site/$1"; mount --bind "$2" "$site/$1"; }
 place fieldmark/bin "$binaries"; place onnxruntime "$onnx/onnxruntime"
 place torch "$PYTHONPATH/torch"; place nvidia "$PYTHONPATH/nvidia"
-set -- "$site/fieldmark/bin/fieldmark" --home "$PWD/data" doctor --json
+set -- "$site/fieldmark/bin/$program" "$@"
 if [ "$level" = reduced ]; then mkdir root; mount --rbind / root; set -- chroot root "$@"; fi
 exec "$@"
 "#;
@@ -61,6 +62,7 @@ pub(super) fn run(workspace: &Workspace, binaries: &Path) -> Result<()> {
     };
     for level in ["full", "reduced"] {
         test.at(level)
+            .and_then(|()| test.stateless_at(level))
             .with_context(|| format!("the stub-driver test failed at {level} isolation"))?;
         let names = RUNTIMES.map(|(name, _)| name).join(", ");
         println!("stub driver, {level} isolation: {names} reached cuInit, and the sandbox allowed its calls");
@@ -69,21 +71,46 @@ pub(super) fn run(workspace: &Workspace, binaries: &Path) -> Result<()> {
 }
 
 impl Test<'_> {
-    fn at(&self, level: &str) -> Result<()> {
-        let directory = tempfile::tempdir()?;
-        let mut doctor = Command::new("unshare");
-        doctor
-            .args(["--mount", "sh"])
-            .arg(&self.machine)
-            .arg(directory.path());
-        doctor.args([DISTINCTIVE_ERROR, "sh", "-ec", DOCTOR, "sh"]);
-        doctor.arg(self.binaries).arg(&self.onnx_runtime).arg(level);
-        doctor
-            .current_dir(directory.path())
+    /// One of the binaries on the imitated machine, which is made in `directory`.
+    fn command(&self, directory: &Path, level: &str, program: &str) -> Command {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh"]).arg(&self.machine).arg(directory);
+        command.args([DISTINCTIVE_ERROR, "sh", "-ec", INSTALLED, "sh"]);
+        command
+            .arg(self.binaries)
+            .arg(&self.onnx_runtime)
+            .args([level, program]);
+        command
+            .current_dir(directory)
             .env("PYTHONPATH", &self.transformers);
-        doctor
+        command
             .env_remove("CUDA_VISIBLE_DEVICES")
             .env_remove("FIELDMARK_ISOLATION");
+        command
+    }
+
+    /// A stateless graph reaches `cuInit` through its own allocator. The stub starts a thread there, which a forking runner cannot.
+    fn stateless_at(&self, level: &str) -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let output = process::output(
+            self.command(directory.path(), level, "examples/gpu")
+                .arg("stateless"),
+        )?;
+        let found = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            found.contains(&format!("CUDA failure {DISTINCTIVE_ERROR}")),
+            "a stateless graph: {found}"
+        );
+        Ok(())
+    }
+
+    fn at(&self, level: &str) -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let mut doctor = self.command(directory.path(), level, "fieldmark");
+        doctor
+            .arg("--home")
+            .arg(directory.path().join("data"))
+            .args(["doctor", "--json"]);
         // `doctor` also fails for reasons that have nothing to do with GPUs.
         let output = process::output(&mut doctor)?;
         let report: Value = serde_json::from_slice(&output.stdout)

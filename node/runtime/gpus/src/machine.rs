@@ -45,6 +45,12 @@ impl Machine {
         Self::read(Path::new("/"), nvidia::report().as_deref(), visible.as_deref())
     }
 
+    /// The [`Self::memory_bytes`] of this machine, without looking for GPUs.
+    #[must_use]
+    pub fn memory_bytes_here() -> Option<u64> {
+        memory_bytes(Path::new("/"))
+    }
+
     /// A warning about [`Self::unmatched`], with the fix after its last semicolon.
     #[must_use]
     pub fn unmatched_warning(&self) -> Option<String> {

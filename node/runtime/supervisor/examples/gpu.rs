@@ -1,6 +1,6 @@
 //! Models on a GPU, behind every layer: `cargo xtask gpu` starts it. It prints a table of all runtimes, and on NVIDIA's GPUs goes on
 //! to fill the memory and to make an error there. A check that fails ends it with a panic that says which. Runtimes may be named,
-//! and a device in place of the first: `gpu onnx gguf amd:1`.
+//! and a device in place of the first: `gpu onnx gguf amd:1`. `gpu stateless` checks only isolated mode on `cuda:0`.
 #![expect(
     clippy::print_stdout,
     clippy::unwrap_used,
@@ -11,6 +11,8 @@
 #[path = "../tests/runner/archive.rs"]
 #[expect(dead_code, reason = "the other fixtures are for tests")]
 mod archive;
+#[path = "gpu/stateless.rs"]
+mod stateless;
 #[path = "gpu/table.rs"]
 mod table;
 
@@ -77,22 +79,27 @@ async fn try_start(spec: RunnerSpec, limits: Limits) -> Result<Runner, StartErro
 
 /// Writes `y = x · x` of FP32 matrices of any size as an ONNX model.
 fn write_onnx(folder: &Path) -> PathBuf {
+    write_operator(folder, "MatMul", b"nn", b"nn")
+}
+
+/// Writes `y = operator(x, x)`. Each letter of a shape names a free dimension.
+fn write_operator(folder: &Path, operator: &str, input_shape: &[u8], output_shape: &[u8]) -> PathBuf {
     let field = |number: u8, content: &[u8]| {
         let length = u8::try_from(content.len()).unwrap();
         [&[number << 3 | 2, length], content].concat()
     };
-    let value = |name: &[u8]| {
-        let free = field(1, &field(2, b"n"));
-        let tensor = field(1, &[vec![8, 1], field(2, &free.repeat(2))].concat());
+    let value = |name: &[u8], shape: &[u8]| {
+        let free = Vec::from_iter(shape.iter().flat_map(|letter| field(1, &field(2, &[*letter]))));
+        let tensor = field(1, &[vec![8, 1], field(2, &free)].concat());
         [field(1, name), field(2, &tensor)].concat()
     };
     let (x, y) = (field(1, b"x"), field(2, b"y"));
-    let node = [x.clone(), x, y, field(4, b"MatMul")].concat();
+    let node = [x.clone(), x, y, field(4, operator.as_bytes())].concat();
     let graph = [
         field(1, &node),
         field(2, b"g"),
-        field(11, &value(b"x")),
-        field(12, &value(b"y")),
+        field(11, &value(b"x", input_shape)),
+        field(12, &value(b"y", output_shape)),
     ];
     let path = folder.join("model.onnx");
     let model = [vec![8, 8], field(7, &graph.concat()), field(8, &[16, 13])].concat();
@@ -249,6 +256,9 @@ async fn onnx() {
 #[tokio::main]
 async fn main() {
     let named: Vec<String> = std::env::args().skip(1).collect();
+    if named == ["stateless"] {
+        return Box::pin(stateless::run()).await;
+    }
     let (machine, device) = (
         Machine::here(),
         named.iter().find_map(|name| name.parse::<Device>().ok()),
@@ -279,5 +289,6 @@ async fn main() {
     }
     if gpu.device == Device::Cuda(0) && reached.contains(&&Runtime::Onnx) {
         Box::pin(onnx()).await;
+        Box::pin(stateless::run()).await;
     }
 }

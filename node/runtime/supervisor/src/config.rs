@@ -3,7 +3,7 @@
 use crate::error::ConfigError;
 use crate::{Device, Generator, IsolationPolicy, LanguageRelease, Limits, Sandbox, isolation};
 use fieldmark_protocol::Runtime;
-use fieldmark_tensors::{Arena, Tensor};
+use fieldmark_tensors::{Arena, Datatype, Elements, Tensor};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,8 @@ const LAUNCHER: &str = "fieldmark-launcher";
 const RECORD_BYTES_MAX: u32 = 1 << 30;
 /// Most tokens of a private record and the answer about it: memory for all of them is cleared at each start.
 const RECORD_TOKENS_MAX: u32 = 2048;
+/// Most forks side by side: half of the processes that the kernel allows a runner, because those that are ending also count.
+const WORKERS_MAX: u32 = 64;
 
 /// Where the binaries are and what every runner may use.
 #[derive(Clone, Debug)]
@@ -88,8 +90,8 @@ impl SupervisorConfig {
         })
     }
 
-    /// This configuration, and what a release may use by it. Private records are answered by one thread on the processor: there
-    /// are no others in a fork, and no GPU.
+    /// This configuration, and what a release may use by it. Private records run on one thread, because a fork has no others, and on
+    /// the CPU unless [`RunnerSpec::allows_gpu`] applies.
     pub(crate) fn fitted(&self, spec: &RunnerSpec) -> (Self, Limits) {
         let mut config = self.clone();
         let mut limits = spec.limits.clone().unwrap_or_else(|| self.limits.clone());
@@ -104,7 +106,10 @@ impl SupervisorConfig {
             }
             limits = Limits {
                 threads: 1,
-                device: Device::Cpu,
+                device: match limits.device {
+                    Device::Cuda(_) if spec.allows_gpu && spec.stateless.is_some() => limits.device,
+                    _ => Device::Cpu,
+                },
                 ..limits
             };
         }
@@ -167,6 +172,10 @@ pub struct RunnerSpec {
     /// ([`RunnerStatus::record_time`](crate::RunnerStatus::record_time)). When that process ends, nothing is answered any more.
     /// Default: none.
     pub private: Option<Vec<Tensor>>,
+    /// Public samples for the size classes below that of [`Self::private`], in ascending order. A request gets the time limit of
+    /// the class of its [size](fieldmark_tensors::size_class::request_size). A stateless graph instead admits the shapes of each
+    /// sample, and is timed by its caller. Default: none.
+    pub smaller_samples: Vec<(u32, Vec<Tensor>)>,
     /// What an answer about a private record may take in all, where the sample would give it less: up to ten times the sample.
     /// Default: nothing.
     pub record_room: Duration,
@@ -175,6 +184,14 @@ pub struct RunnerSpec {
     /// Present for a private ONNX graph that was found stateless for the shapes of its sample: how much longer than the sample any
     /// record can take. Records may then [share a fork](crate::Runner::infer_each). Default: none.
     pub stateless: Option<Duration>,
+    /// The forks of a stateless graph that run side by side, from 1 to 64. Each has its own memory limit. Fewer run if the machine
+    /// lacks the memory: see [`RunnerStatus::threads`](crate::RunnerStatus::threads). Default: 1.
+    pub workers: u32,
+    /// Whether a stateless graph runs on the CUDA device that its limits name, in one process. The caller times it, and must test
+    /// the device. Default: false.
+    pub allows_gpu: bool,
+    /// Whether the runner loads no artifact, and returns tokens: see [`Self::tokenizer_only`].
+    pub is_tokenizer_only: bool,
     /// What it answers gradients of, in place of its outputs: see [`Training`]. Default: nothing.
     pub training: Option<Training>,
     /// Makes the runner return the input of the model's last linear layer in place of that layer's output: the name of that
@@ -227,6 +244,18 @@ pub struct TokenizerFile {
     pub pads_to_max: bool,
 }
 
+/// The last input of a request to a [tokenizer](RunnerSpec::tokenizer_only): the length to which its outputs are truncated and
+/// padded. The tokenizer's own limit always applies, and 0 means no other limit and no padding.
+#[must_use]
+pub fn token_length(tokens: u32) -> Tensor {
+    Tensor {
+        name: "token_length".to_owned(),
+        datatype: Datatype::Uint32,
+        shape: vec![1],
+        elements: Elements::Dense(tokens.to_le_bytes().to_vec().into()),
+    }
+}
+
 impl RunnerSpec {
     /// A release with one artifact and unnamed inputs and outputs.
     pub fn new(name: impl Into<String>, runtime: Runtime, artifact: impl Into<PathBuf>) -> Self {
@@ -244,9 +273,13 @@ impl RunnerSpec {
             arena: None,
             tokenizer: None,
             private: None,
+            smaller_samples: Vec::new(),
             record_room: Duration::ZERO,
             is_sample_longest: false,
             stateless: None,
+            workers: 1,
+            allows_gpu: false,
+            is_tokenizer_only: false,
             training: None,
             hidden_layer: None,
             postprocessor: None,
@@ -277,6 +310,34 @@ impl RunnerSpec {
             language: Some(Arc::new(release)),
             ..Self::new(name, Runtime::Gguf, PathBuf::new())
         }
+    }
+
+    /// A runner with this release's tokenizer and without its weights. It takes the release's texts and then a [`token_length`],
+    /// and returns an INT64 matrix for each of the graph inputs `names`.
+    #[must_use]
+    pub fn tokenizer_only(&self, names: Vec<String>) -> Self {
+        Self {
+            inputs: self.inputs.clone(),
+            outputs: names,
+            limits: self.limits.clone(),
+            tokenizer: self.tokenizer.clone(),
+            is_tokenizer_only: true,
+            files: self.files.clone(),
+            ..Self::new(self.name.clone(), Runtime::Onnx, PathBuf::new())
+        }
+    }
+
+    /// The public samples of all size classes, from the smallest.
+    pub(crate) fn samples(&self) -> impl Iterator<Item = &Vec<Tensor>> {
+        self.smaller_samples
+            .iter()
+            .map(|(_, sample)| sample)
+            .chain(&self.private)
+    }
+
+    /// [`Self::workers`] within its range.
+    pub(crate) fn worker_count(&self) -> u32 {
+        self.workers.clamp(1, WORKERS_MAX)
     }
 
     /// The name of the first output.

@@ -1,20 +1,26 @@
 //! Private records: each is answered by a fork of a process that has seen the release's public sample and nothing else.
 //!
 //! A record goes over a socket of its own, which is handed to the process and passed on to the fork unread. What an answer may
-//! take is fixed by the sample, before the first record; the kernel ends a fork that takes more. One fork runs at a time, as
-//! they would slow each other, and the next begins when the memory of the last is free.
+//! take is fixed by the sample of its size class, before the first record; the kernel ends a fork that takes more. One such fork
+//! runs at a time, as they would slow each other, and the next begins when the memory of the last is free.
+
+mod shared;
 
 use crate::frame::{self, Broken, Channel};
 use crate::process::{Fault, Process};
 use crate::sample::sample;
-use crate::{FailureCode, Limits, RunnerSpec, StartError};
+use crate::status::SharedStatus;
+use crate::{Device, FailureCode, Limits, RunnerSpec, StartError, wire};
 use fieldmark_proto::v1::runner_request::Request;
 use fieldmark_proto::v1::runner_response::Response;
 use fieldmark_proto::v1::{RunnerFork, RunnerInfer, RunnerInferred};
+use fieldmark_tensors::Tensor;
+use fieldmark_tensors::size_class::BySize;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, recv, sendmsg};
 use std::io::IoSlice;
 use std::mem::MaybeUninit;
+use std::ops::RangeInclusive;
 use std::os::fd::AsFd;
 use std::time::Duration;
 use tokio::net::UnixStream;
@@ -23,9 +29,9 @@ use tokio::time::{Instant, timeout};
 
 /// Runs on the sample in the process itself, so that forks find ready what frameworks make on the way.
 const WARM_UPS: usize = 2;
-/// Most forks that try the sample, and how long they may take once there are some.
-const TRIALS: usize = 15;
-const TRIALS_LEAST: usize = 3;
+/// The forks that try the largest sample and each smaller one, and the CPU time after which the fewest are enough.
+const TRIALS: RangeInclusive<usize> = 3..=15;
+const SMALLER_TRIALS: RangeInclusive<usize> = 1..=4;
 const TRYING: Duration = Duration::from_millis(200);
 /// What a record may take of the processor: twice the sample and a half, and what other programs cost it; up to ten times the
 /// sample and a tenth of a second, where there is room.
@@ -57,10 +63,11 @@ pub(crate) struct Pace {
     pub(crate) whole: Duration,
 }
 
-/// The time of a stateless graph is bounded without a limit, so this one is only a backstop that load does not trip.
-const STATELESS: Pace = Pace {
-    processor: Duration::from_secs(10),
-    whole: Duration::from_secs(120),
+/// The time of a stateless graph is bounded without a limit, so this is only a backstop for a fork that hangs. It is the same for a
+/// chunk and for one record, so whatever succeeds in a chunk also does when it is repeated alone.
+pub(crate) const STATELESS: Pace = Pace {
+    processor: Duration::from_secs(3600),
+    whole: Duration::from_secs(4 * 3600),
 };
 
 /// What forks took on the sample, at their quickest.
@@ -68,6 +75,16 @@ const STATELESS: Pace = Pace {
 pub(crate) struct Quickest {
     pub(crate) processor: Duration,
     pub(crate) whole: Duration,
+}
+
+impl Quickest {
+    /// The lower of each time.
+    pub(crate) fn min(self, other: Self) -> Self {
+        Self {
+            processor: self.processor.min(other.processor),
+            whole: self.whole.min(other.whole),
+        }
+    }
 }
 
 impl Pace {
@@ -86,66 +103,99 @@ impl Pace {
 }
 
 impl Process {
-    /// Shows the process its sample, and has it fork from then on. Answers with what each record may take, and how long one
-    /// takes at most on a machine that does nothing else.
-    pub(crate) async fn fork(
+    /// Shows the process its samples, has it fork from then on, and puts the record times into the status. Returns the time limits,
+    /// or `None` on a GPU, where it does not fork.
+    pub(crate) async fn make_private(
         &mut self,
         spec: &RunnerSpec,
-        asked: Vec<u8>,
+        largest: &[Tensor],
         limits: &Limits,
-    ) -> Result<(Pace, Duration), StartError> {
-        let refused = |code, message: &str| StartError::Rejected {
-            name: spec.name.clone(),
-            code,
-            message: format!("it failed on its sample input: {message}"),
+        status: &SharedStatus,
+    ) -> Result<Option<BySize<Pace>>, StartError> {
+        let has_shapes = spec.stateless.is_some() && !spec.smaller_samples.is_empty();
+        let warm_ups = match has_shapes {
+            // Every shape is shown to fit the limits, and a GPU allocates all its memory now.
+            true => spec.samples().map(|sample| encoded(sample)).collect(),
+            false => vec![encoded(largest); WARM_UPS],
         };
-        let ended = |cause: &str| StartError::Crashed {
-            name: spec.name.clone(),
-            cause: cause.to_owned(),
-        };
-        for _ in 0..WARM_UPS {
-            match self.ask(&asked, Instant::now() + limits.request_timeout).await {
+        for request in warm_ups {
+            match self.ask(&request, Instant::now() + limits.request_timeout).await {
                 Ok(Response::Inferred(_)) => {}
-                Ok(Response::Failed(failed)) => return Err(refused(failed.code(), &failed.message)),
-                _ => return Err(ended("it exited on its sample input")),
+                Ok(Response::Failed(failed)) => return Err(refused(spec, failed.code(), &failed.message)),
+                _ => return Err(ended(spec, "it exited on its sample input")),
             }
         }
+        if limits.device != Device::Cpu {
+            return Ok(None);
+        }
+        self.begin_forking(spec, limits).await?;
+        if spec.stateless.is_some() {
+            let workers = self.fitting_workers(spec.worker_count());
+            status.update(|status| status.threads = workers);
+        }
+        if has_shapes {
+            return Ok(Some(BySize::uniform(STATELESS)));
+        }
+        let timed = self.time_classes(spec, largest, limits).await?;
+        let bound = spec.stateless.unwrap_or_default();
+        status.update(|status| status.record_time = Some(timed.map(|(_, time)| *time + bound)));
+        Ok(Some(
+            timed.map(|(pace, _)| spec.stateless.map_or(*pace, |_| STATELESS)),
+        ))
+    }
+
+    async fn begin_forking(&mut self, spec: &RunnerSpec, limits: &Limits) -> Result<(), StartError> {
         let fork = frame::encode(Request::Fork(RunnerFork {}));
-        let answer = self.ask(&fork, Instant::now() + limits.load_timeout).await;
-        match answer {
-            Ok(Response::Forks(_)) => {}
-            Ok(Response::Failed(failed)) => {
-                return Err(StartError::Isolation {
-                    name: spec.name.clone(),
-                    message: failed.message,
-                    hint: None,
-                });
-            }
-            _ => return Err(ended("it does not support forking")),
+        match self.ask(&fork, Instant::now() + limits.load_timeout).await {
+            Ok(Response::Forks(_)) => Ok(()),
+            Ok(Response::Failed(failed)) => Err(StartError::Isolation {
+                name: spec.name.clone(),
+                message: failed.message,
+                hint: None,
+            }),
+            _ => Err(ended(spec, "it does not support forking")),
         }
+    }
+
+    /// [`Pace::after`] for each class. None gets more than the largest, and one whose sample fails joins the next.
+    async fn time_classes(
+        &mut self,
+        spec: &RunnerSpec,
+        largest: &[Tensor],
+        limits: &Limits,
+    ) -> Result<BySize<(Pace, Duration)>, StartError> {
         let trial = Pace {
             processor: limits.request_timeout,
             whole: limits.request_timeout,
         };
-        let quickest = self.try_out(&asked, trial).await.map_err(|fault| match fault {
-            Ok((code, message)) => refused(code, &message),
+        let largest = self.try_out(&encoded(largest), trial, TRIALS).await;
+        let largest = largest.map_err(|fault| match fault {
+            Ok((code, message)) => refused(spec, code, &message),
             Err(_) => ended(
+                spec,
                 "a forked process exited on the release's sample input, although the parent process handles it; threads \
                  started by libraries do not survive a fork",
             ),
         })?;
         let noticed = if spec.python.is_some() { TICK } else { LOOK };
-        let (pace, record_time) = Pace::after(quickest, noticed, spec.record_room);
-        Ok(spec
-            .stateless
-            .map_or((pace, record_time), |bound| (STATELESS, record_time + bound)))
+        let mut timed = BySize::uniform(Pace::after(largest, noticed, spec.record_room));
+        let (trial, _) = timed.largest;
+        // The parent has not seen these, so their times include what a framework does for a new shape, as a record's will.
+        for (class, sample) in &spec.smaller_samples {
+            if let Ok(quickest) = self.try_out(&encoded(sample), trial, SMALLER_TRIALS).await {
+                let pace = Pace::after(quickest.min(largest), noticed, spec.record_room);
+                timed.smaller.push((*class, pace));
+            }
+        }
+        Ok(timed)
     }
 
-    /// Has forks answer the sample.
+    /// Has forks answer a sample.
     async fn try_out(
         &mut self,
         asked: &[u8],
         pace: Pace,
+        trials: RangeInclusive<usize>,
     ) -> Result<Quickest, Result<(FailureCode, String), Fault>> {
         let mut quickest = Quickest {
             processor: Duration::MAX,
@@ -153,8 +203,8 @@ impl Process {
         };
         // In CPU time, so that a busy moment does not leave fewer trials to choose from.
         let mut spent_in_all = Duration::ZERO;
-        for trial in 0..TRIALS {
-            if trial >= TRIALS_LEAST && spent_in_all > TRYING {
+        for trial in 0..*trials.end() {
+            if trial >= *trials.start() && spent_in_all > TRYING {
                 break;
             }
             let started = Instant::now();
@@ -162,10 +212,10 @@ impl Process {
                 Ok(Response::Inferred(RunnerInferred { forward_micros, .. })) => {
                     let spent = Duration::from_micros(forward_micros);
                     spent_in_all = spent_in_all.saturating_add(spent);
-                    quickest = Quickest {
-                        processor: quickest.processor.min(spent),
-                        whole: quickest.whole.min(started.elapsed()),
-                    };
+                    quickest = quickest.min(Quickest {
+                        processor: spent,
+                        whole: started.elapsed(),
+                    });
                 }
                 Ok(Response::Failed(failed)) => return Err(Ok((failed.code(), failed.message))),
                 Ok(_) => return Err(Err(Fault::Ended)),
@@ -179,31 +229,6 @@ impl Process {
     pub(crate) async fn ask_fork(&self, request: &[u8], pace: Pace) -> Result<Response, Fault> {
         let _turn = TURN.lock().await;
         self.busy(async { self.exchange(request, pace).await }).await
-    }
-
-    /// Has one fork answer these requests in order. Returns the responses up to its end, which may be early.
-    pub(crate) async fn ask_shared_fork(&self, requests: &[Vec<u8>]) -> Vec<Response> {
-        let _turn = TURN.lock().await;
-        let mut responses = Vec::with_capacity(requests.len());
-        let Ok(mut reader) = self.start_fork(STATELESS).await else {
-            return responses;
-        };
-        let writer = reader.writer();
-        let write = async {
-            // A fork that has ended may still have answered some.
-            let _ = writer.write(&requests.concat()).await;
-            writer.finish();
-        };
-        let read = async {
-            while responses.len() < requests.len() {
-                let Ok(response) = reader.read().await else { break };
-                responses.push(response);
-            }
-            reader.ended().await;
-        };
-        let exchange = futures::future::join(write, read);
-        let _ = self.busy(timeout(STATELESS.whole + KERNEL_FIRST, exchange)).await;
-        responses
     }
 
     /// The socket to a new fork.
@@ -273,6 +298,27 @@ pub(crate) fn request(inputs: Vec<fieldmark_proto::v1::Tensor>) -> Request {
         inputs,
         output_region: None,
     })
+}
+
+/// The frame with a sample.
+fn encoded(sample: &[Tensor]) -> Vec<u8> {
+    let inputs = sample.iter().filter_map(|input| wire::to_wire(input, None));
+    frame::encode(request(inputs.collect()))
+}
+
+fn refused(spec: &RunnerSpec, code: FailureCode, message: &str) -> StartError {
+    StartError::Rejected {
+        name: spec.name.clone(),
+        code,
+        message: format!("it failed on its sample input: {message}"),
+    }
+}
+
+fn ended(spec: &RunnerSpec, cause: &str) -> StartError {
+    StartError::Crashed {
+        name: spec.name.clone(),
+        cause: cause.to_owned(),
+    }
 }
 
 #[cfg(test)]

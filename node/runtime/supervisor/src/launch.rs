@@ -5,7 +5,7 @@
 //! is itself killed leaves nothing behind.
 
 use crate::cgroup::{ControlGroup, Hierarchy};
-use crate::{Isolation, Limits, RunnerSpec, SupervisorConfig};
+use crate::{Device, Isolation, Limits, RunnerSpec, SupervisorConfig};
 use fieldmark_tensors::Arena;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use std::io::IoSlice;
@@ -29,6 +29,8 @@ const KERNEL_LATER_SECONDS: u64 = 2;
 
 /// A process is copied page by page, and its weights fill few large ones.
 const HUGE_PAGES: &str = "glibc.malloc.hugetlb=1";
+/// A stateless graph also runs without glibc's per-thread cache, whose blocks would not be zeroed.
+const UNCACHED: &str = "glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=0";
 
 /// How a runner ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -160,10 +162,13 @@ pub(crate) fn launch(
     ours.set_nonblocking(true)?;
     command.arg("--").arg(absolute(runner)?);
     tell_limits(&mut command, config, limits);
-    if spec.private.is_some() {
+    if spec.private.is_some() && limits.device == Device::Cpu {
         command.arg("--private").env("GLIBC_TUNABLES", HUGE_PAGES);
-        command.args(spec.stateless.map(|_| "--stateless"));
     }
+    if spec.private.is_some() && spec.stateless.is_some() {
+        command.arg("--stateless").env("GLIBC_TUNABLES", UNCACHED);
+    }
+    command.args(spec.is_tokenizer_only.then_some("--tokenize"));
     if let Some(arena) = &spec.arena {
         command.arg(format!("--arena-bytes={}", arena.bytes()));
     }
@@ -233,9 +238,13 @@ fn control_group(config: &SupervisorConfig, spec: &RunnerSpec, limits: &Limits) 
             .inspect_err(|cause| tracing::info!(%cause, "runners will run without a control group"))
             .ok()
     });
-    // A fork never makes the kernel end the process that it comes from: there is room for both.
-    let processes = if spec.private.is_some() { 2 } else { 1 };
-    let bytes_max = limits.memory_bytes_max.saturating_mul(processes);
+    // No fork makes the kernel end another process: there is room for all. A stateless graph's forks may take twice the limit.
+    let shares = match spec.stateless {
+        _ if spec.private.is_none() || limits.device != Device::Cpu => 1,
+        Some(_) => 1 + 2 * u64::from(spec.worker_count()),
+        None => 2,
+    };
+    let bytes_max = limits.memory_bytes_max.saturating_mul(shares);
     hierarchy.as_ref()?.make(bytes_max).ok()
 }
 

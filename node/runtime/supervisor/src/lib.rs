@@ -49,6 +49,7 @@ mod worker;
 pub use choice::Fit;
 pub use config::{
     Adapter, Loss, Postprocessor, PythonRelease, RunnerSpec, SupervisorConfig, TokenizerFile, Training,
+    token_length,
 };
 pub use error::{ConfigError, InferError, ProbeError, StartError};
 pub use fieldmark_gpus::{Device, Gpu, Machine, Memory, NoDevice, WSL_NODE};

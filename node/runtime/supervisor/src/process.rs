@@ -4,18 +4,19 @@ mod serving;
 
 pub(crate) use serving::{Serving, Template};
 
-use crate::forks::{self, Pace};
+use crate::forks::Pace;
 use crate::frame::{self, Broken, Channel};
 use crate::isolation::hint;
 use crate::launch::{End, Facts, Launched, launch};
 use crate::status::SharedStatus;
 use crate::watch::{Signs, Verdict, Watch};
-use crate::{Device, FailureCode, FileAccess, Limits, Loss, RunnerSpec, StartError, SupervisorConfig, wire};
+use crate::{Device, FailureCode, FileAccess, Limits, Loss, RunnerSpec, StartError, SupervisorConfig};
 use fieldmark_proto::v1::runner_request::Request;
 use fieldmark_proto::v1::runner_response::Response;
 use fieldmark_proto::v1::{
     RunnerFailed, RunnerLoad, RunnerLoss, RunnerReady, RunnerShutdown, RunnerTraining,
 };
+use fieldmark_tensors::size_class::BySize;
 use fieldmark_tensors::{Arena, Tensor};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,7 +59,7 @@ pub(crate) struct Process {
     facts: watch::Receiver<Facts>,
     signs: Arc<Signs>,
     /// What an answer may take of a process that forks.
-    pace: Option<Pace>,
+    paces: Option<BySize<Pace>>,
     /// What requests go to where the process is a server.
     serving: Option<Arc<Serving>>,
     /// Requests that it has been given.
@@ -152,7 +153,7 @@ impl Process {
             channel,
             facts: launched.facts,
             signs,
-            pace: None,
+            paces: None,
             serving: None,
             requests: 0,
         }
@@ -166,12 +167,9 @@ impl Process {
         limits: &Limits,
         shared_status: &SharedStatus,
     ) -> Result<Self, StartError> {
-        let inputs = sample.iter().filter_map(|input| wire::to_wire(input, None));
-        let sample = frame::encode(forks::request(inputs.collect()));
-        match self.fork(spec, sample, limits).await {
-            Ok((pace, record_time)) => {
-                self.pace = Some(pace);
-                shared_status.update(|status| status.record_time = Some(record_time));
+        match Box::pin(self.make_private(spec, sample, limits, shared_status)).await {
+            Ok(paces) => {
+                self.paces = paces;
                 Ok(self)
             }
             Err(error) => {
@@ -199,9 +197,9 @@ impl Process {
         done
     }
 
-    /// What an answer may take, if it forks.
-    pub(crate) fn pace(&self) -> Option<Pace> {
-        self.pace
+    /// The time limits of each size class, if it forks.
+    pub(crate) fn paces(&self) -> Option<&BySize<Pace>> {
+        self.paces.as_ref()
     }
 
     /// Everything up to the answer to the load request.
@@ -450,9 +448,9 @@ fn runner<'a>(config: &'a SupervisorConfig, spec: &RunnerSpec) -> Result<&'a Pat
     })
 }
 
-/// The artifact and its length; none for a runtime that reads folders.
+/// The artifact and its length; none for a runtime that reads folders, and for a tokenizer.
 async fn open_artifact(spec: &RunnerSpec) -> Result<Option<(File, u64)>, StartError> {
-    if spec.python.is_some() || spec.language.is_some() {
+    if spec.python.is_some() || spec.language.is_some() || spec.is_tokenizer_only {
         return Ok(None);
     }
     let fail = |cause: String| StartError::Artifact {

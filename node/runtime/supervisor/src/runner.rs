@@ -41,7 +41,7 @@ impl Runner {
     /// If the process cannot be started or isolated, or the release cannot be loaded within the limits.
     pub async fn start(config: &SupervisorConfig, mut spec: RunnerSpec) -> Result<Self, StartError> {
         if let (Some(generator), Some(sample)) = (&mut spec.generator, &mut spec.private) {
-            generator.make_private(sample);
+            generator.make_private(sample, &mut spec.smaller_samples);
         }
         let (generator, is_private) = (spec.generator.clone(), spec.private.is_some());
         let (config, limits) = config.fitted(&spec);
@@ -99,13 +99,16 @@ impl Runner {
         }
     }
 
-    /// Runs a private release on each record, without postprocessing. They share a fork if it is [`RunnerSpec::stateless`].
+    /// Runs a private release on each record, without postprocessing. A [stateless](RunnerSpec::stateless) graph runs them side by
+    /// side, and any other in one fork after another.
     ///
     /// # Errors
     /// If the process that forks has ended, which no record can cause.
     pub async fn infer_each(&self, records: Vec<Vec<Tensor>>) -> Result<ChunkResult, InferError> {
         let mut worker = self.turn().await;
-        to_the_end(async move { worker.infer_each(records).await }).await
+        let alive = Arc::clone(&self.alive);
+        let result = to_the_end(async move { unless_killed(&alive, worker.infer_each(records)).await });
+        result.await.ok_or_else(|| self.stopped())?
     }
 
     /// What the process returns for a request.
@@ -200,8 +203,7 @@ impl Runner {
         to_the_end(async move { worker.stop().await }).await;
     }
 
-    /// Kills the process, for all clones of this handle, even in the middle of a request. Only a fork of a private release
-    /// finishes the records that it was given by [`Runner::infer_each`].
+    /// Kills the process, for all clones of this handle, even in the middle of a request.
     pub async fn kill(self) {
         self.alive.close();
         let mut worker = self.turn().await;

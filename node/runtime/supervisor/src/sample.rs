@@ -25,11 +25,19 @@ pub(crate) fn sample(pid: u32) -> Option<Sample> {
     })
 }
 
+/// The most resident memory that process `pid` has had, mapped files included.
+pub(crate) fn peak_bytes(pid: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    Some(kilobytes_of(&status, "VmHWM:")? * 1024)
+}
+
+fn kilobytes_of(status: &str, name: &str) -> Option<u64> {
+    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+    line.trim().strip_suffix(" kB")?.trim().parse().ok()
+}
+
 fn memory_of(status: &str) -> Option<u64> {
-    let kilobytes = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-        line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()
-    };
+    let kilobytes = |name: &str| kilobytes_of(status, name);
     let total = kilobytes("RssAnon:")? + kilobytes("RssShmem:")?;
     let further = ["VmSwap:", "VmPTE:"].map(|name| kilobytes(name).unwrap_or(0));
     Some((total + further.iter().sum::<u64>()) * 1024)

@@ -1,6 +1,7 @@
 //! What a runner tells about itself, kept where handle, worker and watch all reach it.
 
 use crate::{IsolationLevel, Limits};
+use fieldmark_tensors::size_class::BySize;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -41,7 +42,7 @@ pub struct RunnerStatus {
     pub isolation: IsolationLevel,
     /// Layers of isolation in force, in the order in which they were put in place; none if switched off.
     pub layers: Vec<String>,
-    /// Threads within one operation.
+    /// Threads within one operation; for a stateless graph, the records that run side by side.
     pub threads: u32,
     /// Where it computes, as the runner says: `cpu`, `cuda:0`, …
     pub device: String,
@@ -55,9 +56,9 @@ pub struct RunnerStatus {
     pub control_group: Option<String>,
     /// Processes started after the first.
     pub restarts: u64,
-    /// How long one request takes at most, whatever it holds, on a machine that does nothing else. Known of releases that answer
-    /// private records.
-    pub record_time: Option<Duration>,
+    /// How long a private record of each size class takes at most on an idle machine. Absent for a stateless graph that has several
+    /// classes or runs on a GPU.
+    pub record_time: Option<BySize<Duration>>,
     /// Time from starting the latest process to a loaded release.
     pub load_time: Duration,
     /// Anonymous, shared and swapped memory at the last look, at most a second ago.

@@ -21,6 +21,7 @@ use crate::{forks, frame};
 use fieldmark_proto::v1::runner_request::Request;
 use fieldmark_proto::v1::runner_response::Response;
 use fieldmark_proto::v1::{self, RunnerFailed, RunnerInfer, RunnerSelfTest};
+use fieldmark_tensors::size_class::request_size;
 use fieldmark_tensors::{Arena, Region, Tensor};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -131,8 +132,14 @@ impl Worker {
             };
             (self.requests, Request::Infer(request))
         };
+        // A generator's settings follow the record, and are not part of it.
+        let size = match inputs.split_last() {
+            _ if self.spec.smaller_samples.is_empty() => u32::MAX,
+            Some((_, record)) if self.spec.generator.is_some() => request_size(record),
+            _ => request_size(&inputs),
+        };
         // The inputs' regions live until the runner has answered or is gone.
-        let response = self.ask(request).await?;
+        let response = self.ask(request, size).await?;
         drop(inputs);
         match response {
             Response::Inferred(answer) if answer.id == id => {
@@ -176,7 +183,7 @@ impl Worker {
                 message: "llama-server has no sandbox self test".to_owned(),
             });
         }
-        match self.ask(Request::SelfTest(RunnerSelfTest {})).await? {
+        match self.ask(Request::SelfTest(RunnerSelfTest {}), u32::MAX).await? {
             Response::SelfTested(answer) => Ok(answer
                 .checks
                 .into_iter()
@@ -226,7 +233,8 @@ impl Worker {
         inputs.iter().map(one).collect()
     }
 
-    async fn ask(&mut self, request: Request) -> Result<Response, InferError> {
+    /// Makes one exchange. `size` chooses the time limit of a private record.
+    async fn ask(&mut self, request: Request, size: u32) -> Result<Response, InferError> {
         let request = frame::encode(request);
         let (bytes, limit) = (frame::message_bytes(&request), self.config.frame_bytes_max);
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
@@ -238,7 +246,7 @@ impl Worker {
             });
         }
         if self.spec.private.is_some() {
-            return self.ask_fork(&request).await;
+            return self.ask_private(&request, size).await;
         }
         let mut process = self.take_process().await?;
         let deadline = Instant::now() + self.limits.request_timeout;
@@ -257,15 +265,19 @@ impl Worker {
         }
     }
 
-    /// Has a fork answer. However that ends, the next one begins in the same state.
-    async fn ask_fork(&mut self, request: &[u8]) -> Result<Response, InferError> {
+    /// Has a fork answer, or the GPU. However that ends, the next record begins in the same state.
+    async fn ask_private(&mut self, request: &[u8], size: u32) -> Result<Response, InferError> {
+        if self.limits.device != Device::Cpu {
+            return Box::pin(self.ask_gpu(request)).await;
+        }
         let name = self.spec.name.clone();
-        let Some((process, pace)) = self.process.as_ref().and_then(|held| Some((held, held.pace()?))) else {
+        let Some((process, paces)) = self.process.as_ref().and_then(|held| Some((held, held.paces()?)))
+        else {
             let cause = "it was already terminated".to_owned();
             return Err(InferError::Gone { name, cause });
         };
         self.shared_status.update(|status| status.requests += 1);
-        match process.ask_fork(request, pace).await {
+        match process.ask_fork(request, *paces.get(size)).await {
             Ok(response) => Ok(response),
             Err(_) if process.is_gone() => {
                 let facts = match self.process.take() {
@@ -337,7 +349,7 @@ impl Worker {
 
     async fn nonsense(&mut self, what: &str) -> InferError {
         let fault = Fault::Nonsense(what.to_owned());
-        match self.process.take_if(|process| process.pace().is_none()) {
+        match self.process.take_if(|process| process.paces().is_none()) {
             Some(process) => self.fault(process, fault).await,
             None => InferError::Crashed {
                 name: self.spec.name.clone(),

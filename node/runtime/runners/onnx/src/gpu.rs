@@ -4,6 +4,7 @@
 
 use crate::load::Settings;
 use fieldmark_sandbox::{Device, Failure, FailureCode, Library, Options, Reach, gpu_reach};
+use ort::ep::cuda::ConvAlgorithmSearch;
 use ort::ep::{CUDA, ExecutionProviderDispatch, MIGraphX, OpenVINO};
 use std::path::{Path, PathBuf};
 
@@ -106,7 +107,13 @@ pub(crate) fn execution(settings: &Settings) -> Option<ExecutionProviderDispatch
         Device::Cpu | Device::Auto => return None,
         Device::Cuda(_) => {
             // TF32 keeps 10 bits of the mantissa, so scores would depend on the device.
-            let provider = CUDA::default().with_tf32(false);
+            let mut provider = CUDA::default().with_tf32(false);
+            if let Some(stream) = settings.stream {
+                // A heuristic chooses from the shapes, where a search may time the candidates.
+                provider = stream
+                    .attach(provider)
+                    .with_conv_algorithm_search(ConvAlgorithmSearch::Heuristic);
+            }
             let provider = provider.with_device_id(i32::try_from(number).unwrap_or(i32::MAX));
             bytes.into_iter().fold(provider, CUDA::with_memory_limit).build()
         }

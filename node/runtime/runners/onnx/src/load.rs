@@ -1,5 +1,6 @@
 //! From streamed bytes to a session, or why they are none.
 
+use crate::device_memory::Stream;
 use crate::model::OnnxModel;
 use crate::{hidden, thrown, tokens};
 use fieldmark_proto::onnx;
@@ -26,6 +27,8 @@ pub(crate) struct Settings {
     pub(crate) forks: bool,
     /// Whether the graph was found stateless.
     pub(crate) is_stateless: bool,
+    /// The CUDA stream on which the registered allocator zeroes memory, if there is one.
+    pub(crate) stream: Option<Stream>,
 }
 
 /// Loads the model that `artifact` yields.
@@ -106,8 +109,8 @@ pub(crate) fn session(environment: &Environment, settings: &Settings, model: &[u
         .with_intra_threads(threads)?
         .with_inter_threads(1)?
         .with_intra_op_spinning(false)?;
-    if settings.forks {
-        // Each fork would copy what it writes to of an arena.
+    if settings.forks || settings.is_stateless {
+        // Each fork would copy what it writes to of an arena, and an arena's blocks are not zeroed.
         let processor = CPU::default().with_arena_allocator(false).build();
         builder = builder.with_execution_providers([processor])?;
     }
@@ -116,6 +119,12 @@ pub(crate) fn session(environment: &Environment, settings: &Settings, model: &[u
         builder = builder
             .with_optimization_level(GraphOptimizationLevel::Disable)?
             .with_log_level(LogLevel::Fatal)?;
+        // A memory pattern would lay tensors out differently once a shape has been seen. Within a run, ONNX Runtime still reuses
+        // buffers by a plan that is fixed at load time, so they hold only that record's values.
+        builder = builder.with_memory_pattern(false)?.with_flush_to_zero()?;
+    }
+    if settings.stream.is_some() {
+        builder = builder.with_env_allocators()?.with_deterministic_compute(true)?;
     }
     if let Some(provider) = crate::gpu::execution(settings) {
         builder = builder.with_execution_providers([provider.error_on_failure()])?;

@@ -5,6 +5,7 @@
 //! model whose weights lie in other files is refused with the reason: there are no files. Where a release comes with a
 //! tokenizer, texts become tokens here: the file is a stranger's, as the model is.
 
+mod device_memory;
 mod gpu;
 mod hidden;
 mod library;
@@ -17,6 +18,7 @@ mod warm_up;
 
 use clap::Parser;
 use fieldmark_sandbox::{Device, Failure, FailureCode, Model, Options, Reach, RunnerLoad, Runtime};
+use fieldmark_tokens::TokenizerRuntime;
 use ort::environment::Environment;
 use std::io::Read;
 use std::process::ExitCode;
@@ -27,6 +29,9 @@ use std::process::ExitCode;
 struct Arguments {
     #[command(flatten)]
     options: Options,
+    /// Load only the tokenizer, and return tokens.
+    #[arg(long)]
+    tokenize: bool,
 }
 
 /// ONNX Runtime.
@@ -72,7 +77,7 @@ impl Runtime for Onnx {
         self.settings.threads = threads;
         match self.settings.device {
             Device::Cpu => Ok(()),
-            device => self.try_out().map_err(|cause| gpu::failed(device, &cause)),
+            device => self.open_device().map_err(|cause| gpu::failed(device, &cause)),
         }
     }
 
@@ -89,6 +94,20 @@ impl Runtime for Onnx {
 }
 
 impl Onnx {
+    /// Runs a model of our own on the GPU. For a stateless graph, that model must take its memory from the zeroing allocator.
+    fn open_device(&mut self) -> Result<(), String> {
+        let Some(environment) = self.environment.as_ref().filter(|_| self.settings.is_stateless) else {
+            return self.try_out();
+        };
+        let allocator = device_memory::Allocator::for_cuda(environment, &self.settings)?;
+        self.settings.stream = Some(allocator.stream);
+        self.try_out()?;
+        match allocator.is_used() {
+            true => Ok(()),
+            false => Err("ONNX Runtime ignores the allocator that zeroes GPU memory".to_owned()),
+        }
+    }
+
     /// Runs a model of our own once.
     fn try_out(&self) -> Result<(), String> {
         match &self.environment {
@@ -99,8 +118,11 @@ impl Onnx {
 }
 
 fn main() -> ExitCode {
-    let options = Arguments::parse().options;
-    fieldmark_sandbox::run(&mut Onnx::default(), &options)
+    let Arguments { options, tokenize } = Arguments::parse();
+    match tokenize {
+        true => fieldmark_sandbox::run(&mut TokenizerRuntime, &options),
+        false => fieldmark_sandbox::run(&mut Onnx::default(), &options),
+    }
 }
 
 /// What ONNX Runtime answered, for the supervisor. `code` is used unless memory ran out or the caller is to

@@ -183,7 +183,7 @@ impl Model for OnnxModel {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::load::{Settings, session};
     use crate::warm_up::{self, field, number, product};
@@ -194,7 +194,7 @@ mod tests {
     use std::sync::OnceLock;
 
     /// One environment is all that a process may have.
-    fn environment() -> &'static Environment {
+    pub(crate) fn environment() -> &'static Environment {
         static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
         ENVIRONMENT.get_or_init(|| {
             let library = library::find(None, None).unwrap();

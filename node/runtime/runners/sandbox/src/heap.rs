@@ -9,7 +9,7 @@ const PIECE_BYTES_MAX: c_int = 32 << 20;
 /// Free memory that a fork keeps.
 const KEPT_BYTES_MAX: c_int = 1 << 30;
 
-/// Gives free memory back to the system, for the last time.
+/// Gives free memory back to the system, and keeps what is freed from now on.
 pub(crate) fn release() {
     // SAFETY: both settings are numbers, and free memory belongs to nobody.
     unsafe {

@@ -24,7 +24,7 @@ mod privileges;
 mod root;
 mod seccomp;
 
-use crate::{IsolationMode, Options, Reach};
+use crate::{IsolationMode, Options, Reach, stateless};
 use std::path::{Path, PathBuf};
 
 pub use drivers::ROCM_NODE;
@@ -157,7 +157,9 @@ impl<'a> Plan<'a> {
             level: options.isolation,
             outside: options.outside.as_deref(),
             drop_to: options.drop_to,
-            memory_bytes_max: options.memory_bytes_max,
+            memory_bytes_max: options
+                .memory_bytes_max
+                .saturating_add(stateless::headroom_bytes(options)),
             cpu_seconds_max: options.cpu_seconds_max,
             threads: options.threads,
             threads_max: Some(limits::threads_max(options.threads)),

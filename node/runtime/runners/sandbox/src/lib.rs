@@ -34,6 +34,7 @@ mod outputs;
 mod runtime;
 mod self_test;
 mod serve;
+mod stateless;
 
 #[doc(hidden)]
 pub mod decoders;

@@ -55,7 +55,7 @@ pub struct Options {
     /// Answer private records: with one thread, and each by a fork of this process.
     #[arg(long)]
     pub private: bool,
-    /// The graph was found stateless: run it without rewriting it, and expect many requests in each fork.
+    /// The graph was found stateless: run it without rewriting it, with zeroed memory and without subnormal numbers.
     #[arg(long)]
     pub stateless: bool,
     /// Where to compute: cpu, cuda:N, amd:N or intel:N.

@@ -4,6 +4,7 @@ use crate::arena::Arena;
 use crate::frame::{Channel, FrameError};
 use crate::{
     Device, Failure, FailureCode, Model, Options, Outputs, Runtime, clock, fork, heap, inputs, self_test,
+    stateless,
 };
 use fieldmark_proto::v1::runner_request::Request;
 use fieldmark_proto::v1::runner_response::Response;
@@ -34,13 +35,14 @@ pub(crate) fn serve(
     }))?;
     let mut model: Option<Box<dyn Model>> = None;
     let mut is_fork = false;
+    let mut headroom = stateless::withhold_headroom(options);
     while let Some(request) = channel.read()? {
         let response = match (request.request, &mut model) {
             (Some(Request::Shutdown(_)), _) => return Ok(()),
             (Some(Request::SelfTest(_)), _) if isolated => Response::SelfTested(RunnerSelfTested {
                 checks: self_test::run(options.device),
             }),
-            (Some(Request::Load(request)), None) => match load(&mut channel, runtime, &request) {
+            (Some(Request::Load(request)), None) => match load(&mut channel, runtime, &request, options) {
                 Ok((loaded, response)) => {
                     model = Some(loaded);
                     Response::Loaded(response)
@@ -72,6 +74,7 @@ pub(crate) fn serve(
                     }
                 };
                 channel.write(Response::Forks(RunnerForks {}))?;
+                drop(headroom.take());
                 heap::release();
                 let limit = channel.limit();
                 let Some(record) = fork::serve(channel.into_socket(), &filter)? else {
@@ -134,6 +137,7 @@ fn load(
     channel: &mut Channel,
     runtime: &mut dyn Runtime,
     request: &RunnerLoad,
+    options: &Options,
 ) -> Result<(Box<dyn Model>, RunnerLoaded), Failure> {
     let started = Instant::now();
     let mut artifact = channel.raw(request.artifact_bytes);
@@ -141,8 +145,12 @@ fn load(
     // Read to the end in any case, so that the supervisor is never left writing.
     io::copy(&mut artifact.by_ref(), &mut io::sink())
         .map_err(|error| Failure::new(FailureCode::Protocol, format!("receiving the artifact: {error}")))?;
+    let model = outcome?;
+    if options.stateless {
+        stateless::enter()?;
+    }
     let load_micros = micros(started.elapsed());
-    Ok((outcome?, RunnerLoaded { load_micros }))
+    Ok((model, RunnerLoaded { load_micros }))
 }
 
 fn out_of_order() -> Failure {

@@ -7,6 +7,7 @@
 //! isolated mode it sees a private text only in that record's fork.
 
 mod batches;
+mod standalone;
 #[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use tokenizers::utils::parallelism::set_parallelism;
 use tokenizers::{EncodeInput, Encoding, Tokenizer, TruncationParams};
 
 pub use batches::{Batch, Encoded, Matrix};
+pub use standalone::TokenizerRuntime;
 
 /// Most tokens of a text, unless the manifest or the tokenizer sets a limit.
 const TOKENS_MAX: usize = 512;

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use fieldmark_tensors::Tensor;
+use fieldmark_tensors::size_class::{BySize, request_size};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::LanguageRelease;
@@ -18,7 +19,7 @@ use crate::sample::sample;
 use crate::status::SharedStatus;
 use crate::{FailureCode, InferError, Limits, RunnerSpec, StartError, SupervisorConfig};
 
-/// Servers that try the sample.
+/// Servers that try the largest sample. Each smaller one gets one.
 const TRIALS: usize = 2;
 /// How often the processor time of a server is looked at; the kernel tells it in such steps.
 const LOOK: Duration = Duration::from_millis(10);
@@ -37,7 +38,7 @@ pub(crate) struct Origin<'a> {
 #[derive(Debug)]
 pub(crate) struct Fresh {
     prompt: Prompt,
-    pace: Pace,
+    paces: BySize<Pace>,
     /// Whether the pace is still being measured on the longest record.
     is_timed: bool,
 }
@@ -62,10 +63,10 @@ impl Fresh {
         let whole = limits.request_timeout;
         let mut fresh = Self {
             prompt: prompt.unwrap_or_default(),
-            pace: Pace {
+            paces: BySize::uniform(Pace {
                 processor: whole,
                 whole,
-            },
+            }),
             is_timed: spec.is_sample_longest,
         };
         let mut quickest = Quickest {
@@ -84,15 +85,32 @@ impl Fresh {
                 Trouble::Refused(_, why) | Trouble::Nonsense(why) => refused(format!("it failed on its sample input: {why}")),
                 Trouble::Broken => refused("the server exited on the sample input".to_owned()),
             })?;
-            quickest.processor = quickest.processor.min(processor);
-            quickest.whole = quickest.whole.min(took);
+            quickest = quickest.min(Quickest {
+                processor,
+                whole: took,
+            });
         }
-        let (pace, record_time) = Pace::after(quickest, 2 * LOOK, spec.record_room);
-        (fresh.pace, fresh.is_timed) = (pace, false);
+        fresh.time_classes(origin, quickest).await?;
+        Ok(fresh)
+    }
+
+    /// Fixes the time limits. No class gets more than the largest, and one whose sample fails joins the next.
+    async fn time_classes(&mut self, origin: Origin<'_>, largest: Quickest) -> Result<(), StartError> {
+        let mut times = BySize::uniform(largest);
+        for (class, sample) in &origin.spec.smaller_samples {
+            if let (Ok((_, processor)), whole) = self.ask(origin, sample).await? {
+                times
+                    .smaller
+                    .push((*class, largest.min(Quickest { processor, whole })));
+            }
+        }
+        let timed = times.map(|quickest| Pace::after(*quickest, 2 * LOOK, origin.spec.record_room));
+        self.paces = timed.map(|(pace, _)| *pace);
+        self.is_timed = false;
         origin
             .status
-            .update(|status| status.record_time = Some(record_time));
-        Ok(fresh)
+            .update(|status| status.record_time = Some(timed.map(|(_, time)| *time)));
+        Ok(())
     }
 
     /// The answer about one record.
@@ -125,8 +143,9 @@ impl Fresh {
         let _turn = TURN.lock().await;
         let started = Instant::now();
         let process = origin.start(Template::None).await?;
-        let left = self.pace.whole.saturating_sub(started.elapsed());
-        let outcome = timeout(left, process.busy(self.watched(origin, &process, inputs))).await;
+        let pace = *self.paces.get(request_size(inputs));
+        let left = pace.whole.saturating_sub(started.elapsed());
+        let outcome = timeout(left, process.busy(self.watched(origin, &process, inputs, pace))).await;
         process.end().await;
         origin
             .status
@@ -135,20 +154,20 @@ impl Fresh {
     }
 
     /// Asks until the processor time is used up.
-    async fn watched(&self, origin: Origin<'_>, process: &Process, inputs: &[Tensor]) -> Outcome {
+    async fn watched(&self, origin: Origin<'_>, process: &Process, inputs: &[Tensor], pace: Pace) -> Outcome {
         let asking = Asking {
             server: &process.serving().ok_or(Trouble::Broken)?.server,
             admission: None,
             prompt: &self.prompt,
             release: origin.release,
             output: origin.spec.output(),
-            time_max: self.pace.whole,
+            time_max: pace.whole,
             is_timed: self.is_timed,
             // The numbers of tokens of private records are told to nobody.
             status: &SharedStatus::new(crate::RunnerStatus::default()),
         };
         let spent = || match process.pid().and_then(sample) {
-            Some(sample) if sample.cpu <= self.pace.processor => Ok(sample.cpu),
+            Some(sample) if sample.cpu <= pace.processor => Ok(sample.cpu),
             Some(_) => Err(Trouble::TimedOut),
             None => Err(Trouble::Broken),
         };

@@ -62,10 +62,17 @@ impl Generator {
         }
     }
 
-    /// Prepares it for private records, and makes `sample` the request on which it is timed.
-    pub(super) fn make_private(&mut self, sample: &mut Vec<Tensor>) {
+    /// Prepares it for private records, and makes the samples the requests on which it is timed.
+    pub(super) fn make_private(&mut self, sample: &mut Vec<Tensor>, smaller: &mut [(u32, Vec<Tensor>)]) {
         self.tokens_max = self.private_tokens_max;
         sample.push(self.order("trial"));
+        for (class, sample) in smaller {
+            let shorter = Self {
+                trial_tokens: self.trial_tokens.min(*class),
+                ..self.clone()
+            };
+            sample.push(shorter.order("trial"));
+        }
     }
 
     /// The input that tells the adapter what to do with the texts.

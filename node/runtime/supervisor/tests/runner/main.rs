@@ -11,6 +11,7 @@ mod failures;
 mod onnx;
 mod private;
 mod shared;
+mod stateless;
 mod training;
 
 use fieldmark_supervisor::{

@@ -12,7 +12,7 @@ pub(crate) fn field(number: u8, content: &[u8]) -> Vec<u8> {
 }
 
 /// `y = x · x` of FP32 matrices of any size. Elements beyond `graph` are added to the graph.
-fn product(more: &[u8]) -> Vec<u8> {
+pub(crate) fn product(more: &[u8]) -> Vec<u8> {
     let value = |name: &[u8]| {
         let free = field(1, &field(2, b"n"));
         let tensor = field(1, &[vec![8, 1], field(2, &free.repeat(2))].concat());

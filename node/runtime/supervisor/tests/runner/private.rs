@@ -88,12 +88,17 @@ async fn models_of_all_kinds_answer_the_same_alone_and_after_a_thousand_others()
     let onnx = load(&config, &random, row(1.0)).await.unwrap();
     compare(&onnx, "ONNX", 1000, row).await;
     let predict = "seen = []\n\ndef predict(model, inputs):\n    seen.append(1)\n    return [x + len(seen) for x in inputs['x'].tolist()]\n";
-    let python = python(folder.path(), predict);
+    let python = python(folder.path(), predict, x(&[1.0]), Vec::new());
     compare(&python.await, "Python", 1000, |value| x(&[value])).await;
 }
 
 /// A release in Python, for private records.
-async fn python(folder: &Path, predict: &str) -> Runner {
+async fn python(
+    folder: &Path,
+    predict: &str,
+    sample: Vec<Tensor>,
+    smaller: Vec<(u32, Vec<Tensor>)>,
+) -> Runner {
     let package = folder.join("package");
     std::fs::create_dir_all(&package).unwrap();
     std::fs::write(package.join("predict.py"), predict).unwrap();
@@ -107,8 +112,25 @@ async fn python(folder: &Path, predict: &str) -> Runner {
         environment: None,
         interpreter: String::from_utf8(found.stdout).unwrap().trim().into(),
     };
-    let spec = RunnerSpec::python(NAME, release).inputs(["x"]).outputs(["y"]);
-    Runner::start(&config(), private(spec, x(&[1.0]))).await.unwrap()
+    let mut spec = RunnerSpec::python(NAME, release).inputs(["x"]).outputs(["y"]);
+    spec.smaller_samples = smaller;
+    Runner::start(&config(), private(spec, sample)).await.unwrap()
+}
+
+#[tokio::test]
+#[ignore = "slow: computes for seconds"]
+async fn a_text_gets_the_time_limit_of_its_size_class() {
+    let predict = "def predict(model, inputs):\n    text = str(list(inputs['x']))\n    assert 'fail' not in text\n    \
+        return [float(sum(range(40_000_000 * ('slow' in text))))]\n";
+    let text = |word: &str, bytes: usize| vec![Tensor::texts("x", [1], [format!("{word:bytes$}")])];
+    let folder = tempfile::tempdir().unwrap();
+    let smaller = vec![(16, text("fast", 24)), (24, text("fail", 40))];
+    let runner = python(folder.path(), predict, text("slow", 100), smaller).await;
+    let times = runner.status().record_time.unwrap();
+    assert!(matches!(times.smaller[..], [(16, _)]), "{times:?}");
+    runner.infer(text("slow", 24)).await.unwrap_err();
+    runner.infer(text("slow", 25)).await.unwrap();
+    runner.infer(text("fast", 4)).await.unwrap();
 }
 
 #[tokio::test]
@@ -137,7 +159,7 @@ async fn a_crash_and_an_endless_loop_cost_the_record_that_causes_them_and_no_rel
         assert_eq!(answer(&runner_of_divisions, &x(&[2.0])).await, [2.0]);
     }
     assert_eq!((runner.status().pid, runner.status().restarts), (pid, 0));
-    assert!(runner.status().record_time.unwrap() < Duration::from_secs(1));
+    assert!(runner.status().record_time.unwrap().highest() < Duration::from_secs(1));
 }
 
 #[tokio::test]
