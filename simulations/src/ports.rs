@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use fieldmark_fl::schema::{RecordOutcome, Schema, SchemaParams};
 use fieldmark_fl::synthetic;
 use fieldmark_node_core::aggregation::jobs::Shape;
-use fieldmark_node_core::compute::{self, Job, JobResult, ModelJob, ShareJob};
-use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::compute::{self, Job, JobResult, Measured, ModelJob, ShareJob};
+use fieldmark_node_core::io::{Dataset, WorkPlan, Workload};
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
@@ -34,6 +34,12 @@ pub(crate) struct Noise {
 
 /// What an evaluation is planned to take, in milliseconds: some take longer.
 const WORK_MS: u64 = 200;
+/// The same in a task that plans by size.
+const SIZED_PLAN: WorkPlan = WorkPlan {
+    worst_ms: 35_000,
+    variable_ms: 34_900,
+    unit_ms: 10,
+};
 
 /// What was really measured and drawn.
 #[derive(Debug, Clone, Default)]
@@ -129,7 +135,10 @@ impl Ports {
     /// Does a job that is not [`Job::Fetch`] and notes what the checkers want to know.
     pub(crate) fn run(&mut self, host: HostId, identity: PublicKey, job: &Job) -> Option<JobResult> {
         match job {
-            Job::Model(ModelJob::Trial { .. }) => Some(JobResult::Tried(Ok(WORK_MS))),
+            Job::Model(ModelJob::Trial { statistics, .. }) if statistics.extra.plans_by_size => {
+                Some(JobResult::Tried(Ok(SIZED_PLAN)))
+            }
+            Job::Model(ModelJob::Trial { .. }) => Some(JobResult::Tried(Ok(WORK_MS.into()))),
             Job::Model(ModelJob::Evaluate {
                 batch,
                 schema,
@@ -137,7 +146,18 @@ impl Ports {
                 ..
             }) => {
                 let measured = self.evaluate((host, identity), *batch, schema, *is_held_out);
-                Some(JobResult::Evaluated(measured))
+                let workload = Some(Workload {
+                    plan: SIZED_PLAN,
+                    used_ms: WORK_MS,
+                });
+                Some(match measured {
+                    Ok(values) => JobResult::Measured(Measured {
+                        values,
+                        counts: None,
+                        workload,
+                    }),
+                    failed => JobResult::Evaluated(failed),
+                })
             }
             Job::Model(ModelJob::Learn { batch, lesson, .. }) => {
                 Some(JobResult::Evaluated(self.learn(host, identity, *batch, lesson)))

@@ -195,6 +195,8 @@ pub struct ChallengePlan {
     pub replicate_groups: u64,
     /// Whether each report is released by itself. It needs at most 40 companies, and no replicate groups. Default false.
     pub per_site: bool,
+    /// Whether companies pay for a noisy send time, with a worst case of 35 seconds. Not for campaigns. Default false.
+    pub plans_by_size: bool,
     /// How long reports are taken: 5 s to an hour. Default 16 s.
     pub window_ms: u64,
     /// Statistics for paired intervals. Default true.
@@ -222,6 +224,7 @@ impl Default for ChallengePlan {
             min_batch: 4,
             replicate_groups: 1,
             per_site: false,
+            plans_by_size: false,
             window_ms: 16_000,
             paired: true,
             calibration: true,

@@ -275,7 +275,13 @@ fn charge(
         .map_or_else(|| "an unknown task".to_owned(), task_name);
     let is_free = charge.rho.units() == 0;
     let is_covered = contribution.as_ref().is_some_and(|one| one.covered.is_some());
+    let is_time = contribution
+        .as_ref()
+        .is_some_and(|one| *id != contributor::charge_id(one.batch()));
     let what = match is_free {
+        _ if is_time => {
+            format!("{verb} for the noisy send time of {name}, within that task's epsilon and without refund")
+        }
         true if is_covered => format!(
             "no {} for {name}, which the campaign's rounds paid for",
             action.name()

@@ -1,7 +1,6 @@
 //! Heavy work that leaves the machines and comes back as an input. Pure jobs are one function that
 //! node and simulator both call; those marked as ports the shell provides.
 
-use fieldmark_api::challenges::LocalCounts;
 use fieldmark_protocol::release::Release;
 
 pub use crate::aggregation::jobs::ShareJob;
@@ -10,7 +9,8 @@ use crate::kernel::output::AnyJob;
 use crate::registry::blobs::FetchFailure;
 pub use crate::registry::blobs::FetchJob;
 pub use crate::replication::admission::FetchProof;
-pub use crate::series::jobs::ModelJob;
+use crate::series::contributor::WorkPlan;
+pub use crate::series::jobs::{Measured, ModelJob};
 use crate::subscriptions::{Post, Unsent};
 
 /// Work for a shell.
@@ -47,11 +47,11 @@ impl Job {
 pub enum JobResult {
     /// How long the work on a dataset takes at most, in milliseconds and whatever its records hold, or why these models
     /// cannot be evaluated.
-    Tried(Result<u64, String>),
+    Tried(Result<WorkPlan, String>),
     /// The measurement's values, or why they are missing. Those of gradients are signed numbers with the same bits.
     Evaluated(Result<Vec<u64>, String>),
-    /// The values of statistics, with the failures behind them.
-    Counted(Vec<u64>, LocalCounts),
+    /// The values, with the failures and the workload behind them.
+    Measured(Measured),
     /// Why the charged version of the dataset can no longer be read. No record or model can cause that.
     DataLost(String),
     /// The release that a campaign ended in, or why there is none.

@@ -22,6 +22,7 @@ pub use crate::privacy::datasets::DatasetSketch;
 pub use crate::registry::RegistryCommand;
 pub use crate::registry::lifecycle::phase_name;
 pub use crate::series::SeriesCommand;
+pub use crate::series::contributor::{WorkPlan, Workload};
 pub use crate::served::ServedCommand;
 pub use crate::subscriptions::NewsCommand;
 

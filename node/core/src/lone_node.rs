@@ -231,3 +231,20 @@ fn certify(store: &mut MemoryStore, (identity, node, hpke): &SeatKeys) {
         store.commit(&batch).unwrap();
     }
 }
+
+/// A plan for which a noisy send time is worth its cost.
+pub(crate) const SIZED_PLAN: crate::io::WorkPlan = crate::io::WorkPlan {
+    worst_ms: 40_000,
+    variable_ms: 39_000,
+    unit_ms: 50,
+};
+
+/// Makes a task reserve a part of ε = 2 for its send time.
+pub(crate) fn plan_by_size(task: &mut fieldmark_protocol::task::Task) {
+    use crate::aggregation::params;
+    task.version = fieldmark_protocol::task::SIZE_VERSION;
+    task.statistics.extra.plans_by_size = true;
+    let schema = fieldmark_fl::schema::Schema::new(&params::schema_params(task)).unwrap();
+    let l2_squared = params::sensitivity_squared(task, &schema);
+    task.privacy = params::promise_for(&task.statistics.extra, (2.0, 1e-6), l2_squared).unwrap();
+}

@@ -422,11 +422,11 @@ impl Machines {
             }
             (Work::Evaluate(batch), JobResult::Evaluated(result)) => {
                 self.contributor
-                    .evaluated(ctx, &mut self.blobs, batch, (result, None))
+                    .evaluated(ctx, &mut self.blobs, batch, result.map(Into::into))
             }
-            (Work::Evaluate(batch), JobResult::Counted(values, counts)) => {
+            (Work::Evaluate(batch), JobResult::Measured(measured)) => {
                 self.contributor
-                    .evaluated(ctx, &mut self.blobs, batch, (Ok(values), Some(counts)))
+                    .evaluated(ctx, &mut self.blobs, batch, Ok(measured))
             }
             (Work::Evaluate(batch), JobResult::DataLost(why)) => self.contributor.lost_data(ctx, batch, &why),
             (Work::Shard(metadata), JobResult::Sharded(result)) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fieldmark_blobs::BlobEndpoint;
-use fieldmark_node_core::compute::{FetchJob, Job, JobResult, ModelJob};
+use fieldmark_node_core::compute::{FetchJob, Job, JobResult, Measured, ModelJob};
 use fieldmark_node_core::io::{Event, Input, JobId, Output};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::registry::blobs::Provider;
@@ -238,24 +238,39 @@ async fn measure(
     handle: &NodeHandle,
     slots: &Slots,
 ) -> Option<JobResult> {
+    let mut is_first_try = true;
     loop {
         let slot = slots.ports.acquire().await.ok()?;
-        let result = match job {
-            Job::Model(ModelJob::Learn {
-                statistics, lesson, ..
-            }) => private_eval::learn(handle, (batch, dataset), statistics, lesson)
-                .await
-                .map(|values| JobResult::Evaluated(Ok(values))),
-            Job::Model(ModelJob::Evaluate { .. }) => private_eval::measure(handle, batch, dataset)
-                .await
-                .map(|(values, counts)| JobResult::Counted(values, counts)),
-            _ => return None,
-        };
+        let result =
+            match job {
+                Job::Model(ModelJob::Learn {
+                    statistics, lesson, ..
+                }) => private_eval::learn(handle, (batch, dataset), statistics, lesson)
+                    .await
+                    .map(|(values, workload)| Measured {
+                        values,
+                        counts: None,
+                        workload,
+                    }),
+                Job::Model(ModelJob::Evaluate { .. }) => private_eval::measure(handle, batch, dataset)
+                    .await
+                    .map(|(values, counts, workload)| Measured {
+                        values,
+                        counts: Some(counts),
+                        workload,
+                    }),
+                _ => return None,
+            };
         drop(slot);
         let error = match result {
-            Ok(result) => return Some(result),
+            Ok(mut measured) => {
+                // The workload does not account for the time of earlier tries.
+                measured.workload = measured.workload.filter(|_| is_first_try);
+                return Some(JobResult::Measured(measured));
+            }
             Err(error) => error,
         };
+        is_first_try = false;
         let is_repaired = match Box::pin(availability::recover(handle, dataset, &error)).await {
             Ok(is_repaired) => is_repaired,
             Err(lost) => {

@@ -1,5 +1,6 @@
 //! A property test of the default path of a feedback series, from the join to the upload: for neighbouring datasets and logs of one
-//! declared size, whether and when a report leaves is the same, and its sums differ by at most the sensitivity.
+//! declared size, whether and when a report leaves is the same, and its sums differ by at most the sensitivity. If the task plans by size,
+//! the time follows from the noise and a workload that differs by at most its own sensitivity.
 
 mod company;
 
@@ -10,7 +11,7 @@ use proptest::collection::vec;
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 
-use self::company::{Company, SERIES, Upload};
+use self::company::{Company, SERIES, UNIT_MS, Upload, VARIABLE_MS};
 use super::contained::FAULTY_LABEL;
 use crate::datasets::model_inputs;
 use crate::http::testing;
@@ -193,14 +194,46 @@ async fn report(company: &Company, route: Route, rows: &[Row]) -> Result<Upload,
     Box::pin(company.upload()).await
 }
 
+/// Checks the send times of two neighbours.
+fn check_times(without: &Upload, with: &Upload, case: &str) {
+    assert_eq!(
+        (without.from_ms, without.plan, &without.declared),
+        (with.from_ms, with.plan, &with.declared),
+        "{case}"
+    );
+    let Some((one, other)) = without.used_ms.zip(with.used_ms) else {
+        return assert_eq!(without.times_ms, with.times_ms, "{case}");
+    };
+    assert!(
+        one > 0 && one.abs_diff(other) <= UNIT_MS,
+        "{one} and {other}: {case}"
+    );
+    for (upload, used_ms) in [(without, one), (with, other)] {
+        let [planned_ms, left_ms] = upload.times_ms;
+        let work_ms = upload.plan.worst_ms - VARIABLE_MS + used_ms;
+        // The margin is 86Δ, and σ is 7.5Δ.
+        let extra = (planned_ms - upload.from_ms - work_ms) / UNIT_MS;
+        assert!(
+            (30..150).contains(&extra) && left_ms >= planned_ms,
+            "{upload:?}: {case}"
+        );
+    }
+}
+
 /// Compares random rows with their neighbours. 12 rows fill a report, and 40 are sampled.
 async fn check(route: Route, (slices, rate): (&[&str], f64), counts: &[usize], units: &[Unit]) {
-    let (company, mut runner) = (Box::pin(Company::new(slices, rate)).await, TestRunner::default());
+    let company = Box::pin(Company::new(slices, rate, false)).await;
+    Box::pin(compare(company, route, counts, units)).await;
+}
+
+async fn compare(company: Company, route: Route, counts: &[usize], units: &[Unit]) {
+    let mut runner = TestRunner::default();
+    let slices = company.window().task.statistics.slices;
     let sensitivity = i128::from(company.window().task.privacy.l2_squared);
     for count in counts {
         let rows = rows(*count, &mut runner);
         let without = Box::pin(report(&company, route, &rows)).await;
-        if slices.contains(&"field") {
+        if slices.iter().any(|slice| slice == "field") {
             let sums = without.as_ref().map(|upload| &upload.sums);
             assert!(sums.is_ok_and(|sums| sums[0] > 0), "{without:?} of {rows:?}");
         }
@@ -209,11 +242,7 @@ async fn check(route: Route, (slices, rate): (&[&str], f64), counts: &[usize], u
             let (Ok(without), Ok(with)) = (&without, &with) else {
                 panic!("{unit:?}: {without:?} without it, {with:?} with it, of {rows:?}")
             };
-            assert_eq!(
-                (without.times_ms, &without.declared),
-                (with.times_ms, &with.declared),
-                "{unit:?} of {rows:?}"
-            );
+            check_times(without, with, &format!("{unit:?} of {rows:?}"));
             let moved: i128 = (without.sums.iter().zip(&with.sums))
                 .map(|(one, other)| (one - other).pow(2))
                 .sum();
@@ -236,6 +265,19 @@ async fn one_row_of_a_dataset_changes_only_its_own_term() {
     Box::pin(check(Route::Rows, FIELD, &[12], &units)).await;
     Box::pin(check(Route::Rows, FIELD, &[40, 40, 40], &[Unit::First])).await;
     Box::pin(check(Route::Rows, RARE, &[12], &[Unit::RareSlice])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs a model on a dozen nodes"]
+async fn one_unit_moves_the_workload_behind_a_noisy_send_time_by_at_most_its_sensitivity() {
+    for (route, unit) in [
+        (Route::Rows, Unit::First),
+        (Route::Persons, Unit::HeavyPerson),
+        (Route::Log, Unit::HeavyPerson),
+    ] {
+        let company = Box::pin(Company::new(FIELD.0, FIELD.1, true)).await;
+        Box::pin(compare(company, route, &[6], &[unit, Unit::Fault])).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,8 @@ use fieldmark_fl::budget::{Charge, ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::batch::{self, BatchView, Ending, Phase};
 use fieldmark_node_core::aggregation::params;
-use fieldmark_node_core::series::contributor::{Contribution, State, charge_id, contributions};
+use fieldmark_node_core::privacy::budgets;
+use fieldmark_node_core::series::contributor::{Contribution, State, charge_id, contributions, kept};
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
 
@@ -22,7 +23,8 @@ pub(super) fn are_kept(evidence: &Evidence, task: &Task, view: &BatchView) -> Re
     for company in evidence.with(|role| matches!(role, Role::Company(_))) {
         let identity = company.participant.identity();
         let reported = evidence.reported.contains(&(view.batch, identity));
-        let found = company_violations(company, view, cost, (reported, spent), batches)?;
+        let mut found = company_violations(company, view, cost, (reported, spent), batches)?;
+        found.extend(time_violation(company, task, view)?);
         violations.extend(
             found
                 .into_iter()
@@ -30,6 +32,25 @@ pub(super) fn are_kept(evidence: &Evidence, task: &Task, view: &BatchView) -> Re
         );
     }
     Ok(violations)
+}
+
+/// A company that has planned a report by size has paid for its send time, whatever became of the batch.
+fn time_violation(company: &Witness, task: &Task, view: &BatchView) -> Result<Option<String>, StoreError> {
+    let Some(own) = kept(&company.store, view.batch)? else {
+        return Ok(None);
+    };
+    let is_due = task.statistics.extra.plans_by_size && own.schedule.leaves_at_ms > 0;
+    let expected = is_due.then(|| Charge {
+        rho: params::time_cost(task),
+        state: ChargeState::Committed,
+    });
+    let found = match own.time_charge {
+        Some(id) => {
+            budgets::filter(&company.store, &own.source)?.and_then(|filter| filter.charge(id.as_bytes()))
+        }
+        None => None,
+    };
+    Ok((found != expected).then(|| format!("its send time is charged {found:?} instead of {expected:?}")))
 }
 
 /// Whether somebody can know the sum. Adversaries pool their shares, so the honest ones are what keeps it; where no
@@ -53,6 +74,8 @@ fn company_violations(
     batches: usize,
 ) -> Result<Violations, StoreError> {
     let mut violations = Violations::new();
+    let own = contributions(&company.store)?;
+    let times = own.iter().filter(|own| own.time_charge.is_some()).count();
     let mut filters = 0;
     let mut charge = None;
     for (_, bytes) in company.store.scan_all(Column::Budgets, &[])? {
@@ -60,7 +83,7 @@ fn company_violations(
         match Filter::decode(&bytes) {
             Ok(filter) => {
                 charge = filter.charge(&charge_id(view.batch));
-                if filter.spent() > filter.limit() || filter.charges().count() > batches {
+                if filter.spent() > filter.limit() || filter.charges().count() > batches + times {
                     violations.push(format!("more was charged than {batches} batches"));
                 }
             }
@@ -70,9 +93,7 @@ fn company_violations(
     if filters != 1 {
         violations.push(format!("it has {filters} budgets and one data source"));
     }
-    let contribution = contributions(&company.store)?
-        .into_iter()
-        .find(|c| c.task == view.batch.task);
+    let contribution = own.into_iter().find(|c| c.task == view.batch.task);
     violations.extend(charge_violation(
         contribution.as_ref(),
         charge,

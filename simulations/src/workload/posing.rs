@@ -95,6 +95,7 @@ impl Workload {
             min_batch: narrow(plan.min_batch),
             replicate_groups: narrow(plan.replicate_groups),
             per_site: plan.per_site,
+            plans_by_size: plan.plans_by_size.then_some(true),
             reports_expected: match plan.per_site && plan.eligibility != EligibilityPlan::List {
                 true => narrow(companies.clone().count() as u64 + SPARE_SITES),
                 false => 0,

@@ -2,7 +2,7 @@
 //! secrets.
 
 use fieldmark_ledger::tasks;
-use fieldmark_node_core::compute::{Job, JobResult, ModelJob};
+use fieldmark_node_core::compute::{Job, JobResult, Measured, ModelJob};
 use fieldmark_node_core::io::{Input, Output};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::RPC_BYTES_MAX;
@@ -72,7 +72,7 @@ impl World {
         }
         if let (
             Job::Model(ModelJob::Evaluate { .. }) | Job::Model(ModelJob::Learn { .. }),
-            JobResult::Evaluated(Ok(values)),
+            JobResult::Evaluated(Ok(values)) | JobResult::Measured(Measured { values, .. }),
         ) = (job, &result)
         {
             let whose = self.host(at).participant.identity();

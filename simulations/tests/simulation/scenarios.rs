@@ -129,3 +129,8 @@ fn a_challenge_that_collects_every_statistic_is_released() {
         assert_eq!(report.outcome, "released");
     }
 }
+
+#[test]
+fn noisy_send_times_stay_charged_through_crashes() {
+    pass("send-time", 1..=2);
+}

@@ -67,6 +67,9 @@ struct Admission {
     terms: Terms,
     /// Charges in the population's filter.
     charges: Vec<ContentHash>,
+    /// The one of them that pays for a noisy send time, and outlasts a refund.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    time_charge: Option<ContentHash>,
     /// Instead of charges: a source that has joined the population, and the factor on its spending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     carried: Option<(String, u64)>,
@@ -269,6 +272,14 @@ impl Population {
         Ok(())
     }
 
+    /// Makes the persons of an admission pay for a noisy send time. [`Self::pay`] must follow, which checks their hold.
+    pub(crate) fn add_time_charge(&mut self, number: u32, id: ContentHash) {
+        if let Some(admission) = self.ledger.admissions.get_mut(number as usize) {
+            admission.charges.push(id);
+            admission.time_charge = Some(id);
+        }
+    }
+
     /// The sum of the charges of a series.
     pub(crate) fn charged(&self, series: &ContentHash) -> Rho {
         let own = self
@@ -349,18 +360,25 @@ impl Population {
         }
     }
 
+    /// Whether an admission has neither lapsed nor been refunded.
+    fn is_in_force(&self, admission: &Admission) -> bool {
+        let time = admission
+            .time_charge
+            .and_then(|id| self.filter.charge(id.as_bytes()));
+        self.cost(admission) > time.map_or(Rho::ZERO, |charge| charge.rho)
+    }
+
     /// What the latest task cost a person.
     pub(super) fn latest_cost(&self) -> Rho {
-        let tasks = self
+        let mut tasks = self
             .ledger
             .admissions
             .iter()
             .rev()
             .filter(|admission| admission.carried.is_none());
         tasks
-            .map(|admission| self.cost(admission))
-            .find(|cost| *cost > Rho::ZERO)
-            .unwrap_or(Rho::ZERO)
+            .find(|admission| self.is_in_force(admission))
+            .map_or(Rho::ZERO, |admission| self.cost(admission))
     }
 
     /// What each admission costs in the period of a time. Later periods count too, in case the clock was ahead.
@@ -384,14 +402,13 @@ impl Population {
     /// It does not exist, has lapsed or was refunded.
     pub fn gate(&self, number: u32) -> Result<Gate, CommandError> {
         let found = self.ledger.admissions.get(number as usize);
-        let Some(own) = found.filter(|own| self.cost(own) > Rho::ZERO) else {
+        let Some(own) = found.filter(|own| self.is_in_force(own)) else {
             return Err(CommandError::new(
                 "conflict",
                 "the hold on the persons' budgets has lapsed; join again",
             ));
         };
-        let is_window =
-            |other: &Admission| other.terms.series == own.terms.series && self.cost(other) > Rho::ZERO;
+        let is_window = |other: &Admission| other.terms.series == own.terms.series && self.is_in_force(other);
         Ok(Gate {
             population: self.name.clone(),
             number,
@@ -420,6 +437,7 @@ impl Admission {
         Self {
             terms,
             charges: Vec::new(),
+            time_charge: None,
             carried: None,
             is_everyones: false,
         }

@@ -2,7 +2,8 @@
 //!
 //! Order: the models pass their public samples, the budget is reserved, then the first record is read. The
 //! report is durable before it is uploaded, and leaves at a time that was fixed with the charge
-//! ([`Schedule`]). A charge is given back only for the aborts that [`refund`] asks for, or if the report never left.
+//! ([`Schedule`]), or at a noisy earlier one ([`send_time`]).
+//! A charge is given back only for the aborts that [`refund`] asks for, or if the report never left.
 //! A crash at any point repeats work, never a charge. In trusted mode the records are scored before the node is asked, and their
 //! sums are stored in the same write as the charge.
 
@@ -16,7 +17,9 @@ pub mod persons;
 mod preview;
 mod refund;
 mod schedule;
+mod send_time;
 mod settle;
+mod time_charge;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +65,9 @@ pub(crate) use preview::preview;
 pub(super) use preview::price_of;
 pub use preview::{Preview, Price, prices};
 pub use schedule::{Schedule, available_ms, free_at};
+pub use send_time::{WorkPlan, Workload};
+pub(super) use time_charge::TimeCharge;
+pub use time_charge::with_time;
 
 use inclusion::Asking;
 
@@ -179,6 +185,9 @@ pub struct Contribution {
     /// The part of a comparison's cost that the charges of its campaign's rounds cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub covered: Option<Rho>,
+    /// The charge for a noisy send time, of this or an earlier attempt. A window gets at most one such time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_charge: Option<ContentHash>,
     /// The dataset as it was charged, until the report has reached the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub charged_data: Option<Box<Dataset>>,
@@ -208,6 +217,7 @@ impl Contribution {
             is_per_person: false,
             is_sampled: false,
             split: None,
+            time_charge: None,
             covered: None,
             charged_data: None,
             admission: None,
@@ -388,6 +398,8 @@ pub(crate) struct Contributor {
     upload_at: BTreeMap<BatchId, u64>,
     /// How often the leader of a report that is due was not connected.
     unreached: BTreeMap<BatchId, u32>,
+    /// The send times that are paid for and not yet drawn.
+    undrawn: BTreeMap<BatchId, send_time::NoisyTime>,
     asking: Asking,
 }
 
@@ -476,6 +488,7 @@ impl Contributor {
             is_per_person: payer.is_per_person,
             is_sampled: payer.is_sampled,
             split: payer.split,
+            time_charge: kept(&ctx.view, batch)?.and_then(|earlier| earlier.time_charge),
             covered: None,
             charged_data: None,
             admission: None,
@@ -513,6 +526,7 @@ impl Contributor {
             self.active.remove(&batch);
             self.upload_at.remove(&batch);
             self.unreached.remove(&batch);
+            self.undrawn.remove(&batch);
             self.asking.forget(&batch);
             // Its planned time is free for the next task.
             ctx.cancel(|work| match work {

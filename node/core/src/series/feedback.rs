@@ -199,7 +199,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
     let price = contributor::price_of(
         &stand_in.source,
         (&filter, period),
-        or_refuse!(contributor::cost(&view, false)),
+        contributor::with_time(&view, or_refuse!(contributor::cost(&view, false))),
     );
     Ok(Ok(Reply::of((enrolment, opens_at_ms, price))))
 }
@@ -287,7 +287,7 @@ fn joinable(ctx: &Context<'_>, view: &TaskView, consent: &Consent, filter: &Filt
     }
     let cost = filter.cost_under(
         params::relation(&view.task),
-        or_refuse!(contributor::cost(view, false)),
+        contributor::with_time(view, or_refuse!(contributor::cost(view, false))),
     );
     if cost.is_ok_and(|cost| cost <= filter.limit()) {
         return Ok(Ok(()));

@@ -1,5 +1,6 @@
 //! The jobs that run models, which a shell provides.
 
+use fieldmark_api::challenges::LocalCounts;
 use fieldmark_fl::schema::SchemaParams;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
@@ -8,6 +9,7 @@ use fieldmark_protocol::task::{Extra, Statistics};
 use crate::kernel::output::Computation;
 use crate::privacy::datasets::Pinned;
 use crate::series::campaigns::{Finished, Lesson};
+use crate::series::contributor::Workload;
 
 /// Work with models and datasets.
 #[derive(Debug, Clone)]
@@ -51,3 +53,24 @@ pub enum ModelJob {
 }
 
 impl Computation for ModelJob {}
+
+/// The result of running models on a dataset. All of it is private.
+#[derive(Debug, Clone)]
+pub struct Measured {
+    /// The values of statistics or gradients.
+    pub values: Vec<u64>,
+    /// The failures behind statistics.
+    pub counts: Option<LocalCounts>,
+    /// Without it, the report waits for the worst case.
+    pub workload: Option<Workload>,
+}
+
+impl From<Vec<u64>> for Measured {
+    fn from(values: Vec<u64>) -> Self {
+        Self {
+            values,
+            counts: None,
+            workload: None,
+        }
+    }
+}

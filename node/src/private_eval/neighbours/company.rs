@@ -10,9 +10,9 @@ use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node_core::aggregation::params;
-use fieldmark_node_core::compute::{self, Job, JobResult, ModelJob};
+use fieldmark_node_core::compute::{self, Job, JobResult, Measured, ModelJob};
 use fieldmark_node_core::driver::Driver;
-use fieldmark_node_core::io::{Input, Output, SeriesCommand};
+use fieldmark_node_core::io::{Input, Output, SeriesCommand, WorkPlan, Workload};
 use fieldmark_node_core::kernel::rpc;
 use fieldmark_node_core::series::contributor;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
@@ -39,17 +39,27 @@ const MANIFEST: &str = "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'onnx'
     [[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, 1]\n[[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\n";
 /// Stands for the time that the trial measures on generated records, which differs between any two runs.
 const MODEL_MS: u64 = 5_000;
+/// Stand for Δ and the variable time of a task that plans by size. The real workload is scaled by the ratio of the two Δ.
+pub(super) const UNIT_MS: u64 = 100;
+pub(super) const VARIABLE_MS: u64 = 100_000;
 /// Longer than any report of these tests waits.
 const WAIT_SECONDS: u64 = 300;
 
 /// What others could observe of a report, and its sums before the noise.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct Upload {
     /// When it was planned to leave, and when it left.
     pub(super) times_ms: [u64; 2],
     /// All that the trial knew of the data, from which it planned the models' time.
     pub(super) declared: Option<Declared>,
     pub(super) sums: Vec<i128>,
+    /// When its work began, and its plan.
+    pub(super) from_ms: u64,
+    pub(super) plan: WorkPlan,
+    /// The workload before the noise, if the task plans by size.
+    pub(super) used_ms: Option<u64>,
+    /// The plan that the trial measured.
+    measured: WorkPlan,
 }
 
 struct Core {
@@ -99,7 +109,7 @@ fn aggregator(seed: u8) -> [SecretKey; 2] {
 
 impl Company {
     /// One that knows a default series on a classifier of one number, with these slices and this sampling rate.
-    pub(super) async fn new(slices: &[&str], rate: f64) -> Self {
+    pub(super) async fn new(slices: &[&str], rate: f64, plans_by_size: bool) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut home = Home::create(&folder.path().join("home"), InitOptions::default()).unwrap();
         let (mut store, mut committee) = (home.open_ledger().unwrap(), Vec::new());
@@ -136,7 +146,7 @@ impl Company {
         let slices = String::from_iter(slices.iter().map(|name| format!("[[slice]]\nname = '{name}'\n")));
         let file = format!(
             "name = '{SERIES}'\nmodels = ['m']\ncommittee = ['{}', '{}']\nepsilon = 2.0\ndelta = 1e-6\nrecords_max = 12\nmin_batch = 2\n\
-             window_seconds = 86400\nconditions = true\n[feedback]\nperiod_seconds = 604800\nwindows = 52\nrate = {rate:?}\n\
+             window_seconds = 86400\nconditions = true\nplans_by_size = {plans_by_size}\n[feedback]\nperiod_seconds = 604800\nwindows = 52\nrate = {rate:?}\n\
              follow_releases = true\nscore_logs = true\nhistory = true\n{slices}",
             committee[0], committee[1]
         );
@@ -205,7 +215,8 @@ impl Company {
 
     /// Passes time and does the node's jobs, until its report leaves. The error says where it is if it does not.
     pub(super) async fn upload(&self) -> Result<Upload, String> {
-        let (view, mut declared, mut sums) = (self.window(), None, Vec::new());
+        let view = self.window();
+        let mut upload = Upload::default();
         for _ in 0..WAIT_SECONDS {
             lock(&self.core).now += 1_000;
             lock(&self.core).step(&self.node, Input::Timer);
@@ -217,7 +228,7 @@ impl Company {
                     Some(_) => continue,
                 };
                 let result = match &*work {
-                    Job::Model(job) => Box::pin(self.run(job, (&mut declared, &mut sums))).await,
+                    Job::Model(job) => Box::pin(self.run(job, &mut upload)).await,
                     pure => compute::run(pure).unwrap(),
                 };
                 lock(&self.core).step(&self.node, Input::Done { job, result });
@@ -229,8 +240,8 @@ impl Company {
                 let times_ms = [own.schedule.leaves_at_ms, lock(&self.core).now];
                 return Ok(Upload {
                     times_ms,
-                    declared,
-                    sums,
+                    from_ms: own.schedule.from_ms,
+                    ..upload
                 });
             }
         }
@@ -239,27 +250,48 @@ impl Company {
         Err(format!("no report left: {state:?}"))
     }
 
-    async fn run(
-        &self,
-        job: &ModelJob,
-        (declared, sums): (&mut Option<Declared>, &mut Vec<i128>),
-    ) -> JobResult {
+    async fn run(&self, job: &ModelJob, upload: &mut Upload) -> JobResult {
         let task = self.window().task;
         match job {
             ModelJob::Trial { batch, dataset, .. } => {
                 let tried = Box::pin(trial(&self.node, (*batch, dataset), &task.statistics, None)).await;
                 let data = private_eval::joined(&self.node, dataset).unwrap();
-                *declared = Some(Declared::of(&data));
+                upload.declared = Some(Declared::of(&data));
                 let planned = MODEL_MS + trial::drawing_ms(&task, &data, task.statistics.records_max);
-                JobResult::Tried(tried.map(|_| planned).map_err(|error| error.message))
+                upload.plan = match task.statistics.extra.plans_by_size {
+                    true => WorkPlan {
+                        worst_ms: planned + VARIABLE_MS,
+                        variable_ms: VARIABLE_MS,
+                        unit_ms: UNIT_MS,
+                    },
+                    false => planned.into(),
+                };
+                upload.measured = tried.as_ref().copied().unwrap_or_default();
+                JobResult::Tried(tried.map(|_| upload.plan).map_err(|error| error.message))
             }
             ModelJob::Evaluate { batch, dataset, .. } => {
-                let (values, counts) = Box::pin(private_eval::measure(&self.node, *batch, dataset))
+                let (values, counts, workload) = Box::pin(private_eval::measure(&self.node, *batch, dataset))
                     .await
                     .unwrap();
                 let schema = Schema::new(&params::schema_params(&task)).unwrap();
-                *sums = schema.release(&Measurement::new(&schema, values.clone()).unwrap());
-                JobResult::Counted(values, counts)
+                upload.sums = schema.release(&Measurement::new(&schema, values.clone()).unwrap());
+                if task.statistics.extra.plans_by_size {
+                    let Workload { plan, used_ms } = workload.unwrap();
+                    assert!(
+                        plan == upload.measured && used_ms <= plan.variable_ms,
+                        "{workload:?} {upload:?}"
+                    );
+                    upload.used_ms = Some(used_ms * UNIT_MS / plan.unit_ms);
+                }
+                let workload = upload.used_ms.map(|used_ms| Workload {
+                    plan: upload.plan,
+                    used_ms,
+                });
+                JobResult::Measured(Measured {
+                    values,
+                    counts: Some(counts),
+                    workload,
+                })
             }
             other => panic!("a series needs no {other:?}"),
         }

@@ -220,3 +220,28 @@ fn the_form_states_the_largest_charges_over_all_periods_without_holds() {
     let charged = crate::privacy::exposure::charged(&books.store, NAME);
     assert_eq!(charged.unwrap(), Some(tenths(13)));
 }
+
+#[test]
+fn after_a_refund_persons_still_pay_for_the_send_time_and_may_enter_another_window() {
+    let mut books = Books::new(None);
+    let first = Terms {
+        windows_max: Some(1),
+        ..books.terms(1, 5)
+    };
+    books.hold(&first, &[1, 2]);
+    books.change(|population, _, _| {
+        let mut filter = population.filter.clone();
+        filter.reserve([1; 32], tenths(4)).unwrap();
+        filter.reserve([9; 32], tenths(1)).unwrap();
+        population.add_time_charge(0, ContentHash::new([9; 32]));
+        population.pay((0, false), [1; 32], filter).unwrap();
+        population.filter.refund(&[1; 32]).unwrap();
+        assert!(population.gate(0).is_err());
+    });
+    assert_eq!(books.task(2, 10, &[1, 3]), [3]);
+    let second = Terms {
+        key: ContentHash::new([3; 32]),
+        ..first
+    };
+    assert_eq!(books.charge(&second, &[1, 2]), [1, 2]);
+}

@@ -21,6 +21,8 @@ pub struct Cost {
     /// Of each round, in order.
     pub rounds: Vec<Rho>,
     pub comparison: Rho,
+    /// Of one noisy send time, which depends on training and held-out records alike.
+    pub time: Rho,
     /// Whether a record pays either for the rounds or for the comparison.
     pub is_parallel: bool,
 }
@@ -44,10 +46,11 @@ impl Cost {
             };
             rounds.push(rho);
         }
+        let time = params::time_cost(&campaign.round);
         // Below this version all rounds are equal, and the check of one covers them all.
         if campaign.round.version >= HEAD_VERSION {
             let promised = campaign.round.privacy.epsilon();
-            let computed = epsilon(campaign, sum(rounds.iter().copied()));
+            let computed = epsilon(campaign, sum(rounds.iter().copied().chain([time])));
             if computed > promised {
                 return Err(ParamsError::Noise { promised, computed });
             }
@@ -56,6 +59,7 @@ impl Cost {
         Ok(Self {
             rounds,
             comparison,
+            time,
             is_parallel: campaign.head.is_some(),
         })
     }
@@ -94,8 +98,8 @@ impl Cost {
     pub fn total(&self) -> Rho {
         let rounds = sum(self.rounds.iter().copied());
         match self.is_parallel {
-            true => rounds.max(self.comparison),
-            false => sum([rounds, self.comparison]),
+            true => sum([rounds.max(self.comparison), self.time]),
+            false => sum([rounds, self.comparison, self.time]),
         }
     }
 }

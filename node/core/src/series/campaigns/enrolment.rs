@@ -68,21 +68,27 @@ pub struct Charged {
     pub is_refunded: bool,
 }
 
-/// What a data source was charged for the steps of a campaign.
+/// What a data source was charged for the steps of a campaign. A noisy send time follows the report of its step.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails, or the budget cannot be read.
 pub fn charges(store: &dyn Read, source: &str, steps: &[TaskView]) -> Result<Vec<Charged>, StoreError> {
     let filter = budgets::filter(store, source)?;
-    let charged = |step: &TaskView| {
-        let charge = filter.as_ref()?.charge(&charge_id(step.batch()))?;
+    let charged = |step: &TaskView, id: &[u8; 32]| {
+        let charge = filter.as_ref()?.charge(id)?;
         Some(Charged {
             task: step.id,
             rho: charge.rho,
             is_refunded: charge.state == ChargeState::Refunded,
         })
     };
-    Ok(steps.iter().filter_map(charged).collect())
+    let mut charges = Vec::new();
+    for step in steps {
+        charges.extend(charged(step, &charge_id(step.batch())));
+        let time = crate::series::contributor::kept(store, step.batch())?.and_then(|own| own.time_charge);
+        charges.extend(time.and_then(|id| charged(step, id.as_bytes())));
+    }
+    Ok(charges)
 }
 
 /// The sum of the charges that were not refunded.

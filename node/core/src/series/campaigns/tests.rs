@@ -202,7 +202,7 @@ fn steps_that_were_joined_together_share_the_limit() {
             _ => None,
         })
     };
-    let learning = done(&mut node, trials[&steps[0]], JobResult::Tried(Ok(500))).unwrap();
+    let learning = done(&mut node, trials[&steps[0]], JobResult::Tried(Ok(500.into()))).unwrap();
     node.now = OPENS_AT_MS + 500;
     let trial = done(
         &mut node,

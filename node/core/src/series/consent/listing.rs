@@ -12,6 +12,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::{CONSENTS, Consent, Scope, Tracked, of_series, of_task};
 use crate::aggregation::committee::{CertifiedCommittee, KeyError};
+use crate::aggregation::params;
 use crate::series::contributor;
 
 /// The length of [`ConsentHealth::decided`].
@@ -201,7 +202,11 @@ pub fn standing(store: &dyn Read, challenge: &RecordId) -> Result<Option<Standin
         return Ok(None);
     };
     let (spent, joined) = consent.spent(store)?;
-    let each = consent.tracked(&consent.terms).map_or(0, |one| one.rho.units());
+    let terms = tasks::task(store, &consent.terms)?;
+    let time = terms.map_or(0, |view| params::time_cost(&view.task).units());
+    let each = consent
+        .tracked(&consent.terms)
+        .map_or(0, |one| one.rho.units().saturating_add(time));
     let left = consent.limit().unwrap_or(Rho::ZERO).saturating_sub(spent);
     Ok(Some(StandingConsent {
         challenge: *agreed,

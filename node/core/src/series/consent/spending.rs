@@ -39,6 +39,7 @@ impl Consent {
     ///
     /// A window counts from the write that joins it, and stops counting only if its report provably never left: a refund after
     /// an abort can be charged again. A campaign repeats aborted rounds, so its steps count while they are charged.
+    /// A noisy send time always counts.
     pub(super) fn spent(&self, store: &dyn Read) -> Result<(Rho, BTreeSet<RecordId>), StoreError> {
         let filters = budgets::closed(budgets::filters(store))?;
         let (mut total, mut joined) = (Rho::ZERO, BTreeSet::new());
@@ -53,8 +54,8 @@ impl Consent {
         let counts_reports = self.choice.scope != Scope::Campaign;
         for own in contributor::contributions(store)? {
             // The limit is that of one dataset, which is reported again after every window with too few companies.
-            if self.reports_dataset() && (own.dataset != self.choice.dataset || own.state == State::Refunded)
-            {
+            let is_repeated = self.reports_dataset() && own.state == State::Refunded;
+            if self.reports_dataset() && own.dataset != self.choice.dataset {
                 continue;
             }
             let id = contributor::charge_id(own.batch());
@@ -72,14 +73,20 @@ impl Consent {
             };
             let was_sent = counts_reports && !own.schedule.held_back;
             let is_charged = charges.any(|charge| charge.state != ChargeState::Refunded || was_sent);
-            if is_charged || filters.is_err() || counts_reports && own.state != State::Failed {
-                total = match self.choice.scope {
-                    // A request enters only one window, and a person only so many.
-                    Scope::Feedback(_) if !own.is_per_person || joined.len() >= windows_max => total.max(rho),
-                    _ => plus(total, rho),
-                };
-                joined.insert(own.task);
-            }
+            let counts = !is_repeated
+                && (is_charged || filters.is_err() || counts_reports && own.state != State::Failed);
+            let mut sources = filters.iter().flatten();
+            let time = sources.find_map(|(_, filter)| filter.charge(own.time_charge?.as_bytes()));
+            let time = time.map_or(Rho::ZERO, |charge| charge.rho);
+            let rho = if counts { plus(rho, time) } else { time };
+            total = match self.choice.scope {
+                // A request enters only one window, and a person only so many.
+                Scope::Feedback(_) if !own.is_per_person || counts && joined.len() >= windows_max => {
+                    total.max(rho)
+                }
+                _ => plus(total, rho),
+            };
+            joined.extend(counts.then_some(own.task));
         }
         Ok((total, joined))
     }

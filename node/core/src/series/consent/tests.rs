@@ -135,7 +135,7 @@ impl Series {
                     Output::Compute { job, work } if matches!(*work, Job::Model(ModelJob::Trial { .. })) => {
                         inputs.push(Input::Done {
                             job,
-                            result: JobResult::Tried(Ok(3_000)),
+                            result: JobResult::Tried(Ok(3_000.into())),
                         });
                     }
                     Output::Event(Event::Contribution { state, detail, .. }) if state == "skipped" => {

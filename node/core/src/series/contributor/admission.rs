@@ -133,7 +133,7 @@ fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
         .filter(|_| payer.is_sampled);
     Ok(
         match delta
-            .map(|delta| epsilon_of(cost, delta))
+            .map(|delta| epsilon_of(super::with_time(view, cost), delta))
             .filter(|epsilon| *epsilon > most)
         {
             Some(epsilon) => no(format!(
@@ -237,7 +237,12 @@ fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Checked<()> {
     if phase != Phase::Open {
         return Ok(no(format!("the batch is already {}", phase_name(&phase))));
     }
-    let free_at = free_at(&under_way(&ctx.view)?);
+    // A refusal that depended on a noisy send time would show whether it has been drawn, and so when scoring ended.
+    let free_at = free_at(
+        under_way(&ctx.view)?
+            .iter()
+            .filter(|own| own.time_charge.is_none()),
+    );
     let is_scheduled = mode == Mode::Isolated || view.task.training.is_some();
     if is_scheduled && free_at > ctx.now && available_ms(&view.task, free_at) == 0 {
         let message = format!(

@@ -70,7 +70,7 @@ pub(in crate::series) fn is_paid(
     Ok(charge.is_some_and(|charge| charge.state != ChargeState::Refunded))
 }
 
-/// What a report to a task costs.
+/// What a report to a task costs, without a noisy send time.
 ///
 /// # Errors
 /// `refused` if its noise does not give its ε.
@@ -100,6 +100,8 @@ pub(in crate::series) fn due(
                 && charge.state != ChargeState::Refunded
                 && let Some(other) = of_charge(store, id)?
                 && other.task != view.id
+                // The charge for a send time pays for no report.
+                && *id == charge_id(other.batch())
                 // A dataset that shares the source may hold the same requests.
                 && feedback::is_stand_in(&other.dataset)
                 // A backup has no members.

@@ -45,13 +45,15 @@ pub(super) fn repair(ctx: &mut Context<'_>, own: &Contribution) -> Result<(), St
     Ok(())
 }
 
-fn keys(own: &Contribution) -> [(Vec<u8>, bool); 2] {
+fn keys(own: &Contribution) -> Vec<(Vec<u8>, bool)> {
     let batch = own.batch().key();
-    let charge = charge_id(own.batch());
-    [
+    let of_charge = |id: &ChargeId| ([CHARGES, id.as_slice(), batch.as_slice()].concat(), true);
+    let mut keys = vec![
         ([ACTIVE, batch.as_slice()].concat(), !own.state.ended()),
-        ([CHARGES, charge.as_slice(), batch.as_slice()].concat(), true),
-    ]
+        of_charge(&charge_id(own.batch())),
+    ];
+    keys.extend(own.time_charge.map(|id| of_charge(id.as_bytes())));
+    keys
 }
 
 fn listed(store: &dyn Read, prefix: &[u8]) -> Result<Vec<Contribution>, StoreError> {

@@ -1,7 +1,7 @@
 //! From models to a measurement. Whatever can fail without a record's doing fails before the budget is reserved, and
 //! costs nothing; from then on there is a report, whatever the records do to the models.
 
-use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
+use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
@@ -11,9 +11,12 @@ use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_results::Remedy;
+use rand_chacha::ChaCha20Rng;
+use rand_core::SeedableRng as _;
 
+use super::time_charge::{self, TimeCharge};
 use super::upload::recheck;
-use super::{Contribution, Contributor, Payer, Schedule, State, because, free_at, refund};
+use super::{Contribution, Contributor, Payer, Schedule, State, WorkPlan, because, free_at, refund};
 use crate::aggregation::params;
 use crate::kernel::context::{Checked, Context, Work, invalid, or_refuse};
 use crate::kernel::output::CommandError;
@@ -22,7 +25,7 @@ use crate::privacy::datasets::{self, Pinned};
 use crate::registry::blobs::{self, Blobs};
 use crate::series::campaigns::{self, Lesson};
 use crate::series::consent::{self, Scope};
-use crate::series::jobs::ModelJob;
+use crate::series::jobs::{Measured, ModelJob};
 
 impl Contribution {
     /// The dataset as it was joined with.
@@ -107,7 +110,7 @@ impl Contributor {
         ctx: &mut Context<'_>,
         blobs: &mut Blobs,
         batch: BatchId,
-        result: Result<u64, String>,
+        result: Result<WorkPlan, String>,
     ) -> Result<(), StoreError> {
         let Some((contribution, view)) = self.waiting(ctx, batch, &State::Joined)? else {
             return Ok(());
@@ -120,10 +123,13 @@ impl Contributor {
         if let Err(error) = recheck(ctx, &view, &contribution)? {
             return self.refuse(ctx, &contribution, error);
         }
-        let may_be_trusted = result.as_ref().is_ok_and(|ms| *ms > 0) && view.task.training.is_none();
-        let planned = result.and_then(|work_ms| Schedule::new(ctx.now, work_ms, &view.task));
+        let may_be_trusted =
+            result.as_ref().is_ok_and(|plan| plan.worst_ms > 0) && view.task.training.is_none();
+        let planned = result.and_then(|plan| Ok((plan, Schedule::new(ctx.now, plan.worst_ms, &view.task)?)));
         let reserved = match planned {
-            Ok(schedule) => charge(ctx, &view, &contribution)?.map(|charge| (schedule, charge)),
+            Ok((plan, schedule)) => self
+                .charge_planned(ctx, &view, &contribution, plan)?
+                .map(|charge| (schedule, charge)),
             Err(detail) if may_be_trusted => {
                 Err(CommandError::new("refused", detail).with(Remedy::TrustedMode))
             }
@@ -141,6 +147,23 @@ impl Contributor {
             }
             Err(error) => self.refuse(ctx, &contribution, error),
         }
+    }
+
+    /// Charges a report with a noisy send time if it can, and otherwise without one.
+    fn charge_planned(
+        &mut self,
+        ctx: &Context<'_>,
+        view: &TaskView,
+        contribution: &Contribution,
+        plan: WorkPlan,
+    ) -> Checked<(Batch, Contribution)> {
+        if let Some((price, time)) = time_charge::decide(ctx, view, contribution, plan)?
+            && let Ok(paid) = charge(ctx, view, contribution, Some(price))?
+        {
+            self.undrawn.insert(view.batch(), time);
+            return Ok(Ok(paid));
+        }
+        charge(ctx, view, contribution, None)
     }
 
     /// Trusted mode: stores the sums of the scored records in the same write as their charge. The report leaves at once.
@@ -161,7 +184,7 @@ impl Contributor {
         let fitting = Measurement::new(&schema, values.clone());
         or_refuse!(fitting.map_err(|error| invalid(format!("the sums do not fit the task: {error}"))));
         let schedule = or_refuse!(Schedule::new(ctx.now, 0, &view.task).map_err(invalid));
-        let (writes, paid) = or_refuse!(charge(ctx, view, contribution)?);
+        let (writes, paid) = or_refuse!(charge(ctx, view, contribution, None)?);
         if paid.admission != scored.admission {
             let message = "the records were not scored for the persons who are admitted to this window; nothing was charged, so \
                 join again";
@@ -185,27 +208,36 @@ impl Contributor {
         ctx: &mut Context<'_>,
         blobs: &mut Blobs,
         batch: BatchId,
-        (result, counts): (Result<Vec<u64>, String>, Option<LocalCounts>),
+        result: Result<Measured, String>,
     ) -> Result<(), StoreError> {
         let Some((contribution, view)) = self.waiting(ctx, batch, &State::Reserved)? else {
             return Ok(());
         };
-        let (values, detail) = match result {
-            Ok(values) => (values, String::new()),
+        let (measured, detail) = match result {
+            Ok(measured) => (measured, String::new()),
             Err(cause) => {
                 let entries = match view.task.round() {
                     Some(round) => usize::try_from(round.length).unwrap_or(0),
                     None => Schema::new(&params::schema_params(&view.task)).map_or(0, |schema| schema.len()),
                 };
                 (
-                    vec![0; entries],
+                    Measured::from(vec![0; entries]),
                     format!("the report contains no records: {cause}"),
                 )
             }
         };
+        let Measured {
+            values,
+            counts,
+            workload,
+        } = measured;
+        let noisy = self.undrawn.remove(&batch).and_then(|time| {
+            let duration_ms = time.draw(workload?, &mut ChaCha20Rng::from_seed(ctx.random::<32>()))?;
+            contribution.schedule.shortened(ctx.now, duration_ms)
+        });
         let charged = Contribution {
             state: State::Charged { values },
-            schedule: contribution.schedule.done(ctx.now, &view.task),
+            schedule: noisy.unwrap_or_else(|| contribution.schedule.done(ctx.now, &view.task)),
             detail,
             isolation: runs_models(ctx, &view, contribution.mode)?.then(|| ctx.shared.policy.sandbox.level()),
             counts,
@@ -315,7 +347,12 @@ fn refreshed(
 }
 
 /// The write that charges a contribution to its source's budget, and the contribution with how it is paid.
-fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Checked<(Batch, Contribution)> {
+fn charge(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    contribution: &Contribution,
+    time: Option<TimeCharge>,
+) -> Checked<(Batch, Contribution)> {
     let data = or_refuse!(datasets::pinned(&ctx.view, &contribution.pinned())?);
     let (payer, mut writes) = (contribution.payer(), Batch::new());
     let mut current = Payer::of(&ctx.view, view, &data, contribution.mode)?;
@@ -329,20 +366,26 @@ fn charge(ctx: &Context<'_>, view: &TaskView, contribution: &Contribution) -> Ch
         return Ok(Err(CommandError::new("conflict", message)));
     }
     let reserved = super::charge::reserved(ctx, view, (&payer, contribution.mode))?;
-    let (filter, covered) = or_refuse!(reserved);
+    let (mut filter, covered) = or_refuse!(reserved);
+    if let Some(time) = time {
+        or_refuse!(time.add_to(&ctx.view, view, &payer.source, &mut filter)?);
+    }
+    let time_charge = time.map(|time| time.id);
     budgets::put_filter(&mut writes, &payer.source, &filter);
     let admission = match payer.is_per_person {
         true => Some(or_refuse!(super::persons::pay(
             ctx,
             &mut writes,
             (view, &data),
-            filter
+            filter,
+            time_charge
         )?)),
         false => None,
     };
     let paid = Contribution {
         admission,
         covered,
+        time_charge: time_charge.or(contribution.time_charge),
         charged_data: Some(Box::new(data)),
         ..contribution.clone()
     };

@@ -19,7 +19,7 @@ use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{PersonId, RecordId};
 
 use super::admission::admissible;
-use super::{charge_id, cost};
+use super::{charge_id, cost, with_time};
 use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse};
 use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets;
@@ -145,7 +145,8 @@ pub fn terms(
         (None, Some(view)) => {
             let sample = Sample::of(store, id, &view.task)?;
             let series = Series::of(store, &id)?.map_or(id, |series| series.id);
-            let hold = or_refuse!(cost(view, sample.displaces(data)));
+            let report = or_refuse!(cost(view, sample.displaces(data)));
+            let hold = with_time(view, report).min(population.filter.limit()).max(report);
             (
                 sample,
                 limited_together(series, &view.task),
@@ -218,6 +219,7 @@ pub(super) fn pay(
     writes: &mut Batch,
     (view, data): (&TaskView, &Dataset),
     reserved: Filter,
+    time_charge: Option<ContentHash>,
 ) -> Checked<u32> {
     let mut population = or_refuse!(Population::named(&ctx.view, &data.source, ctx.confirmed_now())?);
     let terms = or_refuse!(terms_of(ctx, &population, view, data)?);
@@ -230,6 +232,9 @@ pub(super) fn pay(
         );
     }
     let (number, is_step) = (or_refuse!(population.hold(&terms)), view.task.training.is_some());
+    if let Some(id) = time_charge {
+        population.add_time_charge(number, id);
+    }
     or_refuse!(population.pay((number, is_step), charge_id(view.batch()), reserved));
     population.save(writes);
     Ok(Ok(number))

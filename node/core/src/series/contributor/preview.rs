@@ -57,7 +57,14 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mo
     let sample = super::Sample::of(&ctx.view, view.id, &view.task)?;
     let is_sampled = datasets::dataset(&ctx.view, dataset)?.is_some_and(|data| sample.displaces(&data));
     let (price, organisation) = match super::cost(&view, is_sampled) {
-        Ok(rho) => prices(&ctx.view, (view.id, &view.task), dataset, rho)?.unzip(),
+        Ok(report) => {
+            let price = |rho| prices(&ctx.view, (view.id, &view.task), dataset, rho);
+            let may_spend = mode == Mode::Isolated && ctx.shared.policy.company.allows_noisy_send_time();
+            let with_time = price(super::with_time(&view, report))?.filter(|(own, whole)| {
+                may_spend && whole.iter().chain([own]).all(|price| price.rho_after.is_some())
+            });
+            with_time.or(price(report)?).unzip()
+        }
         Err(_) => (None, None),
     };
     let consent = Consent::single(&ctx.view, &view, dataset, mode)?.previewed(true);

@@ -1,5 +1,6 @@
 //! When a report leaves. The time is fixed with the charge, before the first record is read, and covers what the work can
-//! take whatever the records hold: neither whether nor when a report comes tells anything of them.
+//! take whatever the records hold: neither whether nor when a report comes tells anything of them. A noisy time that is
+//! paid for can replace it once the work is done.
 
 use fieldmark_protocol::task::{HEAD_VERSION, SKEW_MS, Task};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,8 @@ const LAST_MS: u64 = 500;
 pub struct Schedule {
     /// When the budget was reserved.
     pub from_ms: u64,
-    /// When the report leaves at the earliest.
+    /// When the report leaves at the earliest. It drops to a noisy time when scoring ends, which models can influence, so
+    /// whatever others can observe may only depend on whether it has passed.
     pub leaves_at_ms: u64,
     /// Whether no part of the report has left so far; not known in notes of old.
     pub held_back: bool,
@@ -51,6 +53,12 @@ impl Schedule {
             leaves_at_ms,
             held_back: true,
         })
+    }
+
+    /// The plan with a noisy duration, unless that has passed already.
+    pub(super) fn shortened(self, now: u64, duration_ms: u64) -> Option<Self> {
+        let leaves_at_ms = self.from_ms.saturating_add(duration_ms);
+        (now <= leaves_at_ms).then_some(Self { leaves_at_ms, ..self })
     }
 
     /// The same plan, once the work is done. Where this machine was slower than planned, the time doubles until it is

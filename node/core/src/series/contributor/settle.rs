@@ -144,6 +144,11 @@ impl Contributor {
         detail: String,
         writes: Batch,
     ) {
+        let is_refund = state == State::Refunded || contribution.schedule.held_back;
+        let detail = match contribution.time_charge {
+            Some(_) if is_refund => format!("{detail}; the noisy send time stays charged"),
+            _ => detail,
+        };
         let ended = Contribution {
             state,
             detail,

@@ -5,7 +5,7 @@ use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::wire::rpc_request;
 
 use super::*;
-use crate::compute::{self, Job, JobResult, ModelJob};
+use crate::compute::{self, Job, JobResult, Measured, ModelJob};
 use crate::io::{
     Command, Dataset, DatasetSketch, Input, Output, PrivacyCommand, RequestId, SeriesCommand, SourceBudget,
 };
@@ -13,6 +13,7 @@ use crate::lone_node::{Node, committee};
 use crate::privacy::datasets::{self, Pinned};
 
 mod keys;
+mod send_time;
 
 const OPENS_AT_MS: u64 = 100_000;
 const CLOSES_AT_MS: u64 = 160_000;
@@ -50,8 +51,13 @@ fn example_terms(node: &Node) -> (Task, Challenge) {
 
 /// A node that has joined.
 fn joined() -> Node {
+    joined_with(|_| {})
+}
+
+fn joined_with(change: fn(&mut Task)) -> Node {
     let mut node = Node::keeping(0, 1_000_000);
-    let (task, challenge) = example_terms(&node);
+    let (mut task, challenge) = example_terms(&node);
+    change(&mut task);
     node.command(Command::Series(SeriesCommand::CreateChallenge {
         task,
         challenge,
@@ -124,11 +130,16 @@ struct Taking {
     /// What the evaluation takes, and ends with.
     work_ms: u64,
     result: Result<Vec<u64>, String>,
+    plan: WorkPlan,
+    workload: Option<Workload>,
 }
 
 impl Taking {
     fn part(work_ms: u64, result: &Result<Vec<u64>, String>) -> Self {
-        let node = joined();
+        Self::with(joined(), work_ms, result)
+    }
+
+    fn with(node: Node, work_ms: u64, result: &Result<Vec<u64>, String>) -> Self {
         let join = Command::Series(SeriesCommand::Join {
             task: tasks::tasks(node.store()).unwrap()[0].id,
             dataset: "july".into(),
@@ -139,6 +150,8 @@ impl Taking {
             node,
             work_ms,
             result: result.clone(),
+            plan: PLANNED_MS.into(),
+            workload: None,
         }
     }
 
@@ -163,9 +176,17 @@ impl Taking {
                 match output {
                     Output::Compute { job, work } => {
                         let (takes, result) = match &*work {
-                            Job::Model(ModelJob::Trial { .. }) => (100, JobResult::Tried(Ok(PLANNED_MS))),
+                            Job::Model(ModelJob::Trial { .. }) => (100, JobResult::Tried(Ok(self.plan))),
                             Job::Model(ModelJob::Evaluate { .. }) => {
-                                (self.work_ms, JobResult::Evaluated(self.result.clone()))
+                                let result = match self.result.clone() {
+                                    Ok(values) => JobResult::Measured(Measured {
+                                        values,
+                                        counts: None,
+                                        workload: self.workload,
+                                    }),
+                                    failed => JobResult::Evaluated(failed),
+                                };
+                                (self.work_ms, result)
                             }
                             pure => (1, compute::run(pure).unwrap()),
                         };
@@ -320,7 +341,7 @@ fn a_report_that_never_left_costs_nothing() {
                     0.0,
                     "nothing is charged before the models passed their samples"
                 );
-                let result = JobResult::Tried(Ok(PLANNED_MS));
+                let result = JobResult::Tried(Ok(PLANNED_MS.into()));
                 inputs.push(Input::Done { job, result });
             }
         }
@@ -372,7 +393,7 @@ fn what_is_charged_for_one_version_is_read_from_no_other() {
         ..pinned
     };
     assert!(datasets::pinned(node.store(), &old).unwrap().is_ok());
-    let result = JobResult::Tried(Ok(PLANNED_MS));
+    let result = JobResult::Tried(Ok(PLANNED_MS.into()));
     node.driver
         .step([(node.now, Input::Done { job, result })])
         .unwrap();

@@ -121,10 +121,13 @@ fn in_population(agreed: &TaskView, population: String) -> PersonWindows {
     let promised = promise
         .filter(|_| may_change)
         .map(|(epsilon, delta)| rho_limit(epsilon, delta));
+    let cost = params::check(task)
+        .ok()
+        .and_then(|report| report.checked_add(params::time_cost(task)));
     PersonWindows {
         population,
         series: ContentHash::of(&[agreed.author.as_bytes().as_slice(), task.name.as_bytes()].concat()),
-        hold: params::check(task).ok().max(promised).unwrap_or(Rho::ZERO),
+        hold: cost.max(promised).unwrap_or(Rho::ZERO),
         windows_max: task.windows_per_person(),
         records_max: task.statistics.records_max,
         length_ms: task.closes_at_ms.saturating_sub(task.opens_at_ms),

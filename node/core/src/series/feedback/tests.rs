@@ -300,7 +300,10 @@ fn tell_of(node: &mut Node, input: Input) {
                 continue;
             };
             let result = match *work {
-                Job::Model(ModelJob::Trial { .. }) => JobResult::Tried(Ok(500)),
+                Job::Model(ModelJob::Trial { statistics, .. }) if statistics.extra.plans_by_size => {
+                    JobResult::Tried(Ok(crate::lone_node::SIZED_PLAN))
+                }
+                Job::Model(ModelJob::Trial { .. }) => JobResult::Tried(Ok(500.into())),
                 Job::Model(ModelJob::Evaluate { schema, .. }) => {
                     let length = Schema::new(&schema).unwrap().len();
                     let mut values = vec![0; length];

@@ -3,8 +3,10 @@
 use fieldmark_api::budgets::ChargedBudget;
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::privacy::{Rho, epsilon_of};
+use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, StoreError};
 
 use super::{ASSUMED, Gap};
@@ -13,7 +15,7 @@ use crate::kernel::output::CommandError;
 use crate::privacy::persons::Population;
 use crate::privacy::{budgets, datasets};
 use crate::series::consent::Consent;
-use crate::series::contributor::{self, Contribution, Payer, charge_id};
+use crate::series::contributor::{self, Contribution, Payer, TimeCharge, charge_id};
 use crate::series::feedback;
 
 /// Makes everyone pay for the reports whose persons the backup has only in part.
@@ -31,6 +33,9 @@ pub(super) fn charge_interrupted(ctx: &mut Context<'_>, gap: &Gap) -> Checked<()
     {
         let mut population = or_refuse!(Population::named(&ctx.view, &own.source, ctx.confirmed_now())?);
         or_refuse!(population.charge_everyone(charge_id(own.batch()), None, gap.until_ms));
+        if let Some(id) = own.time_charge {
+            or_refuse!(population.charge_everyone(*id.as_bytes(), None, gap.until_ms));
+        }
         ctx.write(|writes| population.save(writes));
     }
     Ok(Ok(()))
@@ -104,7 +109,9 @@ pub(super) fn assume(
         ));
         population.save(&mut writes);
     }
+    ctx.persist(writes);
     let assumed = Contribution {
+        time_charge: or_refuse!(assume_time(ctx, gap, view, &payer, &data)?),
         dataset: data.name,
         source: data.source,
         version: data.version,
@@ -113,13 +120,49 @@ pub(super) fn assume(
         is_sampled: payer.is_sampled,
         ..Contribution::lost(view.batch(), ASSUMED)
     };
-    assumed.put(&mut writes);
-    ctx.persist(writes);
+    ctx.write(|writes| assumed.put(writes));
     if let Some(consent) = consent {
         consent.join_at(view, contributor::cost(view, payer.is_sampled).unwrap_or(due));
         consent.save(ctx);
     }
     Ok(Ok(()))
+}
+
+/// Charges the noisy send time that the lost node may have drawn, and returns the window's charge for one.
+fn assume_time(
+    ctx: &mut Context<'_>,
+    gap: &Gap,
+    view: &TaskView,
+    payer: &Payer,
+    data: &datasets::Dataset,
+) -> Checked<Option<ContentHash>> {
+    let filter = or_refuse!(budgets::closed(budgets::filter(&ctx.view, &data.source))?);
+    let time = TimeCharge::of(view, payer).zip(filter);
+    let Some((time, mut filter)) = time.filter(|(time, filter)| filter.charge(time.id.as_bytes()).is_none())
+    else {
+        return Ok(Ok(
+            contributor::kept(&ctx.view, view.batch())?.and_then(|own| own.time_charge)
+        ));
+    };
+    let id = *time.id.as_bytes();
+    // No receipt proves that it was spent, so it stays within the limit.
+    filter.charge_sent(id, time.rho.min(filter.remaining()));
+    or_refuse!(filter.commit(&id).map_err(invalid));
+    ctx.write(|writes| budgets::put_filter(writes, &data.source, &filter));
+    if let Some(mut population) = or_refuse!(Population::read(&ctx.view, &data.source, ctx.confirmed_now())?)
+    {
+        let terms = or_refuse!(contributor::persons::terms_of(ctx, &population, view, data)?);
+        // A person can be in any number of aborted windows. The other times are limited like reports, but counted apart from them.
+        let is_aborted = batch::batch(&ctx.view, view.batch())?.phase == Phase::Aborted;
+        let series = ContentHash::of(terms.series.as_bytes());
+        let windows = terms
+            .windows_max
+            .filter(|_| !is_aborted)
+            .map(|most| (series, most));
+        or_refuse!(population.charge_everyone(id, windows, gap.until_ms));
+        ctx.write(|writes| population.save(writes));
+    }
+    Ok(Ok(Some(time.id)))
 }
 
 /// The state of the budget that has paid for a task, and whether it can afford another like it.

@@ -250,7 +250,7 @@ impl Network {
             }
             Output::Compute { job, work } => {
                 let result = match &*work {
-                    Job::Model(ModelJob::Trial { .. }) => Some(JobResult::Tried(Ok(500))),
+                    Job::Model(ModelJob::Trial { .. }) => Some(JobResult::Tried(Ok(500.into()))),
                     Job::Model(ModelJob::Evaluate { .. }) => {
                         Some(JobResult::Evaluated(Err("no records".into())))
                     }

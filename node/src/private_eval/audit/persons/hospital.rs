@@ -180,7 +180,7 @@ impl Hospital {
         }
         for (job, work) in jobs {
             let result = match *work {
-                Job::Model(ModelJob::Trial { .. }) => Some(JobResult::Tried(Ok(500))),
+                Job::Model(ModelJob::Trial { .. }) => Some(JobResult::Tried(Ok(500.into()))),
                 Job::Model(ModelJob::Evaluate { batch, .. }) => {
                     self.evaluate(batch).map(|sums| JobResult::Evaluated(Ok(sums)))
                 }

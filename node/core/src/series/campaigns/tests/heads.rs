@@ -84,7 +84,7 @@ impl Company {
     /// Opens the first round in a window, and takes it as far as its charged report.
     fn report(&mut self, window: u64) -> RecordId {
         let (task, trial) = self.open(&self.round(window));
-        let (job, result) = (trial.unwrap(), JobResult::Tried(Ok(500)));
+        let (job, result) = (trial.unwrap(), JobResult::Tried(Ok(500.into())));
         let job = self.step(Input::Done { job, result }).unwrap();
         let result = JobResult::Evaluated(Ok(vec![0; 10]));
         self.step(Input::Done { job, result });

@@ -124,7 +124,7 @@ impl Company {
             match output {
                 Output::Compute { job, work } => {
                     let result = match &*work {
-                        Job::Model(ModelJob::Trial { .. }) => JobResult::Tried(Ok(2_000)),
+                        Job::Model(ModelJob::Trial { .. }) => JobResult::Tried(Ok(2_000.into())),
                         Job::Model(_) => JobResult::Evaluated(Err("no records".into())),
                         pure => compute::run(pure).unwrap(),
                     };

@@ -247,6 +247,7 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
         split: None,
         covered: None,
         charged_data: None,
+        time_charge: None,
         is_per_person: false,
         is_sampled: false,
         mode: Default::default(),

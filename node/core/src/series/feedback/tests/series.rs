@@ -354,3 +354,22 @@ fn a_window_that_closed_while_the_node_was_down_is_listed_as_skipped() {
     assert_eq!(health.latest, Some(health.decided[0].0));
     assert!(health.decided[0].1.as_ref().unwrap().contains("closed before"));
 }
+
+#[test]
+fn the_send_times_of_a_series_are_charged_once_and_pay_for_no_report() {
+    let mut node = current(|task, series| {
+        (task.closes_at_ms, series.period_ms) = (400_000, 300_000);
+        crate::lone_node::plan_by_size(task);
+    });
+    let first = window(&node, 0);
+    let time = params::time_cost(&first.task).value();
+    let whole = params::check(&first.task).unwrap().value() + time;
+    // The first report never leaves, and is refunded.
+    for (now, expected) in [(326_000, (whole, 2)), (401_000, (time, 1)), (626_000, (whole, 2))] {
+        node.now = now;
+        tell(&mut node);
+        assert_eq!(spent(&node), expected);
+    }
+    let second = contributor::kept(node.store(), window(&node, 1).batch()).unwrap();
+    assert!(second.unwrap().time_charge.is_some());
+}

@@ -91,7 +91,7 @@ impl Trained {
     /// Reports to a comparison, unless the node refuses it.
     fn compare(&mut self, window: u64) -> Option<RecordId> {
         let (task, trial) = self.company.open(&self.comparison(window));
-        let (job, result) = (trial?, JobResult::Tried(Ok(500)));
+        let (job, result) = (trial?, JobResult::Tried(Ok(500.into())));
         self.company.step(Input::Done { job, result });
         let own = self.own(task);
         assert_eq!(own.state, State::Reserved, "{}", own.detail);
@@ -292,7 +292,7 @@ fn images_cost_the_sum_only_in_isolated_mode_without_a_pixel_limit() {
 fn everyone_pays_for_the_rounds_that_cover_a_comparison_interrupted_by_a_backup() {
     let mut trained = Trained::new(1.0, None, with_persons);
     let (task, trial) = trained.company.open(&trained.comparison(1));
-    let (job, result) = (trial.unwrap(), JobResult::Tried(Ok(500)));
+    let (job, result) = (trial.unwrap(), JobResult::Tried(Ok(500.into())));
     trained.company.step(Input::Done { job, result });
     let node = &mut trained.company.node;
     let mut store = node.store().clone();
@@ -330,4 +330,51 @@ fn a_restored_node_assumes_a_comparison_that_its_limit_allowed_only_in_parallel(
     node.command(Command::Series(SeriesCommand::Reconcile(request)))
         .unwrap();
     assert_eq!(trained.spent(), trained.costs.0 + trained.costs.1);
+}
+
+#[test]
+fn a_campaign_pays_for_one_send_time_on_top_of_the_larger_side() {
+    for change in [|_: &mut Dataset| {}, with_persons] {
+        let mut company = Company::new(|campaign| {
+            let mut wishes = head_wishes(campaign.base().unwrap(), 1);
+            wishes.statistics.extra.plans_by_size = true;
+            wishes.comparison.0 = 3.0;
+            wishes.head.as_mut().unwrap().first_round_ms = 60_000;
+            *campaign = compose(wishes).unwrap();
+        });
+        let data = register(&mut company.node, change);
+        let cost = Cost::of(&company.campaign).unwrap();
+        assert!(cost.time > Rho::ZERO);
+        assert_eq!(cost.comparison.checked_add(cost.time), Some(cost.total()));
+        company.join(Mode::Isolated, 10.0).unwrap();
+        let mut steps = Vec::new();
+        for window in 0..2 {
+            let (task, trial) = company.open(&company.round(window));
+            let result = JobResult::Tried(Ok(crate::lone_node::SIZED_PLAN));
+            company.step(Input::Done {
+                job: trial.unwrap(),
+                result,
+            });
+            let step = fieldmark_ledger::tasks::task(company.node.store(), &task)
+                .unwrap()
+                .unwrap();
+            let own = contributor::kept(company.node.store(), step.batch())
+                .unwrap()
+                .unwrap();
+            assert_eq!(
+                (own.state, own.time_charge.is_some()),
+                (State::Reserved, window == 0)
+            );
+            // The report never leaves, and is refunded.
+            company.node.now = step.task.closes_at_ms;
+            company.step(Input::Timer);
+            steps.push(step);
+        }
+        let store = company.node.store();
+        assert_eq!(spent(&charges(store, &data.source, &steps).unwrap()), cost.time);
+        assert_eq!(
+            consent::list(store).unwrap()[0].epsilon_spent,
+            epsilon(&company.campaign, cost.time)
+        );
+    }
 }
