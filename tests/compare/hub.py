@@ -142,7 +142,7 @@ def decoded(output, labels):
 def compare(name, task, source, home, options):
     """Prints a row of the table, and returns whether the outputs are equal."""
     package, given = home / "model", records(task, options)
-    imported = fieldmark("import", "--from", source if options.tiny else f"hf:{source}", package)
+    imported = fieldmark("import", "--no-onnx", "--from", source if options.tiny else f"hf:{source}", package)
     assert not [line for line in imported["to_fill_in"] if "fieldmark.toml" in line], imported
     labels = tomllib.loads((package / "fieldmark.toml").read_text())["model"].get("labels")
     with served(package) as infer:

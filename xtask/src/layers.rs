@@ -181,7 +181,7 @@ const LAYERS: &[Layer] = &[
     layer(
         PACKAGE,
         "node/models/package",
-        &[BASE, DATASETS, RUNTIME, &[HTTP, STORE, SKIP]],
+        &[BASE, DATASETS, RUNTIME, &[HTTP, STORE, PREDICTION, SKIP]],
     ),
     layer(SOURCES, "node/models/sources", &[&[PROTOCOL, HTTP, PACKAGE]]),
     // It compares variants with their original.

@@ -127,6 +127,9 @@ pub(crate) struct Publish {
     /// Licence of a model to import, such as apache-2.0 [default: from the model file or card]
     #[arg(long, value_name = "NAME", alias = "licence")]
     pub(crate) license: Option<String>,
+    /// Do not export a Hugging Face model to ONNX; run it with transformers
+    #[arg(long)]
+    pub(crate) no_onnx: bool,
     /// Check and run the package and show what would be published, without signing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -322,7 +325,16 @@ impl Default for RunnerArgs {
 impl RunnerArgs {
     /// Whether a node can run the models in place of the command, provided that `isolation::check_node` passes.
     pub(crate) fn is_default(&self) -> bool {
-        self.allowance() == Allowance::default()
+        self.device.is_none() && self.is_default_except_device()
+    }
+
+    /// The same, provided that `isolation::check_device` passes too.
+    pub(crate) fn is_default_except_device(&self) -> bool {
+        let limits = Allowance {
+            device: None,
+            ..self.allowance()
+        };
+        limits == Allowance::default()
             && matches!(
                 self.isolation,
                 None | Some(IsolationArg::Auto | IsolationArg::Full)
@@ -388,6 +400,9 @@ pub(crate) struct Import {
     /// Text before each document of an embedding model [default: its own]
     #[arg(long, value_name = "TEXT", hide_short_help = true)]
     pub(crate) document_prompt: Option<String>,
+    /// Do not export a Hugging Face model to ONNX; run it with transformers
+    #[arg(long)]
+    pub(crate) no_onnx: bool,
     /// Only read the model file; do not run it to infer shapes
     #[arg(long)]
     pub(crate) no_run: bool,

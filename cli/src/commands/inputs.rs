@@ -8,7 +8,9 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_node_data::{DataKind, Matrix, Range, ReadOptions, TableFile, View};
-use fieldmark_prediction::{DatasetSchema, PixelRange, Preparation, Record, Request, Signature};
+use fieldmark_prediction::{
+    DatasetSchema, PixelRange, Preparation, Record, Request, Signature, preprocess_images, raw_image_spec,
+};
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_tensors::{Tensor, TensorSpec, fits, values};
 use serde_json::{Value, json};
@@ -54,16 +56,15 @@ pub(crate) fn read(
     let compares_texts = matches!(signature.inputs.as_slice(), [_, second] if second.name == TEXT_PAIR);
     match ending.as_str() {
         "json" => {
-            let specs: Vec<TensorSpec> = signature.inputs.iter().map(|input| input.spec()).collect();
             let mut value = values::parse(&text()?).with_context(|| path.display().to_string())?;
             if compares_texts {
                 value = texts::parted(value);
             }
-            Ok(vec![whole(values::read(&value, &specs)?)])
+            tensors(signature, |specs| Ok(values::read(&value, specs)?))
         }
         _ if is_picture => picture(path, signature, range, note),
         "wav" | "flac" | "mp3" => Ok(vec![whole(audio::read(path, signature)?)]),
-        "npy" => Ok(vec![whole(vec![array(path, signature)?])]),
+        "npy" => tensors(signature, |specs| Ok(vec![array(path, specs)?])),
         "jsonl" | "ndjson" if compares_texts => {
             let (pair, rows) = texts::pairs(path, &text()?, note)?;
             let given = DatasetSchema {
@@ -92,6 +93,17 @@ pub(crate) fn read(
             Err(Failure::usage(message).into())
         }
     }
+}
+
+/// The request of the tensors that `read` returns: raw pixels if the model accepts those, or else its declared inputs.
+fn tensors(
+    signature: &Signature,
+    read: impl Fn(&[TensorSpec]) -> anyhow::Result<Vec<Tensor>>,
+) -> anyhow::Result<Vec<Request>> {
+    let raw = raw_image_spec(&signature.inputs).and_then(|spec| read(&[spec]).ok());
+    let images = raw.and_then(|raw| preprocess_images(&signature.inputs, &raw));
+    let specs: Vec<TensorSpec> = signature.inputs.iter().map(|input| input.spec()).collect();
+    Ok(vec![whole(images.map_or_else(|| read(&specs), Ok)?)])
 }
 
 /// The requests for the rows of a CSV file.
@@ -222,12 +234,12 @@ fn picture(
 }
 
 /// An array as the only input, in its own shape or a way to write it.
-fn array(path: &Path, signature: &Signature) -> anyhow::Result<Tensor> {
-    let [input] = signature.inputs.as_slice() else {
+fn array(path: &Path, specs: &[TensorSpec]) -> anyhow::Result<Tensor> {
+    let [input] = specs else {
         let message = format!(
             "{}: the model has {} inputs; provide them by name in a .json file",
             path.display(),
-            signature.inputs.len()
+            specs.len()
         );
         return Err(Failure::usage(message).into());
     };
@@ -256,7 +268,7 @@ fn array(path: &Path, signature: &Signature) -> anyhow::Result<Tensor> {
         .map(|value| number(*value, &input.datatype))
         .collect();
     let tensor = json!([{ "name": input.name, "datatype": input.datatype, "shape": shape, "data": data }]);
-    let mut tensors = values::read(&tensor, &[input.spec()])?;
+    let mut tensors = values::read(&tensor, specs)?;
     tensors.pop().context("expected the array to be a single tensor")
 }
 

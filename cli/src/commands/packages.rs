@@ -32,10 +32,15 @@ pub(crate) fn builder(
     builder.python.clone_from(&args.python);
     builder.allowed = allowed(global)?;
     builder.asked = args.allowance();
-    builder.progress = Progress::new(move |line| {
-        spinner.set_message(line.chars().take(PROGRESS_CHARACTERS).collect::<String>());
-    });
+    builder.progress = progress(spinner);
     Ok(builder)
+}
+
+/// Shows each step as the spinner's message.
+pub(super) fn progress(spinner: ProgressBar) -> Progress {
+    Progress::new(move |line| {
+        spinner.set_message(line.chars().take(PROGRESS_CHARACTERS).collect::<String>());
+    })
 }
 
 /// What the owner of the data folder says that releases may use; nothing where there is none.
@@ -105,15 +110,18 @@ pub(super) fn create(
         text_pair: args.text_pair,
         query_prompt: args.query_prompt.clone(),
         document_prompt: args.document_prompt.clone(),
-        converter: None,
+        converter: (!args.no_run)
+            .then(|| builder(global, &args.runner, ProgressBar::hidden()))
+            .transpose()?,
+        exports_onnx: !args.no_onnx,
         is_unreviewed,
     };
     let started = if let Some(model) = named {
         super::sources::import(model, &start, config.as_ref(), out)?
     } else {
         let spinner = out.spinner("inspecting the model");
-        if !args.no_run {
-            start.converter = Some(builder(global, &args.runner, spinner.clone())?);
+        if let Some(converter) = &mut start.converter {
+            converter.progress = progress(spinner.clone());
         }
         let started = super::block_on(Box::pin(starter::start(&start, config.as_ref())))??;
         spinner.finish_and_clear();
@@ -122,10 +130,10 @@ pub(super) fn create(
     // A manifest that has yet to be filled in cannot be read.
     if let Ok(package) = package::Package::read(&started.folder) {
         out.observe(&Fact::of_model(package.manifest()));
-        out.observe(&[(
-            Fact::Table,
-            package.manifest().model.runtime != fieldmark_protocol::Runtime::Transformers,
-        )]);
+        let model = &package.manifest().model;
+        let is_checkpoint = model.runtime == fieldmark_protocol::Runtime::Transformers
+            || model.artifact == package::transformers::EXPORTED_ENTRY;
+        out.observe(&[(Fact::Table, !is_checkpoint), (Fact::Python, is_checkpoint)]);
     }
     Ok(started)
 }

@@ -42,7 +42,11 @@ impl<'a> Bars<'a> {
     /// Runs the import on a thread of its own, because the caller may be inside an asynchronous runtime.
     fn inspect(&self, start: &Start, config: Option<&SupervisorConfig>) -> Result<Started, PackageError> {
         self.show(self.out.spinner("inspecting the model"));
-        let run = || super::block_on(Box::pin(starter::start(start, config)));
+        let mut start = start.clone();
+        if let Some(converter) = &mut start.converter {
+            converter.progress = super::packages::progress(self.current.borrow().clone());
+        }
+        let run = || super::block_on(Box::pin(starter::start(&start, config)));
         let started = std::thread::scope(|scope| scope.spawn(run).join());
         self.finish();
         started

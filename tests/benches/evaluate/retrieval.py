@@ -52,7 +52,7 @@ def fieldmark(scratch: Path, *words: str) -> tuple[float, Any]:
 def speed(scratch: Path, dataset: str) -> list[tuple[float, float]]:
     """Runs alternate. The first of each downloads the model or compiles bytecode, and is not timed."""
     package = str(scratch / "minilm")
-    fieldmark(scratch, "import", "--from", f"hf:{MODEL}", package)
+    fieldmark(scratch, "import", "--no-onnx", "--from", f"hf:{MODEL}", package)
     ours, theirs = [], []
     for _ in range(1 + RUNS):
         seconds, expected = run([sys.executable, str(Path(__file__).with_name("search.py")), package, dataset])

@@ -137,7 +137,7 @@ fn transformers_runs_on_many_cpus() -> Result<()> {
     };
     let owner = Owner::new(&programs)?;
     tiny_models(&programs, Path::new(&owner.path("hub")), &["text"])?;
-    let package = owner.import(&owner.path("hub/text"), "text", &[])?;
+    let package = owner.import(&owner.path("hub/text"), "text", &["--no-onnx"])?;
     owner.runs_everywhere("text", &package)
 }
 

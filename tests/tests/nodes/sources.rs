@@ -354,7 +354,13 @@ fn transformers_models_are_imported_unchanged_and_share_the_cache_with_huggingfa
             fixture.hub.downloads()?;
         }
         let package = fixture.path(name);
-        let imported = fixture.ask(&["import", "--from", &format!("hf:tiny/{name}"), &package])?;
+        let imported = fixture.ask(&[
+            "import",
+            "--no-onnx",
+            "--from",
+            &format!("hf:tiny/{name}"),
+            &package,
+        ])?;
         ensure!(at(&imported, "/to_fill_in")? == &json!([]), "{imported}");
         let notes = at(&imported, "/notes")?.to_string();
         ensure!(notes.contains("files not used: pytorch_model.bin\""), "{notes}");

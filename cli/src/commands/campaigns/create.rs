@@ -35,6 +35,7 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
         let request = args::Publish {
             dir: directory,
             license: None,
+            no_onnx: false,
             dry_run: false,
             confirm_redistribution: args.confirm_redistribution,
             allow_private_data: args.allow_private_data,

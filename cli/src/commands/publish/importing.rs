@@ -10,6 +10,7 @@ use std::time::SystemTime;
 
 use anyhow::Context as _;
 use fieldmark_package::starter::Started;
+use fieldmark_package::transformers::EXPORTED_ENTRY;
 use fieldmark_package::{Package, PackageError};
 use fieldmark_protocol::card::Card;
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
@@ -38,6 +39,7 @@ pub(super) fn package(global: &Global, args: &args::Publish, out: &Output) -> an
     let import = Import {
         from: args.dir.clone(),
         license: args.license.clone(),
+        no_onnx: args.no_onnx,
         ..Import::default()
     };
     let named = packages::locate(&args.dir, out)?;
@@ -101,8 +103,15 @@ fn reuse(folder: PathBuf, source: &str, args: &args::Publish, out: &Output) -> a
     existing(folder, args)
 }
 
-/// A package that exists keeps its card, so `--license` has to agree with that.
+/// A package that exists keeps its card, so `--license` has to agree with that, and `--no-onnx` with its runtime.
 fn existing(folder: PathBuf, args: &args::Publish) -> anyhow::Result<Located> {
+    if args.no_onnx && folder.join(EXPORTED_ENTRY).exists() {
+        let message = format!(
+            "{} was already exported to ONNX; move it away and import the model again, or omit --no-onnx",
+            folder.display()
+        );
+        return Err(Failure::usage(message).into());
+    }
     let path = folder.join(CARD_FILE);
     let card = fs::read_to_string(&path)
         .ok()

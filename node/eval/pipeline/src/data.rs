@@ -187,10 +187,14 @@ fn check_pairs(file: &DatasetFile, models: &[&Signature], sample: &mut Sample) {
     let has_pair = reading.layout.as_ref().is_some_and(Layout::has_evident_pair);
     for model in models.iter().filter(|_| target.kind().is_none()) {
         let name = &model.title;
+        // A checkpoint keeps these names when it is exported to ONNX.
+        let is_checkpoint = model.requests.takes_parameters
+            || model.inputs.iter().any(|input| input.name == "text")
+                && model.outputs.iter().any(|output| output.name == "logits");
         if model.inputs.iter().any(|input| input.name == TEXT_PAIR) {
             let note = format!("{name} is scored as a regressor; for a reranker, use --target retrieval");
             sample.notes.extend((target == TargetKind::Value).then_some(note));
-        } else if reading.text_pair.is_some() || has_pair && model.requests.takes_parameters {
+        } else if reading.text_pair.is_some() || has_pair && is_checkpoint {
             sample.warn(AnalysisWarning::IgnoredTextPair { model: name.clone() });
         }
     }

@@ -148,7 +148,8 @@ impl Models {
         } in &mut self.found
         {
             if let ([text], [output]) = (signature.inputs.as_slice(), signature.outputs.as_slice())
-                && release.runtime == Runtime::Transformers
+                && (release.runtime == Runtime::Transformers
+                    || fieldmark_package::transformers::is_exported(release))
                 && !release.has_head()
                 && text.name == "text"
                 && output.name == "logits"

@@ -10,6 +10,7 @@ use fieldmark_images::PictureError;
 use fieldmark_node_data::{AudioError, DataKind, Query, View, decode_audio_within};
 use fieldmark_prediction::{
     DatasetSchema, Decoder, Embedder, Embedding, Prediction, Preparation, Record, Settings, Side, Signature,
+    preprocess_images,
 };
 use fieldmark_protocol::manifest::{Role, TEXT_PAIR};
 use fieldmark_serving::{
@@ -268,6 +269,10 @@ impl Pipeline for ServedPipeline {
             }
         };
         Ok((inputs, Box::new(read)))
+    }
+
+    fn preprocess(&self, inputs: Vec<Tensor>) -> Vec<Tensor> {
+        preprocess_images(&self.signature.inputs, &inputs).unwrap_or(inputs)
     }
 
     fn parameter(&self) -> Option<&'static str> {

@@ -21,6 +21,7 @@ mod outputs;
 mod picture;
 mod prediction;
 mod preparation;
+mod raw_images;
 pub mod recipe;
 mod recorded;
 mod schema;
@@ -41,6 +42,7 @@ pub use kinds::{
 pub use labels::{LabelRules, binary_names, class_of, class_of_column, class_of_synonym, meant};
 pub use prediction::{output_tensors, predictions, written};
 pub use preparation::{MatrixInput, Preparation, Request};
+pub use raw_images::{preprocess_images, raw_image_spec};
 pub use recorded::Recorded;
 pub use schema::{DatasetSchema, PixelRange, Record};
 pub use signature::{OutputRules, RequestRules, Signature};

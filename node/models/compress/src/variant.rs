@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use fieldmark_package::inspect::gguf;
+use fieldmark_package::transformers::EXPORTED_ENTRY;
 use fieldmark_package::{COMPRESSED_FILE, CalibratedOn, Compressed, Package, place};
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::{RecordId, Runtime};
@@ -39,7 +40,10 @@ pub fn lay_out(
     };
     let artifact = format!("model-{}.{ending}", method.name());
     let weights = weights(original);
-    for file in original.files().iter().filter(|file| !weights.contains(file)) {
+    // An exported model also has its weights in the original format.
+    let is_exported = original.manifest().model.artifact == EXPORTED_ENTRY;
+    let is_replaced = |file: &String| weights.contains(file) || is_exported && file.contains(".safetensors");
+    for file in original.files().iter().filter(|file| !is_replaced(file)) {
         copy(&original.folder().join(file), &folder.join(file))?;
     }
     let version = format!("{}+{}", original.manifest().model.version, method.name());

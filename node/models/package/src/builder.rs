@@ -132,7 +132,10 @@ impl RunnerBuilder {
             true => language::with_generator(spec, release, source, &said)?,
             false => spec,
         };
-        let usual = spec.limits.as_ref().unwrap_or(&self.config.limits).clone();
+        let mut usual = spec.limits.as_ref().unwrap_or(&self.config.limits).clone();
+        if crate::transformers::is_exported(release) {
+            usual.request_timeout = usual.request_timeout.max(transformers::TIMEOUT);
+        }
         Ok(spec
             .limits(allowance::applied(&said, usual))
             .inputs(release.inputs.iter().map(|input| input.name.clone()))

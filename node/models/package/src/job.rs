@@ -143,11 +143,17 @@ impl<'b> Job<'b> {
         self.scratch.path().join("work")
     }
 
-    /// Lets the tool read a file under a name.
+    /// Lets the tool read a file under a name, which may include directories.
     ///
     /// # Errors
     /// [`JobError::Io`].
     pub fn give(&mut self, file: &Path, name: &str) -> Result<(), JobError> {
+        let parents = Path::new(name).ancestors().skip(1);
+        for directory in parents.map(|parent| self.given().join(parent)) {
+            fs::create_dir_all(&directory)
+                .and_then(|()| fs::set_permissions(&directory, Permissions::from_mode(0o755)))
+                .map_err(JobError::io(&directory))?;
+        }
         let shared = place::share(file, &self.given().join(name)).and_then(|()| fs::metadata(file));
         let bytes = shared.map_err(JobError::io(file))?.len();
         self.given_bytes = self.given_bytes.saturating_add(bytes);

@@ -7,6 +7,7 @@
 //!
 //! PyTorch is too large to install for a conversion, so a program is loaded with the user's installation.
 
+pub(crate) mod encoder;
 mod environment;
 
 use std::ffi::OsString;
@@ -26,7 +27,9 @@ use crate::python::Interpreter;
 use crate::transformers::Installation;
 use crate::{PackageError, RunnerBuilder, files, folder};
 
-const SCRIPTS: [(&str, &str); 10] = [
+const COMPARISON: (&str, &str) = ("comparison.py", include_str!("saved/comparison.py"));
+const SCRIPTS: [(&str, &str); 11] = [
+    COMPARISON,
     ("versions.py", include_str!("saved/versions.py")),
     ("convert.py", include_str!("saved/convert.py")),
     ("exported.py", include_str!("saved/exported.py")),

@@ -9,6 +9,7 @@ mod columns;
 mod converted;
 mod describe;
 mod destination;
+mod exported;
 mod files;
 mod generator;
 mod language;
@@ -79,6 +80,8 @@ pub struct Start {
     pub python: Option<PathBuf>,
     /// Converts saved scikit-learn, XGBoost, LightGBM and `.pt2` models, which are refused without it.
     pub converter: Option<RunnerBuilder>,
+    /// Whether the converter also exports Hugging Face text encoders and image classifiers to ONNX, where it can.
+    pub exports_onnx: bool,
     /// Whether the package is published without a review, so that its directory may hold nothing but the model and its card.
     pub is_unreviewed: bool,
 }
@@ -159,7 +162,7 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
     }
     transformers::refuse_adapter(&artifact)?;
     if let Some(download) = transformers::find(&artifact) {
-        return transformers::start(start, &download);
+        return Box::pin(transformers::start(start, &download)).await;
     }
     let folder = start.into.clone().unwrap_or_else(|| artifact.folder());
     refuse_started(&folder)?;

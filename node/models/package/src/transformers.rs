@@ -21,7 +21,8 @@ use std::fs::File;
 use std::path::Path;
 
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE, Manifest};
-use fieldmark_protocol::runtime::{GENERATED_OUTPUT, TRANSFORMERS_ENTRY};
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::runtime::{GENERATED_OUTPUT, Runtime, TRANSFORMERS_ENTRY};
 use serde_json::Value;
 
 pub(crate) use encoder::pooling;
@@ -30,6 +31,8 @@ pub use installation::Installation;
 use crate::inspect::safetensors;
 use crate::{PackageError, files};
 
+/// The graph of a model that was exported to ONNX. An import of its package does not look there, and finds the original again.
+pub const EXPORTED_ENTRY: &str = "exported/model.onnx";
 pub(crate) const WEIGHTS: &str = "model.safetensors";
 /// Lists the shards of a model that has no single [`WEIGHTS`] file.
 pub(crate) const INDEX: &str = "model.safetensors.index.json";
@@ -91,6 +94,16 @@ pub fn needed(paths: &[String]) -> Vec<String> {
             || [CARD_FILE, PEFT_CONFIG].contains(&path.as_str())
     };
     paths.iter().filter(is_needed).cloned().collect()
+}
+
+/// Whether `import` exported this release to ONNX, so that it also has the files that transformers loads.
+#[must_use]
+pub fn is_exported(release: &Release) -> bool {
+    let has_config = release
+        .artifacts
+        .iter()
+        .any(|file| file.path == TRANSFORMERS_ENTRY);
+    release.runtime == Runtime::Onnx && release.entry == EXPORTED_ENTRY && has_config
 }
 
 /// Checks the text of a `config.json`, which is possible before the weights are downloaded. It does not apply to a model with

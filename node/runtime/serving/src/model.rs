@@ -9,7 +9,7 @@ use fieldmark_tensors::{Arena, Parameters, Tensor};
 use tokio::sync::mpsc;
 
 use crate::pool::Pool;
-use crate::request::{InferResponse, Request, check_wanted, configure, declared, select};
+use crate::request::{InferResponse, Request, check_wanted, configure, declared, preprocess, select};
 use crate::statistics::{Counts, Statistics};
 use crate::{Failure, Kind, Servable, Tag, recording};
 
@@ -183,7 +183,8 @@ impl Model {
     ) -> Result<InferResponse, Failure> {
         let servable = &self.servable;
         check_wanted(servable, &request.outputs)?;
-        let (mut inputs, parameters) = configure(servable, request.inputs, &request.parameters)?;
+        let inputs = preprocess(servable, request.inputs).await?;
+        let (mut inputs, parameters) = configure(servable, inputs, &request.parameters)?;
         let seen = servable.observer.as_ref().map(|_| inputs.clone());
         let declared = inputs.len();
         inputs.extend(parameters);

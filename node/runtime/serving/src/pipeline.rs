@@ -25,6 +25,9 @@ pub trait Pipeline: fmt::Debug + Send + Sync {
     /// The records are malformed, too large, or not what the model takes.
     fn prepare(&self, records: &Records, fields: &mut Fields, bytes_max: usize) -> Result<Prepared, Failure>;
 
+    /// Inputs in which raw RGB pixels are preprocessed, if the model declares them that way. Others are returned unchanged.
+    fn preprocess(&self, inputs: Vec<Tensor>) -> Vec<Tensor>;
+
     /// The one of the [`MODEL_PARAMETERS`] that applies to the model.
     fn parameter(&self) -> Option<&'static str>;
 

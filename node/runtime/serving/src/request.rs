@@ -81,6 +81,17 @@ pub(crate) fn arrange(servable: &Servable, given: Vec<Tensor>) -> Result<Vec<Ten
     Ok(inputs)
 }
 
+/// Has the pipeline preprocess raw pixels for a model that does not take them itself.
+pub(crate) async fn preprocess(servable: &Servable, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+    let is_raw = matches!(inputs.as_slice(), [input] if input.datatype == Datatype::Uint8)
+        && matches!(servable.inputs.as_slice(), [spec] if spec.datatype == "FP32");
+    let Some(pipeline) = servable.pipeline.as_ref().filter(|_| is_raw).cloned() else {
+        return Ok(inputs);
+    };
+    let done = tokio::task::spawn_blocking(move || pipeline.preprocess(inputs)).await;
+    done.map_err(|_| Failure::new(crate::Kind::Internal, "the request was interrupted"))
+}
+
 /// The declared inputs as [`arrange`] returns them, and the optional input with parameters. The caller may have made that one, or
 /// the model's pipeline makes it from the request's parameters. Clients may attach any others.
 pub(crate) fn configure(

@@ -12,7 +12,7 @@ use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_pipeline::{Entrant, Run, compare, data};
-use fieldmark_prediction::{output_tensors, predictions};
+use fieldmark_prediction::{output_tensors, predictions, preprocess_images, raw_image_spec};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::TensorSpec;
 use fieldmark_protocol::task::RELEASES_MAX;
@@ -84,13 +84,18 @@ struct Asked {
 
 impl Asked {
     async fn read(handle: &NodeHandle, infer: Infer) -> Result<Self, Failure> {
+        let runners = std::sync::Arc::clone(&handle.runners);
         super::read(handle, move |store| {
             let id = catalogue::resolve(store, &infer.release)?;
             let view = super::models::known(store, &id)?;
+            let images = runners.signature(id).ok().and_then(|signature| {
+                let raw = tensors(&infer.inputs, &[raw_image_spec(&signature.inputs)?]).ok()?;
+                preprocess_images(&signature.inputs, &raw)
+            });
             Ok(Self {
                 id,
                 name: view.label(),
-                inputs: tensors(&infer.inputs, &view.release.inputs)?,
+                inputs: images.map_or_else(|| tensors(&infer.inputs, &view.release.inputs), Ok)?,
                 records: infer.records.unwrap_or(usize::MAX),
                 callers: keep::Callers::new([infer.id, infer.slice, infer.person], infer.rows)?,
             })

@@ -154,11 +154,13 @@ fn heads_are_planned_on_a_text_embedding_and_on_an_image_classifiers_hidden_laye
         "{predicted}"
     );
 
-    author.ask("import --from hub/image image")?;
     let images = "--dataset fixtures/frameworks/resnet/data";
-    let plan = author.ask(&format!("campaign plan ./image {images} {size} --dimension 16"))?;
-    // The hidden layer has 16 values, and the classifier's own output only 3.
-    ensure!(at(&plan, "/dimension")? == 16, "{plan}");
-    ensure!(at(&plan, "/classes")? == &json!(["cat", "dog", "fox"]), "{plan}");
+    for (name, option) in [("image", " --no-onnx"), ("graph", "")] {
+        author.ask(&format!("import --from hub/image {name}{option}"))?;
+        let plan = author.ask(&format!("campaign plan ./{name} {images} {size} --dimension 16"))?;
+        // The hidden layer has 16 values, and the classifier's own output only 3.
+        ensure!(at(&plan, "/dimension")? == 16, "{plan}");
+        ensure!(at(&plan, "/classes")? == &json!(["cat", "dog", "fox"]), "{plan}");
+    }
     Ok(())
 }

@@ -235,7 +235,13 @@ fn passed_on(release: &str, weights: &Path) -> Result<()> {
     let ada_node = Running::start(&ada)?;
     let (old, old_node) = newcomer(b, "old", &["provider"], &invite(&ada, &[])?)?;
     let package = a.folder().join("tiny").to_string_lossy().into_owned();
-    ada.ask(&["import", "--from", &weights.to_string_lossy(), &package])?;
+    ada.ask(&[
+        "import",
+        "--no-onnx",
+        "--from",
+        &weights.to_string_lossy(),
+        &package,
+    ])?;
     let published = ada
         .run_within(&["publish", &package], PUBLISH_MAX)?
         .success()?

@@ -16,7 +16,7 @@ const WORKING_BYTES: u64 = 4 << 30;
 /// The weights are mapped, and 16-bit weights are also converted to 32 bits on the CPU.
 const WEIGHT_COPIES: u64 = 3;
 /// The least time allowed for importing the libraries and loading, and for one request.
-const TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 /// The same for one recording: a large model on a CPU is slower than real time.
 const SPEECH_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 

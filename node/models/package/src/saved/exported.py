@@ -15,6 +15,7 @@ from typing import Any
 
 import numpy
 import torch
+from fieldmark.comparison import difference, tolerance
 from torch.export import Dim, ExportedProgram
 from torch.export.graph_signature import InputKind, OutputKind
 from torch.utils import _pytree as pytree
@@ -22,9 +23,6 @@ from torch.utils import _pytree as pytree
 from fieldmark.graphs import OPSETS, ConversionError
 
 Runner = Callable[[bytes, dict[str, Any]], list[Any]]
-# An output may differ by this fraction of its largest magnitude.
-_TOLERANCE = 1e-4
-_HALF_TOLERANCE = 1e-2
 # The example, and variations of it.
 _TRIALS = 4
 # The most that one ONNX file holds.
@@ -268,7 +266,7 @@ def _rebatched(trials: list[Trial]) -> list[Trial]:
 def _varies(tensor: torch.Tensor) -> bool:
     """Returns whether the records have clearly different values. Otherwise no trial could show that a batch mixes them up."""
     values = tensor.numpy()
-    return not numpy.isclose(values, values[:1], rtol=0, atol=4 * _tolerance(values), equal_nan=True).all()
+    return not numpy.isclose(values, values[:1], rtol=0, atol=4 * tolerance(values), equal_nan=True).all()
 
 
 def _shortened(original: Original) -> list[Trial]:
@@ -301,7 +299,8 @@ def _checked(
     for trial in trials:
         found = run(converted, {name: tensor.numpy() for name, tensor in zip(original.names, trial.inputs, strict=True)})
         for name, expected, values in zip(names, trial.outputs, found, strict=True):
-            _compare(name, expected.numpy(), values)
+            if cause := difference(name, expected.numpy(), values):
+                raise ConversionError(cause)
     return converted
 
 
@@ -313,17 +312,3 @@ def _strip(graph: Any) -> None:
         for attribute in node.attribute:
             if attribute.HasField("g"):
                 _strip(attribute.g)
-
-
-def _tolerance(expected: Any) -> float:
-    if expected.dtype.kind != "f":
-        return 0.0
-    largest = float(numpy.abs(expected[numpy.isfinite(expected)]).max(initial=1e-3))
-    return largest * (_HALF_TOLERANCE if expected.dtype == "float16" else _TOLERANCE)
-
-
-def _compare(name: str, expected: Any, found: Any) -> None:
-    if expected.shape != found.shape:
-        raise ConversionError(f"output '{name}' has the shape {found.shape}, but the original's has {expected.shape}")
-    if wrong := (~numpy.isclose(found, expected, rtol=0, atol=_tolerance(expected), equal_nan=True)).sum():
-        raise ConversionError(f"output '{name}' differs from the original's in {wrong} of {expected.size} values")

@@ -47,7 +47,7 @@ pub(super) fn fix_sizes(inputs: &mut [Slot], beside: &Beside) {
 }
 
 /// Height and width that a picture has at the end, -1 where that depends on it.
-fn size(picture: &Picture) -> [i64; 2] {
+pub(super) fn size(picture: &Picture) -> [i64; 2] {
     match (picture.crop, picture.resize) {
         (Some(sides), _) | (None, Some(Resize::Exactly(sides))) => sides.map(i64::from),
         _ => [-1; 2],

@@ -1,4 +1,4 @@
-//! A package from a Hugging Face model directory with safetensors weights. Its files are taken unchanged, and nothing is run.
+//! A package from a Hugging Face model directory with safetensors weights. Its files are taken unchanged; `exported.rs` may add a graph.
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +24,7 @@ const IMAGENET_CLASSES: usize = 1000;
 /// A model directory, and the files in it that go into the package.
 pub(super) struct Download {
     pub(super) folder: PathBuf,
-    files: Vec<String>,
+    pub(super) files: Vec<String>,
 }
 
 /// The model, if the artifact is such a directory without `predict.py` or an ONNX graph, or the configuration or weights in one.
@@ -85,7 +85,7 @@ fn remote_code(start: &Start, download: &Download, config: &Value) -> Result<Opt
 }
 
 /// Checks the model, and writes its package.
-pub(super) fn start(start: &Start, download: &Download) -> Result<Started, PackageError> {
+pub(super) async fn start(start: &Start, download: &Download) -> Result<Started, PackageError> {
     let from = &download.folder;
     let mut paths = download.files.iter().map(|file| from.join(file));
     if let Some(path) = paths.find(|path| !files::belongs(from, path)) {
@@ -125,7 +125,9 @@ pub(super) fn start(start: &Start, download: &Download) -> Result<Started, Packa
         .as_deref()
         .map_or_else(|| artifact.name(), name_of_folder);
     let names = download.files.iter().filter(|name| *name != CARD_FILE);
-    let copies: Vec<_> = names.map(|name| (from.join(name), name.clone())).collect();
+    let mut copies: Vec<_> = names.map(|name| (from.join(name), name.clone())).collect();
+    let _exported = draft.export(start, download, checkpoint.task).await;
+    copies.append(&mut draft.files);
     let source = Start {
         from: from.clone(),
         ..start.clone()
@@ -133,7 +135,7 @@ pub(super) fn start(start: &Start, download: &Download) -> Result<Started, Packa
     draft.notes.extend(super::destination::check(
         &source,
         &folder,
-        &draft.runtime,
+        &Runtime::Transformers,
         &copies,
     )?);
     for (source, name) in &copies {

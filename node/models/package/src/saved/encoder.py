@@ -1,0 +1,133 @@
+"""Exports a text encoder or image classifier in the sandbox. The last line of standard error is the cause of a failure.
+
+It writes `model.onnx`, a text model's `tokenizer.json`, and `expected.npz` with the outputs of the runtime `transformers` for
+the requests in `order.json`. That runtime's adapter loads the model, with all its restrictions.
+"""
+
+import json
+import os
+import sys
+from contextlib import suppress
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import adapter
+import numpy
+import torch
+from comparison import array, difference
+
+FOLDER = Path(__file__).parent
+# The first opset with LayerNormalization.
+OPSET = 17
+# Pillow, torchvision and Fieldmark round differently when they resize, by up to so many of a pixel's 255 levels.
+PIXEL_LEVELS_MAX = 2.5
+
+
+class ExportError(Exception):
+    """The model cannot be exported faithfully. The last argument is the cause."""
+
+
+class Graph(torch.nn.Module):
+    """The adapter's computation from tokens or pixels to the output, in plain operators."""
+
+    def __init__(self, task: Any, names: list[str], expands_mask: bool = False) -> None:
+        super().__init__()
+        self.task = task
+        self.model = task.model
+        self.names = names
+        self.expands_mask = expands_mask
+
+    def forward(self, *tensors: torch.Tensor) -> torch.Tensor:
+        inputs = dict(zip(self.names, tensors, strict=True))
+        mask = inputs.get("attention_mask")
+        if self.expands_mask:
+            # transformers would build it by indexing, which the stateless check does not admit.
+            inputs["attention_mask"] = (1 - mask.float()).unsqueeze(1).unsqueeze(1) * torch.finfo(torch.float32).min
+        outputs = self.model(**inputs, return_dict=True)
+        if not isinstance(self.task, adapter.Embedding):
+            return outputs.logits
+        vectors = torch.cat([self.pool(mode, outputs.last_hidden_state, mask) for mode in self.task.modes], dim=-1)
+        for layer in self.task.layers:
+            vectors = layer(vectors)
+        return vectors[:, : self.task.dimension]
+
+    def pool(self, mode: str, states: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
+        if mode == "cls":
+            return states[:, 0]
+        return self.task.pool(mode, states, (mask.cumsum(1) * mask).unsqueeze(-1), mask.unsqueeze(-1).bool())
+
+
+def export_text(task: Any, order: dict[str, Any]) -> list[Any]:
+    tokenizer, output = task.tokenizer, order["output"]
+    if task.config.is_encoder_decoder or hasattr(task.model, "score"):
+        raise ExportError("it has a decoder, and only encoders are exported")
+    if tokenizer.model_max_length > order["tokens_max"]:
+        raise ExportError(f"it reads texts of more than {order['tokens_max']} tokens")
+    if not hasattr(tokenizer, "backend_tokenizer"):
+        raise ExportError("its tokenizer runs only in Python")
+    expected = []
+    for request in order["requests"]:
+        # Each record runs alone, so the reference has no padding.
+        records = [{one["name"]: [one["data"][row]] for one in request} for row in range(len(request[0]["data"]))]
+        expected.append(numpy.concatenate([task.run(record)[output] for record in records]))
+    example = tokenizer(*(one["data"] for one in order["requests"][0]), padding=True, truncation=True, return_tensors="pt")
+    # That call has stored the length limit and the padding token in it.
+    tokenizer.backend_tokenizer.save("tokenizer.json", pretty=False)
+    task.model.set_attn_implementation("eager")
+    graph = Graph(task, list(example))
+    # Some architectures take only the tokenizer's own mask.
+    with suppress(Exception):
+        plainer = Graph(task, list(example), expands_mask=True)
+        if not difference(output, expected[0], plainer(*example.values()).numpy()):
+            graph = plainer
+    save(graph, tuple(example.values()), {name: {0: "batch", 1: "length"} for name in example}, output)
+    return expected
+
+
+def export_image(task: Any, order: dict[str, Any]) -> list[Any]:
+    def preprocess(images: Any) -> Any:
+        return task.processor(images=adapter._images(images), return_tensors="pt")["pixel_values"].numpy()
+
+    graph = Graph(task, ["pixel_values"])
+    black, white = preprocess(numpy.array([numpy.full((64, 64, 3), value) for value in (0, 255)], numpy.uint8))
+    allowed = numpy.abs(white - black).max() * PIXEL_LEVELS_MAX / 255
+    batches = [array(tensor) for (tensor,) in order["requests"]]
+    for images, ours in zip(order["images"], batches, strict=True):
+        theirs = preprocess(array(images, numpy.uint8))
+        if ours.shape != theirs.shape or not numpy.allclose(ours, theirs, rtol=0, atol=allowed):
+            raise ExportError("Fieldmark's image preprocessing differs from that of its image processor")
+    expected = [torch.cat([graph(image) for image in torch.from_numpy(batch).split(1)]).numpy() for batch in batches]
+    task.model.set_attn_implementation("eager")
+    save(graph, (torch.from_numpy(batches[0]),), {"image": {0: "batch"}}, order["output"])
+    return expected
+
+
+def save(graph: Graph, example: tuple[torch.Tensor, ...], axes: dict[str, dict[int, str]], output: str) -> None:
+    # This exporter imports onnx only to look for custom operators. There are none, so users need not install it.
+    empty = SimpleNamespace(graph=SimpleNamespace(node=[]))
+    sys.modules["onnx"] = SimpleNamespace(load_model_from_string=lambda _: empty)
+    names = {"input_names": list(axes), "output_names": [output], "dynamic_axes": axes | {output: {0: "batch"}}}
+    torch.onnx.export(graph.eval(), example, "model.onnx", opset_version=OPSET, dynamo=False, **names)
+
+
+def main() -> str | None:
+    order = json.loads((FOLDER / "order.json").read_bytes())
+    # What the runner otherwise provides.
+    vars(adapter).update(Failure=ExportError, ARTIFACT=None, INPUT=None)
+    os.environ.update(FIELDMARK_TORCH_DEVICE="cpu", HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", USER="fieldmark")
+    os.environ.update(TORCHINDUCTOR_CACHE_DIR=os.getcwd(), TORCH_COMPILE_DISABLE="1", TOKENIZERS_PARALLELISM="false")
+    os.environ.update(HF_DEACTIVATE_ASYNC_LOAD="1", USE_HUB_KERNELS="0", TIMM_FUSED_ATTN="0")
+    try:
+        task = adapter.load_transformers(order | {"package": str(FOLDER / "model"), "threads": torch.get_num_threads()}, "")
+        numpy.savez("expected.npz", *(export_image if order["images"] else export_text)(task, order))
+    except ExportError as error:
+        return error.args[-1]
+    except Exception as error:  # transformers and the exporter have many types of their own.
+        cause = f"{type(error).__name__}: {error}".partition("\n")[0][:200]
+        return f"PyTorch {torch.__version__} cannot export it ({cause})"
+    return None
+
+
+if __name__ == "__main__":
+    sys.exit(main())
