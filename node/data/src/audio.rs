@@ -105,6 +105,37 @@ pub fn decode_audio_within(bytes: &[u8], seconds_max: u32) -> Result<Audio, Audi
     std::panic::catch_unwind(decode).unwrap_or(Err(AudioError::Truncated))
 }
 
+/// The seconds of stereo at 48 kHz that are as much work to decode as a file, by its headers and its length. `None` if it does not say.
+pub(crate) fn declared_seconds(file: &[u8]) -> Option<u32> {
+    let (frames, channels) = match without_id3(file)? {
+        wav @ [b'R', b'I', b'F', b'F', ..] => {
+            let format = WavFormat::parse(chunk(wav.get(12..)?, *b"fmt ")?)?;
+            (
+                wav.len() as u64 / u64::from(format.channels * format.width),
+                u64::from(format.channels),
+            )
+        }
+        flac @ [b'f', b'L', b'a', b'C', ..] => {
+            // STREAMINFO has 20 bits for the rate, 3 for the channels, 5 for the bit depth and 36 for the frames.
+            let info = u64::from_be_bytes(*flac.get(18..)?.first_chunk()?);
+            (info % (1 << 36), (info >> 41) % 8 + 1)
+        }
+        // The bit rate may vary, so this counts whatever could start an MP3 frame, with or without a checksum.
+        mp3 @ [0xff, version @ 0xe0..=0xff, ..] => {
+            let starts = memchr::memchr_iter(0xff, mp3).filter_map(|at| mp3.get(at + 1));
+            (
+                starts.filter(|next| **next >> 1 == *version >> 1).count() as u64 * MP3_FRAME_SAMPLES,
+                2,
+            )
+        }
+        _ => return None,
+    };
+    let samples = (frames * channels.max(2)).max(file.len() as u64 / 4);
+    u32::try_from(samples.div_ceil(2 * u64::from(FULL_RATE)))
+        .ok()
+        .filter(|_| frames > 0)
+}
+
 /// A generated WAV file at 16 kHz.
 #[must_use]
 pub fn sample_wav(seconds: u32) -> Vec<u8> {

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use fieldmark_images::{Picture, Shaping, frames};
+use fieldmark_images::{Header, Picture, Shaping, frames};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::audio::isolated;
+use crate::audio::{declared_seconds, isolated};
 use crate::error::{DataError, io_error};
+use crate::media_sizes::{FileAllowance, MediaUsage, SizeLimits};
 use crate::{Audio, DataKind};
 
 const PROGRAM: &str = "fieldmark-decoder";
@@ -21,7 +22,7 @@ const START_TIME: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Limits on each image or recording of a dataset.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct ImageLimits {
     /// The `fieldmark-decoder` binary, see [`find_decoder`].
     pub decoder: PathBuf,
@@ -31,9 +32,22 @@ pub struct ImageLimits {
     pub seconds_max: u32,
     /// CPU time for decoding one file. The wall-clock limit is 4 times this plus 2 s.
     pub time: Duration,
+    /// Lower time limits for smaller files.
+    pub by_size: Option<SizeLimits>,
+    /// Receives the allowance of each file, before it is decoded.
+    pub usage: MediaUsage,
 }
 
 impl ImageLimits {
+    /// The allowance of a file of unknown size.
+    fn largest(&self, file: &[u8]) -> FileAllowance {
+        FileAllowance {
+            time: self.time,
+            class: u32::MAX,
+            bytes: u32::try_from(file.len()).unwrap_or(u32::MAX),
+        }
+    }
+
     /// `shaping` with the pixel limit.
     pub(crate) fn limiting(&self, shaping: Shaping) -> Shaping {
         Shaping {
@@ -82,20 +96,51 @@ impl Decoder {
         })
     }
 
-    /// The image in `file`; an empty one if it exceeds the time limit, crashes the decoder or cannot be decoded.
-    pub(crate) fn decode(&mut self, file: &[u8], shaping: Shaping) -> Result<Picture, DataError> {
+    /// The image in a record's `file`; an empty one if it exceeds its time limit or its class, crashes the decoder or cannot be decoded.
+    pub(crate) fn decode(
+        &mut self,
+        record: &str,
+        file: &[u8],
+        shaping: Shaping,
+    ) -> Result<Picture, DataError> {
         let shaping = self.limiting(shaping);
-        Ok(self
-            .request(|stream| frames::request(stream, file, shaping))?
-            .unwrap_or(Picture::EMPTY))
+        let mut allowance = self.limits.largest(file);
+        if let Some(sizes) = &self.limits.by_size
+            && let Some(header) = Header::read(file)
+        {
+            allowance.time = allowance.time.min(sizes.time(header.work(shaping)));
+            allowance.class = sizes.class(header.size);
+        }
+        self.limits.usage.add(record, allowance);
+        let picture = self.request(allowance.time, |stream| frames::request(stream, file, shaping))?;
+        let sizes = self.limits.by_size.as_ref();
+        let is_in_class = |picture: &Picture| {
+            sizes.is_none_or(|sizes| sizes.class((picture.width, picture.height)) <= allowance.class)
+        };
+        Ok(picture.filter(is_in_class).unwrap_or(Picture::EMPTY))
     }
 
     /// The same for a recording, which is also empty if it is too long.
-    pub(crate) fn decode_audio(&mut self, file: &[u8]) -> Result<Audio, DataError> {
+    pub(crate) fn decode_audio(&mut self, record: &str, file: &[u8]) -> Result<Audio, DataError> {
         let seconds_max = self.limits.seconds_max;
+        let mut allowance = self.limits.largest(file);
+        if let Some(sizes) = &self.limits.by_size
+            && file.len() <= self.audio_bytes_max()
+            && let Some(seconds) = declared_seconds(file)
+        {
+            allowance.time = allowance.time.min(sizes.time(seconds));
+        }
+        self.limits.usage.add(record, allowance);
         Ok(self
-            .request(|stream| isolated::request(stream, file, seconds_max))?
+            .request(allowance.time, |stream| {
+                isolated::request(stream, file, seconds_max)
+            })?
             .unwrap_or_default())
+    }
+
+    /// Counts a record's file that is too long to be decoded, or cannot be read, as one of the largest size.
+    pub(crate) fn skip(&self, record: &str) {
+        self.limits.usage.add(record, self.limits.largest(&[]));
     }
 
     /// `shaping` with the pixel limit.
@@ -120,6 +165,7 @@ impl Decoder {
 
     fn request<T>(
         &mut self,
+        time: Duration,
         exchange: impl FnOnce(&mut Limited<'_>) -> io::Result<T>,
     ) -> Result<Option<T>, DataError> {
         self.process
@@ -128,7 +174,6 @@ impl Decoder {
             Some(process) => process,
             none => none.insert(Process::start(&self.limits.decoder, self.data)?),
         };
-        let time = self.limits.time;
         let wall_time = time.saturating_mul(4).saturating_add(Duration::from_secs(2));
         let stream = process.limited(time, wall_time);
         let response = stream.and_then(|mut stream| exchange(&mut stream));

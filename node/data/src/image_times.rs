@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::hint::black_box;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use fieldmark_fl::corrupt::{Corruption, RecordKey};
 use fieldmark_images::sample::{self, Format, photo};
-use fieldmark_images::{Picture, Shaping};
+use fieldmark_images::{Header, Picture, Shaping};
 
 use crate::decoder::{Decoder, ImageLimits, cannot_run};
 use crate::derive::{corrupted_picture, corruptions};
@@ -21,6 +21,10 @@ use crate::options::ReadOptions;
 const DECODED_PIXELS_MAX: usize = 64 << 20;
 /// CPU time limit for one generated image.
 pub(crate) const SAMPLE_TIME: Duration = Duration::from_secs(60);
+/// The size of the images on which a unit of work is timed.
+const UNIT_SAMPLE: (usize, usize) = (480, 270);
+/// What errors name in place of a file.
+const ORIGIN: &str = "generated image";
 /// A measurement is not repeated after it has taken this long in total.
 const REPEAT_TIME: Duration = Duration::from_millis(300);
 
@@ -44,14 +48,8 @@ pub struct ImageTimes {
 /// # Errors
 /// When the decoder cannot be run, or the options are invalid for images.
 pub fn image_times(decoder: &Path, pixels_max: u64, options: &ReadOptions) -> Result<ImageTimes, DataError> {
-    let origin = Path::new("generated image");
-    check_shape(origin, options.image)?;
-    let limits = ImageLimits {
-        decoder: decoder.to_owned(),
-        pixels_max,
-        seconds_max: 0,
-        time: SAMPLE_TIME,
-    };
+    check_shape(Path::new(ORIGIN), options.image)?;
+    let limits = sample_limits(decoder, pixels_max);
     let shaping = limits.limiting(shaping(options.image));
     let pixels = usize::try_from(pixels_max)
         .unwrap_or(usize::MAX)
@@ -66,23 +64,67 @@ pub fn image_times(decoder: &Path, pixels_max: u64, options: &ReadOptions) -> Re
     let decoding = cached(format!("{decoder:?} {shaping:?}"), || {
         decoding(&limits, shaping, &ordinary, &tall)
     })?;
-    let rules = options
-        .corruptions
-        .iter()
-        .map(|rule| (&rule.operator, rule.severity));
-    let key = format!(
-        "{shaping:?} {:?} {}",
-        rules.collect::<Vec<_>>(),
-        options.slices.len()
-    );
-    let deriving = cached(key, || deriving(origin, pixels, shaping, options))?;
     Ok(ImageTimes {
         decoding,
-        deriving,
+        deriving: deriving_time(pixels_max, options)?,
         largest: [ordinary, tall, wide]
             .map(|picture| shaping.apply(picture))
             .into(),
     })
+}
+
+/// [`ImageTimes::deriving`] alone, for options that [`image_times`] has accepted.
+///
+/// # Errors
+/// When a corruption is invalid.
+pub fn deriving_time(pixels_max: u64, options: &ReadOptions) -> Result<Duration, DataError> {
+    let pixels = usize::try_from(pixels_max).unwrap_or(usize::MAX);
+    let shaping = Shaping {
+        pixels_max: Some(pixels),
+        ..shaping(options.image)
+    };
+    let rules = Vec::from_iter(
+        options
+            .corruptions
+            .iter()
+            .map(|rule| (&rule.operator, rule.severity)),
+    );
+    cached(format!("{shaping:?} {rules:?} {}", options.slices.len()), || {
+        deriving(
+            Path::new(ORIGIN),
+            pixels.clamp(1, DECODED_PIXELS_MAX),
+            shaping,
+            options,
+        )
+    })
+}
+
+/// The CPU time for one unit of [`Header::work`] on this machine, in the format where that is longest.
+///
+/// # Errors
+/// When the decoder cannot be run.
+pub fn image_unit_time(decoder: &Path) -> Result<Duration, DataError> {
+    cached(format!("{decoder:?} unit"), || {
+        let mut timer = Timer::start(&sample_limits(decoder, u64::MAX))?;
+        let picture = photo(UNIT_SAMPLE.0, UNIT_SAMPLE.1);
+        let files = Format::ALL.map(|format| timer.encoded(&picture, format));
+        let mut slowest = Duration::ZERO;
+        for file in files.into_iter().chain([Ok(sample::LOSSY_WEBP.to_vec())]) {
+            let file = file?;
+            let work = Header::read(&file).map_or(1, |header| header.work(Shaping::default()));
+            slowest = slowest.max(timer.time(&file, Shaping::default(), 3)? / work);
+        }
+        Ok(slowest)
+    })
+}
+
+fn sample_limits(decoder: &Path, pixels_max: u64) -> ImageLimits {
+    ImageLimits {
+        decoder: decoder.to_owned(),
+        pixels_max,
+        time: SAMPLE_TIME,
+        ..ImageLimits::default()
+    }
 }
 
 /// The lock is held while measuring, so that measurements do not slow each other down.
@@ -128,6 +170,38 @@ pub(crate) fn quickest(
     Ok(quickest)
 }
 
+/// Times the decoder on generated images.
+struct Timer {
+    decoder: Decoder,
+    path: PathBuf,
+}
+
+impl Timer {
+    fn start(limits: &ImageLimits) -> Result<Self, DataError> {
+        Ok(Self {
+            decoder: Decoder::start(limits, crate::DataKind::Pictures)?,
+            path: limits.decoder.clone(),
+        })
+    }
+
+    fn encoded(&self, picture: &Picture, format: Format) -> Result<Vec<u8>, DataError> {
+        sample::encode(picture, format).map_err(|error| cannot_run(&self.path, &io::Error::other(error)))
+    }
+
+    fn time(&mut self, file: &[u8], shaping: Shaping, runs: usize) -> Result<Duration, DataError> {
+        quickest(runs, || {
+            let before = self.decoder.settled_time()?;
+            if self.decoder.decode(ORIGIN, file, shaping)?.is_empty() {
+                return Err(cannot_run(
+                    &self.path,
+                    &io::Error::other("it failed to decode a generated image"),
+                ));
+            }
+            Ok(self.decoder.settled_time()?.saturating_sub(before))
+        })
+    }
+}
+
 /// Times the ordinary image in every format, and the tall one in the slowest of them.
 fn decoding(
     limits: &ImageLimits,
@@ -135,32 +209,24 @@ fn decoding(
     ordinary: &Picture,
     tall: &Picture,
 ) -> Result<Duration, DataError> {
-    let failed = |detail: String| cannot_run(&limits.decoder, &io::Error::other(detail));
-    let encoded =
-        |picture, format| sample::encode(picture, format).map_err(|error| failed(error.to_string()));
-    let mut decoder = Decoder::start(limits, crate::DataKind::Pictures)?;
-    let mut time = |file: &[u8], shaping: Shaping, runs: usize| {
-        quickest(runs, || {
-            let before = decoder.settled_time()?;
-            if decoder.decode(file, shaping)?.is_empty() {
-                return Err(failed("it failed to decode a generated image".to_owned()));
-            }
-            Ok(decoder.settled_time()?.saturating_sub(before))
-        })
-    };
+    let mut timer = Timer::start(limits)?;
     let (mut slowest, mut fastest) = ((Duration::ZERO, Format::Bmp), Duration::MAX);
     for format in Format::ALL {
-        let took = time(&encoded(ordinary, format)?, shaping, 2)?;
+        let took = timer.time(&timer.encoded(ordinary, format)?, shaping, 2)?;
         fastest = fastest.min(took);
         if took > slowest.0 {
             slowest = (took, format);
         }
     }
-    let extreme = time(&encoded(tall, slowest.1)?, shaping, 2)?;
+    let extreme = timer.time(&timer.encoded(tall, slowest.1)?, shaping, 2)?;
     // Lossy WebP exists in one size only. Its time is extrapolated, and the fastest format stands in for the resizing.
     let pixels = u32::try_from(ordinary.width * ordinary.height).unwrap_or(u32::MAX);
     let tile = u32::try_from(sample::LOSSY_WEBP_PIXELS).unwrap_or(u32::MAX);
-    let lossy = time(sample::LOSSY_WEBP, Shaping::default(), 3)?.saturating_mul(pixels) / tile + fastest;
+    let lossy = timer
+        .time(sample::LOSSY_WEBP, Shaping::default(), 3)?
+        .saturating_mul(pixels)
+        / tile
+        + fastest;
     Ok(slowest.0.max(extreme).max(lossy))
 }
 

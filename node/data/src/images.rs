@@ -268,7 +268,9 @@ impl ImageRows {
             }
             Decoding::InProcess => decoded(&path, &bytes)?,
             Decoding::Limited(decoder) => {
-                return decoder.decode(&bytes, shaping(self.image)).map(View::Picture);
+                return decoder
+                    .decode(record, &bytes, shaping(self.image))
+                    .map(View::Picture);
             }
             Decoding::Skipped => return Ok(View::Picture(Picture::EMPTY)),
         };

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use fieldmark_images::sample::{Format, encode, photo};
 use fieldmark_node_data::{
-    CorruptionRule, DataError, DatasetFile, ImageLimits, ImageShape, Picture, ReadOptions, Source,
-    find_decoder, has_encoded_images, image_times, open_with,
+    CorruptionRule, DataError, DatasetFile, ImageLimits, ImageShape, Picture, ReadOptions, SizeLimits,
+    Source, find_decoder, has_encoded_images, image_times, image_unit_time, open_with,
 };
 use tempfile::TempDir;
 
@@ -29,6 +29,20 @@ fn limits(pixels_max: u64) -> ImageLimits {
         pixels_max,
         seconds_max: 2,
         time: Duration::from_secs(20),
+        ..ImageLimits::default()
+    }
+}
+
+/// Limits with two classes below the largest, and at least `base` for each file.
+fn by_size(base: Duration, unit: Duration) -> ImageLimits {
+    ImageLimits {
+        by_size: Some(SizeLimits {
+            base,
+            unit,
+            time_min: Duration::ZERO,
+            classes: vec![16, 100],
+        }),
+        ..limits(400)
     }
 }
 
@@ -154,6 +168,54 @@ fn an_image_that_fails_is_empty_and_the_next_is_read() {
 }
 
 #[test]
+fn a_file_is_allowed_the_time_of_its_header_whether_or_not_it_fails() {
+    let _alone = alone();
+    let folder = dataset(&[(4, 4), (10, 10), (40, 40), (1, 5)]);
+    fs::write(folder.path().join("cat/4.png"), "not an image").unwrap();
+    let unit = image_unit_time(DECODER.as_ref()).unwrap();
+    let [working, mut crashing] = [(); 2].map(|()| by_size(Duration::from_secs(1), unit));
+    assert_eq!(
+        read(&folder, working.clone()).unwrap(),
+        read(&folder, limits(400)).unwrap()
+    );
+    let files = working.usage.records().concat();
+    assert!(
+        files
+            .iter()
+            .map(|file| file.class)
+            .eq([16, 100, u32::MAX, u32::MAX, u32::MAX])
+    );
+    assert!(files[0].time < files[1].time && files[1].time < files[2].time && files[4].time == working.time);
+    let scripts = tempfile::tempdir().unwrap();
+    crashing.decoder = failing_once(scripts.path(), "head -c 1 > /dev/null; exit 1");
+    assert_eq!(
+        sizes(&read(&folder, crashing.clone()).unwrap())[..2],
+        [(0, 0), (10, 10)]
+    );
+    assert_eq!(crashing.usage.records(), working.usage.records());
+    assert_eq!(
+        sizes(&read(&folder, by_size(Duration::ZERO, Duration::ZERO)).unwrap()),
+        [(0, 0); 5]
+    );
+}
+
+#[test]
+fn an_image_that_decodes_to_a_larger_class_than_its_header_states_is_empty() {
+    let _alone = alone();
+    let folder = dataset(&[(4, 4)]);
+    for (side, expected) in [(4, 4), (5, 0)] {
+        let scripts = tempfile::tempdir().unwrap();
+        let mut response = fs::File::create(scripts.path().join("decoder.response")).unwrap();
+        fieldmark_images::frames::write(&mut response, &[side, side, 3], &photo(side, side).bytes).unwrap();
+        let limits = ImageLimits {
+            decoder: failing_once(scripts.path(), "cat \"$0.response\"; exec cat > /dev/null"),
+            ..by_size(Duration::from_secs(5), Duration::ZERO)
+        };
+        assert_eq!(sizes(&read(&folder, limits).unwrap()), [(expected, expected)]);
+    }
+}
+
+#[test]
 fn a_decoder_that_cannot_start_is_an_error() {
     let _alone = alone();
     let folder = dataset(&[(4, 4)]);
@@ -255,6 +317,13 @@ fn a_bad_or_long_or_slow_recording_costs_only_its_own_record() {
     };
     let audio = |seconds| View::Audio(decode_audio(&sample_wav(seconds)).unwrap_or_default());
     assert!(views(limits(0)) == [1, 0, 0, 0, 2].map(audio));
+    let sized = by_size(Duration::ZERO, Duration::from_secs(1));
+    assert!(views(sized.clone()) == [1, 0, 0, 0, 2].map(audio));
+    let files = sized.usage.records().concat();
+    assert_eq!(
+        Vec::from_iter(files.iter().map(|file| file.time.as_secs())),
+        [1, 2, 1, 1, 20]
+    );
     assert!(
         views(ImageLimits {
             time: Duration::ZERO,

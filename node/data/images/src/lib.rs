@@ -8,6 +8,7 @@
 mod decode;
 mod error;
 pub mod frames;
+mod header;
 mod jpeg;
 mod resize;
 pub mod sample;
@@ -15,6 +16,7 @@ mod shaping;
 
 pub use decode::{Decoded, decode};
 pub use error::{PictureError, SIDE_MAX};
+pub use header::Header;
 pub use resize::{Filter, Resizing};
 pub use shaping::Shaping;
 

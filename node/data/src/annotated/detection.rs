@@ -379,7 +379,7 @@ impl Image {
                 .map_or(shaping, |decoder| decoder.limiting(shaping))
                 .size_of((self.width, self.height));
             let picture = match decoder {
-                Some(decoder) => decoder.decode(bytes, shaping)?,
+                Some(decoder) => decoder.decode(&row.record_id, bytes, shaping)?,
                 None => shaping.apply(self.picture(bytes).map_err(|detail| {
                     origin.error(format!("image '{}': {detail}", shortened(&self.file_name)))
                 })?),

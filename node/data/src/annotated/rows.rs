@@ -209,6 +209,10 @@ impl AnnotatedRows {
             ))),
             (Decoding::InProcess, Ok(Some(bytes))) => decode(&bytes, None, row),
             (Decoding::Limited(decoder), Ok(Some(bytes))) => decode(&bytes, Some(decoder), row),
+            (Decoding::Limited(decoder), _) => {
+                decoder.skip(&row.record_id);
+                Ok(())
+            }
             _ => Ok(()),
         }
     }

@@ -240,7 +240,7 @@ impl Columns {
         let (origin, shown) = (record.origin.clone(), shortened(&name));
         let decode: Decode = Box::new(move |bytes, decoder, row| {
             row.view = View::Audio(match decoder {
-                Some(decoder) => decoder.decode_audio(bytes)?,
+                Some(decoder) => decoder.decode_audio(&row.record_id, bytes)?,
                 None => decode_audio(bytes).map_err(|error| origin.error(format!("'{shown}': {error}")))?,
             });
             Ok(())

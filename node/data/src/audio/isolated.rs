@@ -49,9 +49,9 @@ pub fn audio_time(decoder: &Path, seconds_max: u32, options: &ReadOptions) -> Re
     let measured = cached(format!("{decoder:?} audio {}", options.slices.len()), || {
         let limits = ImageLimits {
             decoder: decoder.to_owned(),
-            pixels_max: 0,
             seconds_max: u32::MAX,
             time: SAMPLE_TIME,
+            ..ImageLimits::default()
         };
         let (mut process, file) = (
             Decoder::start(&limits, DataKind::Audio)?,
@@ -59,7 +59,7 @@ pub fn audio_time(decoder: &Path, seconds_max: u32, options: &ReadOptions) -> Re
         );
         quickest(3, || {
             let before = process.settled_time()?;
-            let audio = process.decode_audio(&file)?;
+            let audio = process.decode_audio("generated", &file)?;
             if audio.samples.is_empty() {
                 return Err(cannot_run(
                     decoder,

@@ -104,3 +104,11 @@ fn bad_recordings_are_refused() {
         32_000
     );
 }
+
+#[test]
+fn headers_declare_the_work_in_seconds_of_stereo_at_48_khz() {
+    assert_eq!(declared_seconds(&sample_wav(10)), Some(4));
+    assert_eq!(declared_seconds(&isolated::NOISE.repeat(15)), Some(3));
+    assert_eq!(declared_seconds(FLAC), Some(1));
+    assert_eq!(declared_seconds(&FLAC[..20]), None);
+}
