@@ -1,7 +1,7 @@
 //! Suites that are bench programs of the packages they measure: built and run by cargo under the development
 //! profile with the additions of `xtask/bench.toml`.
 
-use std::path::{self, PathBuf};
+use std::path::{self, Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::Result;
@@ -9,7 +9,7 @@ use clap::Args;
 
 use crate::process;
 use crate::setup::language_models;
-use crate::setup::packages::EVALUATION;
+use crate::setup::packages::{EVALUATION, TRANSFORMERS};
 use crate::workspace::{PROGRAMS, Workspace};
 
 /// What a bench program is asked for.
@@ -31,8 +31,8 @@ pub(crate) struct PrivateOptions {
     /// DistilBERT for SST-2 as ONNX, in a directory that `fieldmark import` takes [default: a generated encoder]
     #[arg(long, value_name = "DIR")]
     distilbert: Option<PathBuf>,
-    /// Measure only the cost of forks, the pilot's challenge in isolated mode, or trusted mode
-    #[arg(long, value_parser = ["forks", "pilot", "trusted"])]
+    /// Measure only the cost of forks, the pilot's challenge in isolated mode, trusted mode, or all or one of the neural models
+    #[arg(long, value_parser = ["forks", "pilot", "trusted", "neural", "distilbert-1k", "distilbert-10k", "resnet-1k"])]
     only: Option<String>,
 }
 
@@ -54,9 +54,9 @@ pub(super) fn serving(workspace: &Workspace, options: &Options) -> Result<ExitCo
     run_command(command.envs(language_models::variables()?), &options)
 }
 
-/// Builds the runners and measures them in isolated mode, and then in trusted mode.
+/// Builds the runners and measures them in isolated mode, in trusted mode, and on neural models from the Hub.
 pub(super) fn private(workspace: &Workspace, options: &PrivateOptions) -> Result<ExitCode> {
-    workspace.build(PROGRAMS)?;
+    let binaries = workspace.build(PROGRAMS)?;
     let mut code = ExitCode::SUCCESS;
     for (part, program) in [("forks", "private"), ("pilot", "pilot"), ("trusted", "trusted")] {
         if options.only.as_deref().is_some_and(|only| only != part) {
@@ -73,7 +73,26 @@ pub(super) fn private(workspace: &Workspace, options: &PrivateOptions) -> Result
             code = ExitCode::FAILURE;
         }
     }
+    if !matches!(options.only.as_deref(), Some("forks" | "pilot" | "trusted"))
+        && neural(workspace, binaries.path("fieldmark")?, options)? != ExitCode::SUCCESS
+    {
+        code = ExitCode::FAILURE;
+    }
     Ok(code)
+}
+
+/// Times reports on neural models, from joining to sending.
+fn neural(workspace: &Workspace, program: &Path, options: &PrivateOptions) -> Result<ExitCode> {
+    let packages = [TRANSFORMERS.ensure(workspace)?, EVALUATION.ensure(workspace)?];
+    let mut command = Command::new("python3");
+    command
+        .arg(workspace.root().join("tests/benches/neural.py"))
+        .arg(program)
+        .env("PYTHONPATH", std::env::join_paths(packages)?);
+    if let Some(case) = options.only.as_deref().filter(|only| *only != "neural") {
+        command.args(["--case", case]);
+    }
+    run_command(&mut command, &options.program)
 }
 
 /// Measures noise and accounting, and then a node that charges the persons of a population.
