@@ -486,7 +486,7 @@ def verify(data: bytes) -> dict[str, Any]:
     operator_records = proof.check_chain(challenge.log)
     task_id = challenge.body().data(3)
     task = proof.get(task_id, TASK).body()
-    require(1 <= task.integer(2) <= 11, "unknown task version")
+    require(1 <= task.integer(2) <= 12, "unknown task version")
     seats, statistics, groups = [Message(seat) for seat in task.repeated(3)], Message(task.data(4)), max(1, task.integer(22))
     require(2 <= len(seats) == len({seat.data(1) for seat in seats}) <= 5, "a committee has 2 to 5 different aggregators")
 

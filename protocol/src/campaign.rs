@@ -345,6 +345,9 @@ impl Campaign {
         if let Some(head) = &self.head {
             head.check(&self.round)?;
         }
+        if self.round.statistics.extra.plans_by_size && self.kind() != CampaignKind::Head {
+            return Err(CampaignError::Missing("backbone, which `plans_by_size` needs"));
+        }
         let first = TaskPosition::default();
         if self.round
             != self.task(&TaskPosition {

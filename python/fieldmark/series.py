@@ -29,6 +29,7 @@ class Series(Connection):
         reports_expected: int | None = None,
         epsilon: float | None = None,
         records_max: int | None = None,
+        text_bytes_max: int | None = None,
         per_person: bool = False,
         every: str | None = None,
         windows: int | None = None,
@@ -60,7 +61,7 @@ class Series(Connection):
         words = [
             *options(name=name, committee=committee, eligible=eligible, open=open, reports_expected=reports_expected),
             *options(purpose=purpose, contact=contact, allow_private_data=allow_private_data),
-            *options(epsilon=epsilon, records_max=records_max, per_person=per_person),
+            *options(epsilon=epsilon, records_max=records_max, text_bytes_max=text_bytes_max, per_person=per_person),
             *options(every=every, windows=windows, label_delay=label_delay, slices=slices, no_conditions=not conditions),
             *options(ratings=ratings, metric=metric, threshold=threshold, classes=classes),
             *option("default-label", default_label),

@@ -292,9 +292,17 @@ pub(crate) struct RequestSeries {
     /// Most windows that one person may enter [default: 1]
     #[arg(long, value_name = "N", requires = "per_person", hide_short_help = true)]
     pub(crate) windows_per_person: Option<u32>,
-    /// Maximum number of requests in a company's report [default: 1000, or 500 for slow models]
-    #[arg(long, value_name = "N", value_parser = text::record_count)]
-    pub(crate) records_max: Option<u32>,
+    /// Maximum number of requests in a company's report
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = text::record_count)]
+    pub(crate) records_max: u32,
+    /// Truncate texts to this many bytes in isolated mode, which shortens the wait for a report
+    #[arg(
+        long,
+        value_name = "BYTES",
+        conflicts_with = "ratings",
+        hide_short_help = true
+    )]
+    pub(crate) text_bytes_max: Option<u32>,
     /// Who may contribute: names, @invited or @members [default: endorsed companies]
     ///
     /// The default is the companies that the network's endorsers have admitted. Without endorsers, anyone may contribute.

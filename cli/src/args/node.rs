@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use fieldmark_package::ComputeDevice;
 
 use super::serving;
 
@@ -126,6 +127,11 @@ pub(crate) struct Run {
     /// How models are sandboxed [default: $FIELDMARK_ISOLATION, or auto]
     #[arg(long, value_enum)]
     pub(crate) isolation: Option<IsolationArg>,
+    /// Compute device of the node's models, such as cuda:0 [default: as in config.toml, or cpu]
+    ///
+    /// In isolated mode, only checked graphs use a GPU, and only one that is named as cuda:N. Other models stay on the CPU.
+    #[arg(long, value_name = "DEVICE", hide_short_help = true)]
+    pub(crate) device: Option<ComputeDevice>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

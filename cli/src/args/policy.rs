@@ -11,6 +11,7 @@ use clap::Args;
         publishers = [\"hf:Qwen\"]          # identities (64 hex digits), hf:OWNER or ollama:NAME\n\
         runtimes = [\"onnx\", \"gguf\"]\n\
         trusted_mode = false\n\
+        noisy_send_time = false           # reports always wait for the worst case\n\
         min_contributors = 5              # the smallest min_batch of a task\n\
         per_site = false                  # no tasks that publish this company's own totals\n\
         closed_eligibility = true         # no tasks that anyone may join\n\

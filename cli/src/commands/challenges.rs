@@ -288,10 +288,16 @@ pub(super) fn own_text(own: &OwnContribution) -> String {
             .map(|at| format!("starts after the current task, {}", text::when(at))),
         own.progress
             .map(|progress| format!("{} of {} records evaluated", progress.done, progress.records)),
-        own.sends_at_ms.map(|at| format!("send time {}", text::when(at))),
+        own.sends_at_ms
+            .map(|at| format!("send time {}", send_time(own, at))),
         own.site.as_ref().map(site_text),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+fn send_time(own: &OwnContribution, at_ms: u64) -> String {
+    let bound = if own.may_send_sooner { " at the latest" } else { "" };
+    format!("{}{bound}", text::when(at_ms))
 }
 
 fn site_text(site: &OwnSite) -> String {

@@ -3,10 +3,12 @@
 use anyhow::bail;
 use fieldmark_api::node::Status;
 use fieldmark_node::home::{self, Home, HomeError};
-use fieldmark_supervisor::{Isolation, IsolationLevel, Sandbox, SupervisorConfig};
+use fieldmark_package::ComputeDevice;
+use fieldmark_supervisor::{Device, Isolation, IsolationLevel, Sandbox, SupervisorConfig};
 
 use crate::args::{Global, IsolationArg};
 use crate::client::{Client, data_dir};
+use crate::failure::Failure;
 use crate::output::Output;
 
 /// What permits it, in `config.toml`.
@@ -40,6 +42,28 @@ pub(crate) fn check_node(client: &Client, asked: Option<IsolationArg>) -> anyhow
         bail!(
             "full isolation was requested, but the node that would run the models has the level {level}; see `fieldmark doctor`"
         );
+    }
+    Ok(())
+}
+
+/// Refuses a device for isolated mode that the node would not use.
+pub(crate) fn check_device(client: &Client, asked: Option<ComputeDevice>) -> anyhow::Result<()> {
+    let Some(ComputeDevice(asked)) = asked else {
+        return Ok(());
+    };
+    if !matches!(asked, Device::Cpu | Device::Cuda(_)) {
+        let message = format!(
+            "--device {asked} applies only with --trust-models; isolated mode supports cpu and cuda:N"
+        );
+        return Err(Failure::usage(message).into());
+    }
+    let status = client.get::<Status>("status")?;
+    let own = status.device.as_deref().unwrap_or("cpu");
+    if own != asked.to_string() {
+        let message = format!(
+            "in isolated mode the node runs the models, and its device is {own}; restart it with `fieldmark node run --device {asked}`"
+        );
+        return Err(Failure::usage(message).into());
     }
     Ok(())
 }

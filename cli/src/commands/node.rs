@@ -45,6 +45,7 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
         no_mdns: args.no_mdns,
         webhook_ca: args.webhook_ca.clone(),
         isolation: Some(sandbox.chosen),
+        device: args.device,
         while_used: args.while_used,
     };
     let endpoint_of = home.clone();

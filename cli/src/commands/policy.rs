@@ -76,6 +76,7 @@ pub(crate) fn policy(global: &Global, args: &Policy, out: &Output) -> anyhow::Re
             ("publishers", listed(&rules.publishers)),
             ("runtimes", listed(&rules.runtimes)),
             ("trusted_mode", permitted(rules.trusted_mode != Some(false))),
+            ("noisy_send_time", permitted(rules.noisy_send_time != Some(false))),
             (
                 "min_contributors",
                 rules.min_contributors.unwrap_or(1).to_string(),

@@ -22,7 +22,7 @@ const TRUSTED: &str = "Trusted mode: one assumption replaces a process per recor
   aggregator sees your report, the committee adds its noise, and the budget is charged the same.";
 const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU, unless this node verifies that a model is stateless";
 const NO_MODEL: &str = "No model runs on your records: the node computes each report itself, and sends it at a time that does not depend on them.";
-const CONFINED: &str = "The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
+const CONFINED: &str = "The guarantee holds against hostile models.";
 const OBSERVABLE: &str = "Without namespaces, other processes can count the records. Do not serve untrusted Python models during the evaluation.";
 const UNCONFINED: &str = "These models could read your files at this isolation level, so your records are private only if the models are honest.";
 

@@ -71,6 +71,8 @@ pub struct Scenario {
     pub aggregators: u8,
     /// δ of all rounds together.
     pub delta: f64,
+    /// Whether part of the budget is reserved for the send time.
+    pub plans_by_size: bool,
     /// What the head predicts.
     pub objective: Objective,
     /// The number of classes, or 1 for regression.

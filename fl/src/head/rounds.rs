@@ -14,7 +14,7 @@ use super::model::{BIAS_INPUT, Model, Row, Target};
 use super::{Example, Linear, Objective, finite};
 use crate::cast::to_u64;
 use crate::gradient::{GradientSum, Mean, Shape};
-use crate::privacy::{Delta, Epsilon, PrivacyError, Rho, calibrate_rho, rho_limit};
+use crate::privacy::{PrivacyError, Rho, calibrate_rho};
 use crate::training::{Recipe, Training};
 
 /// Records added to each noisy class count before its logarithm becomes a bias.
@@ -23,18 +23,13 @@ const SMOOTHING: f64 = 50.0;
 const NEGLIGIBLE: f32 = 1e-4;
 
 /// σ² of each round. The first round gets `sums_share` of the budget, or all of it if it is the only one, and the others get
-/// equal parts of the rest. The charges, each rounded up by [`Rho::of_gaussian`], together keep the promise.
+/// equal parts of the rest. The charges, each rounded up by [`Rho::of_gaussian`], add up to at most `limit`.
 ///
 /// # Errors
 /// A round's part of the budget needs more noise than the sampler can draw, as it does if `sums_share` is not strictly
 /// between 0 and 1.
-pub fn noise(
-    promise: (Epsilon, Delta),
-    l2_squared: u64,
-    rounds: u32,
-    sums_share: f64,
-) -> Result<Vec<u64>, PrivacyError> {
-    let limit = rho_limit(promise.0, promise.1).units();
+pub fn noise(limit: Rho, l2_squared: u64, rounds: u32, sums_share: f64) -> Result<Vec<u64>, PrivacyError> {
+    let limit = limit.units();
     let within = |units| calibrate_rho(l2_squared, Rho::from_units(units)).map(|noise| noise.sigma_squared);
     if rounds <= 1 {
         return Ok(vec![within(limit)?]);

@@ -66,6 +66,22 @@ impl Rho {
         Self(self.0.saturating_sub(other.0))
     }
 
+    /// The part of a task's limit that is reserved for the send time: a tenth if the task plans by size.
+    #[must_use]
+    pub const fn for_send_time(self, plans_by_size: bool) -> Self {
+        if plans_by_size {
+            Self(self.0 / 10)
+        } else {
+            Self::ZERO
+        }
+    }
+
+    /// The rest of that limit, to which the aggregators' noise is calibrated.
+    #[must_use]
+    pub fn for_reports(self, plans_by_size: bool) -> Self {
+        self.saturating_sub(self.for_send_time(plans_by_size))
+    }
+
     /// The nearest float.
     pub fn value(self) -> f64 {
         self.0 as f64 / RHO_UNIT as f64

@@ -4,7 +4,7 @@ use super::{Layout, Model, RECORD_BOUND, Rows, STATISTICS_SHARE, Setup, TableErr
 use crate::cast::to_u32;
 use crate::gradient::{self, RECORDS_MAX, Shape};
 use crate::head::{self, Label};
-use crate::privacy::{Delta, Epsilon};
+use crate::privacy::{Delta, Epsilon, rho_limit};
 use crate::synthetic::Draws;
 
 /// The default of [`Setup::learning_rate`].
@@ -51,7 +51,7 @@ impl Scenario {
         let l2_squared = Shape::new(length, steps, steps).map_or(0, Shape::l2_sensitivity_squared);
         let variances = || {
             head::noise(
-                (Epsilon::new(self.epsilon)?, Delta::new(self.delta)?),
+                rho_limit(Epsilon::new(self.epsilon)?, Delta::new(self.delta)?),
                 l2_squared,
                 rounds,
                 STATISTICS_SHARE,

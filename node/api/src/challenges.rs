@@ -260,6 +260,9 @@ pub struct OwnContribution {
     /// When the report is sent, in Unix milliseconds; absent until the budget is reserved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sends_at_ms: Option<u64>,
+    /// Whether that time is still the worst case, which a noisy time can replace once the records are scored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_send_sooner: bool,
     /// Progress of the evaluation, while it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<Progress>,

@@ -121,6 +121,9 @@ pub struct Status {
     /// The isolation level at which the node runs models; absent before version 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLevel>,
+    /// The compute device that the node was given for all models, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<String>,
     /// The node's runners.
     pub runners: Vec<RunnerView>,
     /// Drift of releases that have served requests and include a reference distribution.

@@ -47,6 +47,7 @@ pub(crate) fn simulate(corpus: &Corpus, public: Public, records: u32, seed: u64)
         records,
         aggregators: 3,
         delta: 1e-6,
+        plans_by_size: false,
         objective: Objective::Classes,
         outputs: corpus.names.len(),
         dimension: None,

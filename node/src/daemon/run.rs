@@ -76,6 +76,8 @@ pub struct RunOptions {
     pub webhook_ca: Option<PathBuf>,
     /// The user's choice of isolation. Default: that of the environment.
     pub isolation: Option<Isolation>,
+    /// The compute device of all models; replaces the config's.
+    pub device: Option<fieldmark_package::ComputeDevice>,
     /// End once no program holds a lock on the data folder's `users.lock`.
     pub while_used: bool,
 }

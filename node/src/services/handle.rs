@@ -354,6 +354,12 @@ impl NodeHandle {
         let holdings = *lock(&counters.holdings);
         let bootstrap = lock(&counters.bootstrap).clone();
         let peers = lock(&counters.peers);
+        let configured = self
+            .home
+            .config
+            .limits
+            .get(fieldmark_package::EVERY)
+            .and_then(|limits| limits.device);
         Some(Status {
             // Addresses change when a machine moves.
             ready: Ready {
@@ -363,6 +369,13 @@ impl NodeHandle {
             },
             name: self.home.config.name.clone(),
             isolation: Some(self.runners.config().sandbox.level()),
+            device: self
+                .runners
+                .builder()
+                .asked
+                .device
+                .or(configured)
+                .map(String::from),
             peers: peers.keys().copied().collect(),
             through: through(&peers),
             bootstrap: bootstrap.iter().map(ToString::to_string).collect(),

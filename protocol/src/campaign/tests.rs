@@ -300,3 +300,12 @@ fn only_the_notice_of_a_campaign_may_carry_it() {
         );
     }
 }
+
+#[test]
+fn a_campaign_without_a_backbone_cannot_plan_by_size() {
+    let mut campaign = sample();
+    campaign.round.version = crate::task::SIZE_VERSION;
+    campaign.check().unwrap();
+    campaign.round.statistics.extra.plans_by_size = true;
+    assert!(matches!(campaign.check(), Err(CampaignError::Missing(_))));
+}

@@ -11,8 +11,8 @@ use super::kinds::{ScoreKind, Statistic};
 use super::ranking::{Pairing, PersonRows, Ranking};
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
 use super::{
-    METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX,
-    TaskError, WINDOWS_MAX, range,
+    METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SIZE_VERSION,
+    SLICES_MAX, TaskError, WINDOWS_MAX, range,
 };
 use crate::text;
 use crate::{RecordId, wire};
@@ -91,6 +91,9 @@ pub struct Extra {
     pub text_bytes_max: u32,
     /// Images for isolated models are scaled down to this many pixels; 0: [`PIXELS_DEFAULT`].
     pub pixels_max: u32,
+    /// Whether isolated mode allots time by each record's size, and may send the report after their noisy sum. A tenth of the
+    /// task's ρ is reserved for that.
+    pub plans_by_size: bool,
     /// Whether each contribution must be that of one person.
     pub per_person: bool,
     /// See [`super::Task::windows_per_person`]; 0: not stated. It needs `per_person`.
@@ -242,6 +245,7 @@ impl Statistics {
             }),
             text_bytes_max: extra.text_bytes_max,
             pixels_max: extra.pixels_max,
+            plans_by_size: extra.plans_by_size,
             per_person: extra.per_person,
             windows_per_person: extra.windows_per_person,
             per_site: extra.per_site,
@@ -298,6 +302,9 @@ impl Extra {
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
+        if self.plans_by_size {
+            return SIZE_VERSION;
+        }
         if self.proves_totals() {
             return PAIRED_VERSION;
         }
@@ -550,6 +557,7 @@ impl Extra {
             }),
             text_bytes_max: wire.text_bytes_max,
             pixels_max: wire.pixels_max,
+            plans_by_size: wire.plans_by_size,
             per_person: wire.per_person,
             windows_per_person: wire.windows_per_person,
             per_site: wire.per_site,

@@ -336,7 +336,7 @@ fn a_feedback_window_says_whether_its_noise_covers_an_exchange() {
 #[test]
 fn a_default_label_and_a_label_check_need_a_series_of_version_11() {
     let mut task = rich();
-    task.version = TASK_VERSION_MAX;
+    task.version = PAIRED_VERSION;
     task.recurrence = Some(Recurrence {
         period_ms: PERIOD_MS.1,
         windows: WINDOWS_MAX,
@@ -365,4 +365,14 @@ fn a_default_label_and_a_label_check_need_a_series_of_version_11() {
         .label_delay_ms = 0));
     assert!(is_refused(&task, |task| task.statistics.extra.default_label =
         Some("other".into())));
+}
+
+#[test]
+fn planning_by_size_needs_version_12() {
+    let mut task = sample();
+    task.statistics.extra.plans_by_size = true;
+    task.version = 11;
+    assert!(Task::decode(&task.encode()).is_err());
+    task.version = 12;
+    assert_eq!(Task::decode(&task.encode()).unwrap(), task);
 }

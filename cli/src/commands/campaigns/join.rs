@@ -56,12 +56,13 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
             return Err(Failure::usage(message).into());
         }
     } else if mode == Mode::Isolated {
-        if !args.runner.is_default() {
-            let message = "options for devices and runners apply only with --trust-models; in isolated mode the node runs \
-                           the model on the CPU, with the limits in its config.toml";
+        if !args.runner.is_default_except_device() {
+            let message = "options for runners apply only with --trust-models; in isolated mode the node runs \
+                           the model with the limits in its config.toml";
             return Err(Failure::usage(message).into());
         }
         crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
+        crate::commands::isolation::check_device(&joining.client, args.runner.device)?;
     }
     let data = joining.data();
     if data.may_remap {

@@ -41,6 +41,19 @@ pub(in crate::commands) fn default_metric(global: &Global, spec: &mut ChallengeS
     }
 }
 
+/// Sets `plans_by_size` if the file does not, and a running node would. Plans then have the noise of the signed task.
+pub(in crate::commands) fn default_send_time(global: &Global, spec: &mut ChallengeSpec, out: &Output) {
+    let check = |client: Client| client.post::<ChallengeMistakes>("challenge-checks", &*spec);
+    if spec.plans_by_size.is_none()
+        && Client::connect(global)
+            .and_then(check)
+            .is_ok_and(|found| found.plans_by_size)
+    {
+        out.note("using plans_by_size = true, the default for large models: reports leave sooner, the noise is 5.4% larger, and nodes of 0.4.0 or older cannot take part");
+        spec.plans_by_size = Some(true);
+    }
+}
+
 /// Downloads the models of a challenge with a ranking metric, so that the node can check their outputs and score public rows.
 pub(in crate::commands) fn fetch_ranked(global: &Global, spec: &ChallengeSpec, out: &Output) {
     let draft = Draft(spec);
@@ -108,6 +121,7 @@ pub(super) fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Resu
     }
     pin(file.spec_mut(), out);
     default_metric(global, file.spec_mut(), out);
+    default_send_time(global, file.spec_mut(), out);
     fetch_ranked(global, file.spec(), out);
     tell_withdrawn(global, file.spec(), out);
     let spec = file.spec();

@@ -168,14 +168,15 @@ impl<'a> Joining<'a> {
             (false, true) => Mode::Trusted,
             (false, false) => challenge.mode,
         };
-        let has_options = !args.servers.endpoint.is_empty() || !args.runner.is_default();
+        let has_options = !args.servers.endpoint.is_empty() || !args.runner.is_default_except_device();
         if mode == Mode::Isolated && has_options {
-            let message = "options for servers, devices and runners apply only with --trust-models; in isolated mode the node \
-                runs the models on the CPU, with its own --isolation and the limits in its config.toml";
+            let message = "options for servers and runners apply only with --trust-models; in isolated mode the node \
+                runs the models with its own --isolation and the limits in its config.toml";
             return Err(Failure::usage(message).into());
         }
         if mode == Mode::Isolated {
             isolation::check_node(&client, args.runner.isolation)?;
+            isolation::check_device(&client, args.runner.device)?;
         }
         let extra = &task.statistics.extra;
         out.observe(&[
@@ -481,11 +482,16 @@ impl<'a> Joining<'a> {
                     text::when(*at)
                 )
             }
-            Some(OwnContribution {
-                sends_at_ms: Some(at),
-                ..
-            }) => {
-                format!("the node computes the report and sends it {}", text::when(*at))
+            Some(
+                own @ OwnContribution {
+                    sends_at_ms: Some(at),
+                    ..
+                },
+            ) => {
+                format!(
+                    "the node computes the report and sends it {}",
+                    super::send_time(own, *at)
+                )
             }
             Some(own) if own.is_fetching => "the node is still downloading the models".to_owned(),
             _ => "the node computes and sends the report".to_owned(),

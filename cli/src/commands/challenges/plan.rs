@@ -12,7 +12,7 @@ use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::ranking::half_width_text;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions};
 
-use super::create::{default_metric, read, refusals, tell_withdrawn};
+use super::create::{default_metric, default_send_time, read, refusals, tell_withdrawn};
 use super::{run_time, sites};
 use crate::args::Global;
 use crate::args::challenges::{Assumptions, ChallengePlan};
@@ -24,6 +24,9 @@ use crate::output::{Output, add_field, causes};
 use crate::text;
 
 mod designs;
+
+const SEND_TIME_COST: &str = "A tenth of the privacy cost pays for a send time that follows the volume of data. That adds 5.4% to the \
+    noise, which these intervals include. With `plans_by_size = false`, every report waits for the worst case instead.";
 
 impl Assumptions {
     /// The same for `fl`, for a challenge.
@@ -81,6 +84,7 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     let path = &args.spec.spec;
     let mut file = read(path)?;
     default_metric(global, file.spec_mut(), out);
+    default_send_time(global, file.spec_mut(), out);
     let spec = file.spec();
     out.observe(&[
         (Fact::SeveralModels, spec.models.len() > 1),
@@ -112,16 +116,17 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     let knowing = client.as_ref().filter(|_| is_asked && mistakes.is_empty());
     let plan = planned(knowing, (spec, args), options, out)?;
     let is_timed = is_asked && mistakes.is_empty() && spec.task.is_none() && spec.scoring.is_none();
-    let forecast = match spec.feedback {
-        Some(_) => offers::planned(spec)?,
-        None => None,
-    };
+    let forecast = spec
+        .feedback
+        .as_ref()
+        .map_or(Ok(None), |_| offers::planned(spec))?;
     let run_time = client
         .filter(|_| is_timed && run_time::is_replayed(spec))
         .and_then(|client| run_time::of_spec(&client, spec, out));
     let mut value = serde_json::to_value(&plan).context("cannot serialise the plan")?;
     add_field(&mut value, "stage", Stage::Draft);
     add_field(&mut value, "mistakes", &mistakes);
+    add_field(&mut value, "plans_by_size", spec.plans_by_size == Some(true));
     if let Some(terms) = Draft(spec).person_terms() {
         add_field(&mut value, "per_person", terms);
     }
@@ -270,6 +275,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
     parts.extend(groups);
     parts.extend(designs::per_site_text(plan, compares, is_ranked));
     parts.push(cost_table(&plan.statistics));
+    parts.extend((spec.plans_by_size == Some(true)).then(|| SEND_TIME_COST.to_owned()));
     parts.extend(Draft(spec).describe_conditions().as_deref().map(text::plain));
     parts.extend(plan.positives_max.map(designs::positives_text));
     parts.push(note + ".");

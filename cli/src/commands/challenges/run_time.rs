@@ -14,8 +14,8 @@ use crate::text;
 
 /// Most bytes of models that are downloaded only for an estimate.
 const DOWNLOAD_BYTES_MAX: u64 = 1 << 30;
-/// A run time from which trusted mode is mentioned, in seconds.
-const LONG_SECONDS: f64 = 1_200.0;
+/// A run time from which its causes are explained, in seconds.
+const LONG_SECONDS: f64 = 300.0;
 
 /// Of a challenge that is not signed yet.
 pub(super) fn of_spec(client: &Client, spec: &ChallengeSpec, out: &Output) -> Option<RunTime> {
@@ -111,14 +111,24 @@ pub(in crate::commands) fn text(found: &RunTime) -> String {
         )
     };
     let total = span(found.seconds);
-    let mut lines = format!("Run time on this machine in isolated mode: {total} for any dataset, {verdict}");
+    let case = if found.noisy_send_time {
+        "in the worst case"
+    } else {
+        "for any dataset"
+    };
+    let mut lines = format!("Run time on this machine in isolated mode: {total} {case}, {verdict}");
     for one in &found.models {
         let (model, time) = (text::plain(&one.model), span(one.seconds));
         lines += &format!("\n  {model}: up to {time} per record");
         if let Some(reason) = &one.fork_reason {
             lines += &format!(" (one process per record: {})", text::plain(reason));
+        } else if let Some(device) = &one.device {
+            lines += &format!(" (checked graph, on {})", text::plain(device));
         } else if one.stateless {
             lines += " (stateless)";
+        }
+        if let Some(note) = &one.device_note {
+            lines += &format!("\n    {}", text::plain(note));
         }
     }
     if let Some(pixels) = found.pixels_max {
@@ -126,9 +136,35 @@ pub(in crate::commands) fn text(found: &RunTime) -> String {
             "\n  images with more than {pixels} pixels are scaled down, and each is allowed the decoding time of that size (`pixels_max`)"
         );
     }
-    if found.fits && found.seconds > LONG_SECONDS {
-        lines += "\n  Much of that is waiting, which hides how long the records took. A company that trusts the models can skip it by \
-                  joining with --trust-models.";
+    if found.noisy_send_time {
+        lines += "\n  A report on fewer or smaller records can leave much sooner. Its send time then shows that volume of data, with noise.";
+    }
+    if found.seconds > LONG_SECONDS && found.models.iter().any(|one| one.fork_reason.is_some()) {
+        lines += "\n  The node starts a fresh copy of a model for each record unless it can verify that the model remembers nothing. That is \
+                  several times slower, and uses no GPU. Most classifiers avoid it if their vendor publishes them as ONNX graphs.";
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worst_case_names_devices_and_explains_forks() {
+        let mut found: RunTime = serde_json::from_value(serde_json::json!({
+            "seconds": 900.0, "available_seconds": 3600.0, "fits": true, "noisy_send_time": true,
+            "models": [
+                { "model": "a", "seconds": 0.1, "stateless": true, "device": "cuda:0" },
+                { "model": "b", "seconds": 0.8, "fork_reason": "it is not an ONNX graph" },
+            ],
+        }))
+        .unwrap();
+        let conditional = ["in the worst case", "volume of data", "fresh copy"];
+        assert!(conditional.iter().all(|part| text(&found).contains(part)));
+        found.noisy_send_time = false;
+        found.models.pop();
+        assert!(!conditional.iter().any(|part| text(&found).contains(part)));
+        assert!(text(&found).contains("(checked graph, on cuda:0)"));
+    }
 }

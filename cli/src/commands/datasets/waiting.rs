@@ -22,7 +22,7 @@ pub(super) fn explained<T>(home: &Path, out: &Output, request: impl FnOnce() -> 
             while ended.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout) {
                 if let Some(at_ms) = leaves_at_ms(home) {
                     out.note(&format!(
-                        "waiting for an isolated report that leaves {}, because reading a dataset could delay it",
+                        "waiting for an isolated report that leaves {} at the latest, because reading a dataset could delay it",
                         text::when(at_ms)
                     ));
                     return;

@@ -269,7 +269,8 @@ impl<'a> Joining<'a> {
             Some(DatasetPlan::OpenWindow) => {
                 let time = enrolled.run_time.as_ref().map(|time| {
                     format!(
-                        " in about {}",
+                        " in {} {}",
+                        if time.noisy_send_time { "at most" } else { "about" },
                         text::duration(fieldmark_fl::cast::to_u64(time.seconds.ceil()))
                     )
                 });

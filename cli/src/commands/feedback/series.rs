@@ -228,19 +228,18 @@ pub(super) fn create(
         .as_deref()
         .map(|path| super::spec::topics(home.as_ref(), path, out));
     let topics = topics.transpose()?.unwrap_or_default();
-    let draft = |args: &RequestSeries| Series::read(super::spec::file(args, rows.as_deref()) + &topics);
-    let series = draft(args)?;
+    let mut series = Series::read(super::spec::file(args, rows.as_deref()) + &topics)?;
+    create::default_send_time(global, &mut series.spec, out);
     if is_plan {
-        return match Client::connect(global) {
-            Ok(client) => series.timed(&client, args, draft, out).print_plan(out),
-            Err(_) => series.print_plan(out),
-        };
+        let client = Client::connect(global).ok();
+        series.run_time = client.and_then(|client| run_time::of_series(&client, &series.spec, out));
+        return series.print_plan(out);
     }
     let client = Client::connect(global)?;
     create::fetch_ranked(global, &series.spec, out);
     refuse(&create::refusals(&client, &series.spec)?)?;
     create::tell_withdrawn(global, &series.spec, out);
-    let series = series.timed(&client, args, draft, out);
+    series.run_time = run_time::of_series(&client, &series.spec, out);
     let created = client.post::<CreatedChallenge>("challenges", &series.spec)?;
     let unstated = [(&args.purpose, "--purpose"), (&args.contact, "--contact")];
     let unstated = Vec::from_iter(
@@ -275,31 +274,6 @@ impl Series {
             spec,
             run_time: None,
         })
-    }
-
-    /// Adds the run time. Slow models get a series with fewer records, if that still has scores and the same conditions.
-    fn timed(
-        mut self,
-        client: &Client,
-        args: &RequestSeries,
-        draft: impl Fn(&RequestSeries) -> Result<Self, Failure>,
-        out: &Output,
-    ) -> Self {
-        self.run_time = run_time::of_series(client, &self.spec, out);
-        let is_as_useful = |smaller: &Self| {
-            let forecast = offers::planned(&smaller.spec).ok().flatten();
-            forecast.is_some_and(|forecast| forecast.half_width.is_some())
-                && Draft(&smaller.spec).has_conditions() == Draft(&self.spec).has_conditions()
-        };
-        if let Some(time) = &self.run_time
-            && let Some((fewer, note)) = super::spec::for_slow_models(args, time.seconds)
-            && let Some(mut smaller) = draft(&fewer).ok().filter(is_as_useful)
-        {
-            out.note(&note);
-            smaller.run_time = run_time::of_series(client, &smaller.spec, out);
-            return smaller;
-        }
-        self
     }
 
     fn print_plan(&self, out: &Output) -> anyhow::Result<()> {

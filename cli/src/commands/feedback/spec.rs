@@ -21,30 +21,6 @@ const FIRST_REPORTS: u32 = 3;
 /// The longest period with which a series needs no history to have an early result, in seconds.
 const SHORT_PERIOD_SECONDS: u64 = 3_600;
 
-/// The default of `--records-max`.
-const RECORDS_DEFAULT: u32 = 1_000;
-/// The default for models whose report would take longer than [`FIRST_REPORT_SECONDS_MAX`]. At the default ε it still has conditions.
-const RECORDS_SLOW: u32 = 500;
-const FIRST_REPORT_SECONDS_MAX: f64 = 45.0 * 60.0;
-
-/// The options with fewer records, if the default would delay the first result, and a note that says so. `seconds` is the run time
-/// of a report with `args`.
-pub(super) fn for_slow_models(args: &RequestSeries, seconds: f64) -> Option<(RequestSeries, String)> {
-    let is_slow = args.records_max.is_none() && has_history(args) && seconds > FIRST_REPORT_SECONDS_MAX;
-    is_slow.then(|| {
-        let note = format!(
-            "A report of {RECORDS_DEFAULT} requests would take {:.0} min on this machine, so the series takes up to {RECORDS_SLOW} from each \
-             company. For narrower intervals and later results, use --records-max {RECORDS_DEFAULT}.",
-            seconds / 60.0
-        );
-        let fewer = RequestSeries {
-            records_max: Some(RECORDS_SLOW),
-            ..args.clone()
-        };
-        (fewer, note)
-    })
-}
-
 /// Whether the first window opens at once, for the requests that companies already have. A label delay would be cut short, and the other
 /// options keep a series open to released nodes.
 pub(super) fn has_history(args: &RequestSeries) -> bool {
@@ -88,7 +64,8 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("delta", json!(1e-6)),
         ("per_person", json!(args.per_person.then_some(true))),
         ("windows_per_person", json!(args.windows_per_person)),
-        ("records_max", json!(args.records_max.unwrap_or(RECORDS_DEFAULT))),
+        ("records_max", json!(args.records_max)),
+        ("text_bytes_max", json!(args.text_bytes_max)),
         ("min_batch", json!(REPORTS_MIN)),
         ("window_seconds", json!(args.every.min(WINDOW_SECONDS_MAX))),
         ("opens_in_seconds", json!(opens_in)),
@@ -310,16 +287,11 @@ mod tests {
     }
 
     #[test]
-    fn slow_models_get_fewer_records_unless_the_number_is_stated_or_nobody_waits() {
-        let records = |options, minutes: f64| {
-            for_slow_models(&args(options), minutes * 60.0).and_then(|(fewer, _)| fewer.records_max)
-        };
-        assert_eq!(records("m", 78.0), Some(500));
-        assert_eq!(records("m", 44.0), None);
-        assert_eq!(records("m --records-max 1000", 78.0), None);
-        assert_eq!(records("m --label-delay 3d", 78.0), None);
+    fn the_limits_on_records_and_texts_reach_the_task() {
         assert_eq!(spec("m").records_max, 1_000);
-        assert!(Draft(&spec("m --records-max 500")).has_conditions());
+        let limited = spec("m --records-max 500 --text-bytes-max 256");
+        assert!(Draft(&limited).has_conditions());
+        assert_eq!(Draft(&limited).extra().unwrap().text_bytes_max, 256);
     }
 
     #[test]

@@ -185,5 +185,11 @@ fn unprotected(found: &JoinPreview) -> String {
         2 => "if only one other company reports, it can estimate your totals".to_owned(),
         _ => "the other companies together can estimate your totals".to_owned(),
     };
-    format!("the aggregators see that you take part; {totals}")
+    let time = found
+        .noisy_send_time
+        .then_some("; the send time shows your volume of data, with noise");
+    format!(
+        "the aggregators see that you take part; {totals}{}",
+        time.unwrap_or_default()
+    )
 }

@@ -10,7 +10,7 @@ use crate::head::kernel::norm;
 use crate::head::model::Model;
 use crate::head::{Example, HeadError, HeadTraining, Linear, Objective, Start, noise, score};
 use crate::noise::{DiscreteGaussian, Ratio};
-use crate::privacy::{Delta, Epsilon, PrivacyError};
+use crate::privacy::{Delta, Epsilon, PrivacyError, rho_limit};
 use crate::synthetic::Draws;
 use crate::training::Recipe;
 
@@ -86,9 +86,10 @@ impl Campaign {
                 "a campaign needs at least one round, and one bound per round",
             ));
         }
-        let promise = (Epsilon::new(epsilon)?, Delta::new(scenario.delta)?);
+        let limit = rho_limit(Epsilon::new(epsilon)?, Delta::new(scenario.delta)?)
+            .for_reports(scenario.plans_by_size);
         let l2_squared = shape(0.0)?.l2_sensitivity_squared();
-        let variances = noise(promise, l2_squared, settings.rounds, settings.sums_share)?;
+        let variances = noise(limit, l2_squared, settings.rounds, settings.sums_share)?;
         let mut rounds = Vec::with_capacity(variances.len());
         for (bound, sigma_squared) in settings.bounds.iter().zip(variances) {
             let shape = shape(*bound)?;

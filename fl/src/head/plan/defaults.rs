@@ -23,7 +23,9 @@ const REGRESSION_CLASSES: f64 = 20.0;
 /// All training records over the committee's noise per entry, in clip norms, if the whole budget were spent at once.
 fn precision(scenario: &Scenario, epsilon: f64) -> f64 {
     let rho = match (Epsilon::new(epsilon), Delta::new(scenario.delta)) {
-        (Ok(epsilon), Ok(delta)) => rho_limit(epsilon, delta).value(),
+        (Ok(epsilon), Ok(delta)) => rho_limit(epsilon, delta)
+            .for_reports(scenario.plans_by_size)
+            .value(),
         _ => 0.0,
     };
     f64::from(scenario.pooled()) * (2.0 * rho / f64::from(scenario.aggregators)).sqrt()

@@ -13,6 +13,7 @@ pub(super) fn scenario(objective: Objective, outputs: usize) -> Scenario {
         records: 300,
         aggregators: 3,
         delta: 1e-6,
+        plans_by_size: false,
         objective,
         outputs,
         dimension: None,

@@ -73,11 +73,11 @@ proptest! {
     ) {
         let promise = (Epsilon::new(epsilon).unwrap(), Delta::new(1e-6).unwrap());
         let l2_squared = sensitivity * sensitivity;
-        let variances = noise(promise, l2_squared, rounds, share).unwrap();
+        let limit = rho_limit(promise.0, promise.1);
+        let variances = noise(limit, l2_squared, rounds, share).unwrap();
         prop_assert_eq!(variances.len(), rounds as usize);
         let charge = |variance: &u64| Rho::of_gaussian(l2_squared, *variance).unwrap().units();
         let total = Rho::from_units(variances.iter().map(charge).sum());
-        let limit = rho_limit(promise.0, promise.1);
         prop_assert!(total <= limit && total.value() > 0.999 * limit.value());
         prop_assert!(epsilon_of(total, promise.1) <= epsilon);
         let first = charge(&variances[0]) as f64 / total.units() as f64;
@@ -88,9 +88,9 @@ proptest! {
 
 #[test]
 fn a_share_that_leaves_a_round_without_budget_is_refused() {
-    let promise = (Epsilon::new(4.0).unwrap(), Delta::new(1e-6).unwrap());
+    let limit = rho_limit(Epsilon::new(4.0).unwrap(), Delta::new(1e-6).unwrap());
     for share in [0.0, 1.0, -1.0, 2.0, f64::NAN] {
-        assert!(noise(promise, 1 << 20, 3, share).is_err(), "{share}");
+        assert!(noise(limit, 1 << 20, 3, share).is_err(), "{share}");
     }
 }
 
@@ -115,8 +115,8 @@ const EPSILON: f64 = 2.0;
 
 /// Whether the audit refutes [`EPSILON`] for a round in which the record turns a report of zeros into this one.
 fn is_refuted(shape: Shape, report: &[i64]) -> bool {
-    let promise = (Epsilon::new(EPSILON).unwrap(), Delta::new(1e-3).unwrap());
-    let variance = noise(promise, shape.l2_sensitivity_squared(), 1, 1.0).unwrap()[0];
+    let limit = rho_limit(Epsilon::new(EPSILON).unwrap(), Delta::new(1e-3).unwrap());
+    let variance = noise(limit, shape.l2_sensitivity_squared(), 1, 1.0).unwrap()[0];
     let sampler = DiscreteGaussian::new(Ratio::from(variance)).unwrap();
     let run = |world: World, rng: &mut ChaCha20Rng| {
         let entry = |value: &i64| {

@@ -120,6 +120,10 @@ section! {
         /// Head campaigns: images are scaled down to this many pixels in isolated mode. Default: 1920 × 1080.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub pixels_max: Option<u32>,
+        /// Head campaigns: whether the step that runs the backbone is sent after a noisy time that follows the sizes of the records.
+        /// Cost and default: as for challenges.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub plans_by_size: Option<bool>,
         /// Eligible companies, as identities or published names. `"@invited"` adds whoever redeems an invite from
         /// `fieldmark invite SERIES --for NAME`; `"@members"` alone means every member of a private network.
         #[serde(default, skip_serializing_if = "Option::is_none")]

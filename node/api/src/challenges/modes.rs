@@ -126,7 +126,7 @@ pub struct RunTimeWith {
     pub dataset: Option<String>,
 }
 
-/// How long a report takes on this machine in isolated mode, whatever the records are.
+/// How long a report takes on this machine in isolated mode in the worst case, which no record changes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunTime {
     /// Seconds from the charge until the report is sent.
@@ -135,6 +135,9 @@ pub struct RunTime {
     pub available_seconds: f64,
     /// Whether it fits.
     pub fits: bool,
+    /// Whether the report can leave sooner, at a time that shows the volume of its data with noise.
+    #[serde(default)]
+    pub noisy_send_time: bool,
     /// Larger images are scaled down to this many pixels; absent unless the dataset has images to decode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pixels_max: Option<u64>,
@@ -155,4 +158,10 @@ pub struct Allowance {
     /// Why it is not, so that each record gets a process of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork_reason: Option<String>,
+    /// The device of a checked graph on texts or images, such as `cpu` or `cuda:0`. All other models run on the CPU.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<String>,
+    /// Why it does not use the GPU that the node was given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device_note: Option<String>,
 }

@@ -37,6 +37,9 @@ pub struct JoinPreview {
     /// Whether trusted mode rests on `models_by` in the trust policy, and ends with that trust.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub vendor_trust: bool,
+    /// Whether the send time can show the volume of the data, with noise. The stated ε includes that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub noisy_send_time: bool,
     /// The isolation level at which the node runs models; absent before version 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLevel>,

@@ -117,6 +117,11 @@ section! {
         /// In isolated mode, larger images are scaled down to this many pixels. Default: 2073600 (1920 × 1080).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub pixels_max: Option<u32>,
+        /// Whether isolated mode sends a report after a noisy time that follows the sizes of its records, instead of the worst case.
+        /// It adds 5.4% to the noise, and needs task version 12. Default: true with a neural text, image or audio model of 8 MB or
+        /// more, except with `paired = false` or in a series below version 11.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub plans_by_size: Option<bool>,
         /// Queries with more passages are left out. Default: 32.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub passages_max: Option<u32>,
@@ -395,6 +400,9 @@ pub struct ChallengeMistakes {
     /// The metric, if it is stated or follows from the kind of the models.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metric: Option<String>,
+    /// Whether the task would plan by size, as stated or as follows from the models.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plans_by_size: bool,
 }
 
 const fn one() -> u32 {

@@ -215,6 +215,48 @@ pub fn promise(
     Ok(privacy)
 }
 
+/// As [`promise`] for the one release of a task with these choices, whose noise leaves room for its [`time_cost`].
+///
+/// # Errors
+/// As [`promise`].
+pub fn promise_for(
+    extra: &task::Extra,
+    promised: (f64, f64),
+    l2_squared: u64,
+) -> Result<Privacy, PrivacyError> {
+    let mut privacy = promise(promised, l2_squared, 1)?;
+    if extra.plans_by_size {
+        let limit = rho_limit(&privacy)?.for_reports(true);
+        privacy.sigma_squared = privacy::calibrate_rho(l2_squared, limit)?.sigma_squared;
+    }
+    Ok(privacy)
+}
+
+/// The largest total cost that keeps a promise.
+pub(crate) fn rho_limit(promised: &Privacy) -> Result<Rho, PrivacyError> {
+    Ok(privacy::rho_limit(
+        Epsilon::new(promised.epsilon())?,
+        Delta::new(promised.delta())?,
+    ))
+}
+
+/// What a noisy send time costs in addition to the report; zero unless the task plans by size.
+#[must_use]
+pub fn time_cost(task: &Task) -> Rho {
+    if !task.statistics.extra.plans_by_size {
+        return Rho::ZERO;
+    }
+    rho_limit(&task.privacy).map_or(Rho::ZERO, |limit| limit.for_send_time(true))
+}
+
+/// ε of releases whose squared sensitivities add up to `l2_squared`, together with send times that cost `time`.
+pub(crate) fn total_epsilon(promised: &Privacy, l2_squared: u64, time: Rho) -> Result<f64, PrivacyError> {
+    let delta = Delta::new(promised.delta())?;
+    let reports = Rho::of_gaussian(l2_squared, promised.sigma_squared).ok();
+    let total = reports.and_then(|reports| reports.checked_add(time));
+    Ok(total.map_or(f64::INFINITY, |total| privacy::epsilon_of(total, delta)))
+}
+
 /// The squared sensitivity that a task must state.
 #[must_use]
 pub fn sensitivity_squared(task: &Task, schema: &Schema) -> u64 {
@@ -267,8 +309,8 @@ fn sensitivities(task: &Task) -> Result<(u64, u64), ParamsError> {
     Ok((stated, changed))
 }
 
-/// Checks that sensitivity, noise and promise of a task belong together, and returns what taking
-/// part costs. A round of training costs its part of the promise, which is that of all rounds. A feedback window of an earlier
+/// Checks that sensitivity, noise and promise of a task belong together, and returns what its report costs, without the
+/// [`time_cost`]. A round of training costs its part of the promise, which is that of all rounds. A feedback window of an earlier
 /// version than [`task::EXCHANGE_VERSION`] costs more than it promises, because its noise was made for less than one prediction
 /// can change.
 ///
@@ -284,10 +326,9 @@ pub fn check(task: &Task) -> Result<Rho, ParamsError> {
         return Err(ParamsError::Sensitivity { stated, computed });
     }
     Epsilon::new(task.privacy.epsilon())?;
-    let delta = Delta::new(task.privacy.delta())?;
     let equal_rounds = task.round().filter(|_| task.version < task::HEAD_VERSION);
     let rounds = equal_rounds.map_or(1, |round| u64::from(round.rounds));
-    let computed = privacy::epsilon_at(stated.saturating_mul(rounds), task.privacy.sigma_squared, delta);
+    let computed = total_epsilon(&task.privacy, stated.saturating_mul(rounds), time_cost(task))?;
     if computed > task.privacy.epsilon() {
         return Err(ParamsError::Noise {
             promised: task.privacy.epsilon(),

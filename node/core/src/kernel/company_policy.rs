@@ -41,6 +41,10 @@ pub struct Rules {
     pub runtimes: Option<Vec<String>>,
     /// Whether private records may be scored in trusted mode.
     pub trusted_mode: Option<bool>,
+    /// Whether a report's send time may show the volume of its data, with noise. With false, isolated mode always waits for the
+    /// worst case. Default: true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub noisy_send_time: Option<bool>,
     /// The weakest isolation level at which models may run.
     pub isolation: Option<IsolationLevel>,
     /// The smallest `min_batch` of a task that gets a report.
@@ -242,6 +246,14 @@ impl CompanyPolicy {
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Whether a report may leave before its worst-case time, if its task plans by size.
+    #[must_use]
+    pub fn allows_noisy_send_time(&self) -> bool {
+        self.rules
+            .as_ref()
+            .is_ok_and(|rules| rules.noisy_send_time != Some(false))
     }
 
     /// Whether private records may be scored in this mode.

@@ -40,6 +40,7 @@ mod persons;
 mod plan;
 pub mod ranking;
 mod scoring;
+mod send_time;
 mod sites;
 mod structure;
 pub mod submissions;
@@ -54,6 +55,7 @@ pub use plan::PlanOptions;
 pub use plan::statistics;
 pub use scoring::collect_failures;
 pub(crate) use scoring::text_limit;
+pub use send_time::is_slow;
 pub use structure::protection;
 pub use window::to_join;
 
@@ -197,8 +199,12 @@ impl Draft<'_> {
     }
 
     /// The privacy parameters: ε and δ, and the noise they need.
-    fn privacy(&self, schema: &Schema) -> Result<Privacy, PrivacyError> {
-        params::promise((self.epsilon, self.delta), self.sensitivity_squared(schema), 1)
+    fn privacy(&self, schema: &Schema) -> Result<Privacy, SpecError> {
+        Ok(params::promise_for(
+            &self.extra()?,
+            (self.epsilon, self.delta),
+            self.sensitivity_squared(schema),
+        )?)
     }
 
     /// The task and the challenge, with a window that opens at `now_ms`.

@@ -193,7 +193,15 @@ fn choice(shown: &InvitationPage, path: &str) -> Markup {
 /// The delay of isolated mode. A preview has no estimate, because that needs a trial run of the models.
 fn send_time(form: &ConsentForm, kind: JoinKind) -> Markup {
     html! {
-        @if kind == JoinKind::Challenge && form.preview.mode == Mode::Isolated {
+        @if form.preview.noisy_send_time {
+            p.note {
+                strong { "The send time follows your volume of data, with noise. " }
+                "The node must keep running until then."
+                @if kind != JoinKind::Campaign {
+                    " Joining with " code { "--dry-run" } " on the command line shows the worst case, and how each model runs."
+                }
+            }
+        } @else if kind == JoinKind::Challenge && form.preview.mode == Mode::Isolated {
             p.note {
                 strong { "Isolated mode sends the report at a fixed later time, " }
                 "which can be minutes or hours away. It depends on the models and the challenge's limits, not on how many records you have. "

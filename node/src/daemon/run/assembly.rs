@@ -49,7 +49,7 @@ pub(crate) fn handle(
     };
     let blobs = BlobStore::open_with(config)?;
     let runners = Runners::new(
-        builder(home, supervisor),
+        builder(home, options, supervisor),
         store.reader(),
         blobs.clone(),
         home.policy_gate(),
@@ -111,13 +111,14 @@ pub(super) fn build_core(home: &Home, sandbox: Sandbox, has_bootstrap: bool) -> 
 }
 
 /// Where releases are made ready to run; what is being built is told to whoever reads the log.
-fn builder(home: &Home, supervisor: SupervisorConfig) -> RunnerBuilder {
+fn builder(home: &Home, options: &RunOptions, supervisor: SupervisorConfig) -> RunnerBuilder {
     let mut builder = RunnerBuilder::new(home.path(), supervisor);
     if let Some(python) = &home.config.python {
         builder.python.clone_from(python);
     }
     builder.index_hosts.clone_from(&home.network.outbound_only);
     builder.allowed.clone_from(&home.config.limits);
+    builder.asked.device = options.device;
     builder.progress = Progress::new(|line| tracing::info!(line, "building a Python environment"));
     builder
 }

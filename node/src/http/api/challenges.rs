@@ -153,6 +153,7 @@ pub(crate) async fn check(
         Ok(Json(ChallengeMistakes {
             mistakes,
             metric: spec.metric,
+            plans_by_size: spec.plans_by_size == Some(true),
         }))
     })
     .await

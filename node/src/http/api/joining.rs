@@ -124,6 +124,7 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
         is_fetching,
         starts_at_ms: Some(contributor::free_at(&all)).filter(|at| is_joined && *at > now_ms()),
         sends_at_ms: Some(own.schedule.leaves_at_ms).filter(|at| *at > 0 && own.waits()),
+        may_send_sooner: may_send_sooner(own),
         progress: handle.evaluations.progress(&view.id.to_string()),
         counts: own.counts.clone(),
         site: super::receipts::own_site(&handle.store, view)?,
@@ -135,6 +136,11 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
             .concat()
         }),
     }))
+}
+
+/// Whether a report has paid for a noisy send time that is not drawn yet.
+pub(super) fn may_send_sooner(own: &Contribution) -> bool {
+    own.time_charge.is_some() && own.state == Step::Reserved
 }
 
 /// Times a challenge's models on generated records, and returns how long a report takes in isolated mode. Reads no record.
@@ -173,5 +179,7 @@ pub(crate) async fn timed(handle: &NodeHandle, task: &Task, data: Option<&Datase
             "this node is evaluating a private task, so models cannot be timed until its report is sent";
         return Err(CommandError::new("conflict", message).into());
     }
-    Ok(Json(Box::pin(private_eval::run_time(handle, task, data)).await?))
+    let mut time = Box::pin(private_eval::run_time(handle, task, data)).await?;
+    time.noisy_send_time &= super::preview::has_noisy_send_time(handle, task);
+    Ok(Json(time))
 }

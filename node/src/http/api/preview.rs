@@ -28,6 +28,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::extract::{Json, JsonResult, Path, Query};
 use super::joining::{self, Offer, Signed};
+use crate::home::read_policy;
 use crate::private_eval::{self, conformance::Findings};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -37,6 +38,9 @@ use crate::services::webhook::domain_proof::published;
 const FETCHED: &str = "Nodes that supply the models see that you fetched them.";
 const DOMAIN_CHECKED: &str =
     "The web server of the operator's domain sees the address from which you check its proof.";
+const SEND_TIME: &str = "The send time of your report can show the leader and the network your volume of data, with noise: about how \
+    many records it scored, or how many of one size. The stated ε includes this. To wait for the worst case instead, set \
+    `noisy_send_time = false` in policy.toml.";
 pub(super) const HISTORY: &str = "The first window of this series also takes requests from before you joined, of any age, if you log them while it is open.";
 
 /// Previews joining a challenge, without joining it or charging the privacy budget.
@@ -121,6 +125,7 @@ async fn with_dataset(
                         && let Ok(rho) = contributor::cost(&found.task, true)
                         && let Ok(delta) = Delta::new(task.privacy.delta())
                     {
+                        let rho = contributor::with_time(&found.task, rho);
                         shown.reveals = reveals(task, epsilon_of(rho, delta), Some(rho))?;
                     }
                     findings = private_eval::warnings(node, task, data);
@@ -232,15 +237,6 @@ pub(crate) fn terms(
     let store: &dyn Read = &node.store;
     let trust = node.home.trust_now()?;
     let operator = log::record(store, &id)?.map(|record| record.header().author);
-    let mut eligible = Vec::new();
-    if let Eligibility::List(keys) | Eligibility::EndorsedBy(keys) | Eligibility::Invited(keys) =
-        &task.eligibility
-    {
-        for &identity in keys {
-            let name = names::shown(store, &trust, &identity)?;
-            eligible.push(Participant { identity, name });
-        }
-    }
     let models = task.statistics.releases.iter().map(|id| model(store, id));
     let models = models.chain(task.statistics.extra.external.iter().map(external).map(Ok));
     let per_site = PerSite::of(task);
@@ -251,6 +247,8 @@ pub(crate) fn terms(
             .map(|_| "your mean gradients or features, and scores"),
         per_site,
     );
+    let noisy_send_time = mode == Mode::Isolated && has_noisy_send_time(node, task);
+    shows.extend(noisy_send_time.then(|| SEND_TIME.to_owned()));
     shows.extend(protection(&task.statistics.extra).map(str::to_owned));
     let operator_domain = operator.map_or(Ok(None), |key| published::of(node, &key))?;
     shows.extend(operator_domain.as_ref().map(|_| DOMAIN_CHECKED.to_owned()));
@@ -261,6 +259,9 @@ pub(crate) fn terms(
              or the result is wrong."
         )
     }));
+    let rho = params::check(task)
+        .ok()
+        .and_then(|report| report.checked_add(params::time_cost(task)));
     Ok(JoinPreview {
         challenge: Series::of(store, &id)?.map_or(id, |series| series.id),
         task: id,
@@ -268,6 +269,7 @@ pub(crate) fn terms(
         dataset: String::new(),
         mode,
         vendor_trust: false,
+        noisy_send_time,
         isolation: Some(node.runners.config().sandbox.level()),
         warnings: Vec::new(),
         registration: Vec::new(),
@@ -276,11 +278,11 @@ pub(crate) fn terms(
         committee: committee(store, task, &trust)?,
         operator_domain,
         eligibility: task.eligibility.name().to_owned(),
-        eligible,
+        eligible: eligible(store, task, &trust)?,
         min_batch: task.min_batch,
         per_site,
         positives_max: Some(task.statistics.extra.positives_max).filter(|most| *most != 0),
-        reveals: reveals(task, task.privacy.epsilon(), params::check(task).ok())?,
+        reveals: reveals(task, task.privacy.epsilon(), rho)?,
         shows,
         models: models.collect::<Result<_, _>>()?,
         costs: None,
@@ -291,6 +293,25 @@ pub(crate) fn terms(
         windows_per_person: None,
         notices: joining::notices(store, task)?,
     })
+}
+
+/// Whether the task and the company's policy let an isolated report leave before its worst-case time.
+pub(super) fn has_noisy_send_time(node: &NodeHandle, task: &Task) -> bool {
+    task.statistics.extra.plans_by_size && read_policy(node.home.path()).allows_noisy_send_time()
+}
+
+/// The listed participants, or their endorsers.
+fn eligible(store: &dyn Read, task: &Task, trust: &TrustPolicy) -> Result<Vec<Participant>, Failure> {
+    let mut eligible = Vec::new();
+    if let Eligibility::List(keys) | Eligibility::EndorsedBy(keys) | Eligibility::Invited(keys) =
+        &task.eligibility
+    {
+        for &identity in keys {
+            let name = names::shown(store, trust, &identity)?;
+            eligible.push(Participant { identity, name });
+        }
+    }
+    Ok(eligible)
 }
 
 /// What a task reads besides the models' inputs and the new requests: the columns of its conditions, and old requests.

@@ -418,6 +418,9 @@ fn window(
 fn progress(own: &contributor::Contribution, now_ms: u64) -> String {
     let (explained, left_ms) = (own.explained(), own.schedule.leaves_at_ms.saturating_sub(now_ms));
     match explained.is_empty() && own.waits() && left_ms > 0 {
+        true if joining::may_send_sooner(own) => {
+            format!("send time in {} min at the latest", left_ms.div_ceil(60_000))
+        }
         true => format!("send time in {} min", left_ms.div_ceil(60_000)),
         false => explained,
     }

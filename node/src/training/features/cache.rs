@@ -108,7 +108,9 @@ impl Cache {
         let (statistics, prefix) = (&base.statistics, prefix(dataset));
         let releases: Vec<String> = statistics.releases.iter().map(ToString::to_string).collect();
         let extra = &statistics.extra;
-        let limits = [extra.text_bytes_max, extra.pixels_max];
+        let mut limits = vec![extra.text_bytes_max, extra.pixels_max];
+        // Size classes can cut a text. Without them, the key stays that of earlier releases.
+        limits.extend(extra.plans_by_size.then_some(1));
         let inputs = json!([
             prefix,
             releases,

@@ -7,6 +7,7 @@ use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_fl::head::plan::{Forecast, Plan, Scenario, rare_class};
 use fieldmark_fl::head::{self, Example, Label, Objective, Scoring};
 use fieldmark_fl::registry::{AUROC, BALANCED_ACCURACY};
+use fieldmark_node_core::specs::challenges;
 use fieldmark_package::head::{NewHead, attach};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Context, absolute};
@@ -77,6 +78,11 @@ pub fn plan(
     probe.target_range = data.classes.is_empty().then_some([0.0, 1.0]);
     add_metric(&mut probe, request, &data.classes)?;
     let backbone = Backbone::find(host, &request.model, is_restricted)?;
+    let is_slow = backbone
+        .models
+        .first()
+        .is_some_and(|(_, _, release)| challenges::is_slow(release));
+    spec.plans_by_size = spec.plans_by_size.or(is_slow.then_some(true));
     if backbone.has_named_columns() {
         data = open(host, request, Some(&backbone))?;
     }
@@ -283,6 +289,7 @@ fn scenario(request: &Request, spec: &CampaignSpec, data: &Data, scoring: Option
         records: request.draft.records,
         aggregators: request.aggregators,
         delta: request.draft.delta,
+        plans_by_size: spec.plans_by_size == Some(true),
         objective: spec.target_range.map_or(Objective::Classes, value),
         outputs: data.outputs(),
         dimension: request.dimension.map(|dimension| dimension as usize),

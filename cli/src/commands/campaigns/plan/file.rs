@@ -16,7 +16,7 @@ use crate::commands::invite::quoted;
 use crate::failure::Failure;
 
 /// The keys that are written, in paragraphs, each with its comment. Keys without a value are left out.
-const LAYOUT: [(&str, &[&str]); 10] = [
+const LAYOUT: [(&str, &[&str]); 11] = [
     ("", &["name", "about", "kind"]),
     ("", &["license"]),
     (
@@ -34,13 +34,17 @@ const LAYOUT: [(&str, &[&str]); 10] = [
     ),
     ("Who may join.", &["eligible", "open"]),
     (
-        "Expected number of companies, and maximum number of records per company. In isolated mode, round 1 takes the time of\n\
+        "Expected number of companies, and maximum number of records per company. In isolated mode, round 1 can take the time of\n\
          # that many records of the largest size; a lower text_bytes_max or pixels_max shortens it.",
         &["companies", "records", "first_round_seconds"],
     ),
     (
         "Privacy loss per record over all rounds. The comparison has its own, comparison_epsilon.",
         &["epsilon", "comparison_epsilon", "delta"],
+    ),
+    (
+        "Round 1 is sent after a noisy time that follows the volume of data. That adds 5.4% to the noise, and older nodes cannot join.",
+        &["plans_by_size"],
     ),
     (
         "Chosen for the values above; plan again if you change them.",

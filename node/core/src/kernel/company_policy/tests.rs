@@ -119,3 +119,12 @@ fn own_totals_are_refused_by_their_rule_and_by_a_minimum_of_contributors() {
         assert_eq!(verdict(text, false), Ok(()));
     }
 }
+
+#[test]
+fn a_rule_or_an_invalid_file_keeps_the_worst_case_send_time() {
+    let allows = |text| CompanyPolicy::parse("policy.toml", text).allows_noisy_send_time();
+    assert_eq!(
+        ["", "noisy_send_time = false", "noisy_send_time = 1"].map(allows),
+        [true, false, false]
+    );
+}

@@ -2,7 +2,7 @@
 
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::gradient::{self, INLINE_LENGTH_MAX, LENGTH_MAX, NORM_MAX};
-use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Rho};
+use fieldmark_fl::privacy::{self, PrivacyError, Rho};
 use fieldmark_fl::schema::{Schema, SchemaError};
 use fieldmark_fl::{head, table};
 use fieldmark_protocol::RecordId;
@@ -12,7 +12,7 @@ use fieldmark_protocol::task::{
 };
 
 use crate::aggregation::jobs::gradient_shape;
-use crate::aggregation::params::{promise, statistics_params};
+use crate::aggregation::params::{promise, promise_for, rho_limit, statistics_params};
 
 /// The bound of a report's norm, as a part of what its records could add up to if all gradients had one direction. Honest
 /// sums are far below; the lower it is, the less one dishonest company can move the model.
@@ -131,7 +131,7 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
         HEAD_VERSION.. => schema.l2_exchange_squared(),
         _ => schema.l2_sensitivity_squared(),
     };
-    let comparison = promise(wishes.comparison, l2_squared, 1)?;
+    let comparison = promise_for(&compared.extra, wishes.comparison, l2_squared)?;
     let TaskPosition { campaign, .. } = TaskPosition::default();
     let first_round_ms = wishes.head.as_ref().map(|head| head.first_round_ms);
     Ok(Campaign {
@@ -201,14 +201,14 @@ fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
     let shape = gradient_shape(length, steps, steps).ok_or(ComposeError::Length { length })?;
     let (l2_squared, rounds) = (shape.l2_sensitivity_squared(), wishes.rounds.max(1));
     let mut training = promise(wishes.training, l2_squared, rounds)?;
-    let (epsilon, delta) = (Epsilon::new(training.epsilon())?, Delta::new(training.delta())?);
+    let limit = rho_limit(&training)?.for_reports(wishes.statistics.extra.plans_by_size);
     let each = |sigma_squared: u64| -> Vec<u64> { (0..rounds).map(|_| sigma_squared).collect() };
     let noise = match &wishes.head {
-        Some(head) => head::noise((epsilon, delta), l2_squared, rounds, head.sums_share)?,
+        Some(head) => head::noise(limit, l2_squared, rounds, head.sums_share)?,
         None if is_inline => each(training.sigma_squared),
         // The charges are rounded up one by one, and their sum must keep the promise.
         None => {
-            let limit = privacy::rho_limit(epsilon, delta).units() / u64::from(rounds);
+            let limit = limit.units() / u64::from(rounds);
             each(privacy::calibrate_rho(l2_squared, Rho::from_units(limit))?.sigma_squared)
         }
     };

@@ -22,7 +22,7 @@ use super::{ComposeError, HeadWishes, Wishes, compose, table, under_way};
 use crate::kernel::context::or_refuse;
 use crate::specs::challenges::ranking;
 use crate::specs::challenges::{
-    SpecError, aggregator, eligibility, identity_of, target_range, text_limit, to_resolve,
+    SpecError, aggregator, eligibility, identity_of, is_slow, target_range, text_limit, to_resolve,
 };
 use crate::specs::spec_file::{Checks, ContractSections, Refused, Spec, told};
 
@@ -137,8 +137,11 @@ fn check_head_keys(spec: &CampaignSpec, checks: &mut Checks) {
     if spec.kind() == CampaignKind::Part {
         let numbers = numbers.map(|(key, value, _)| (key, value.is_some()));
         let counts = counts.map(|(key, value, _)| (key, value.is_some()));
-        let bounds = [("bounds", spec.bounds.is_some())];
-        for (key, is_set) in numbers.into_iter().chain(counts).chain(bounds) {
+        let others = [
+            ("bounds", spec.bounds.is_some()),
+            ("plans_by_size", spec.plans_by_size.is_some()),
+        ];
+        for (key, is_set) in numbers.into_iter().chain(counts).chain(others) {
             checks.need(!is_set, key, || {
                 "only a head campaign has this key; remove it, or remove `train`".to_owned()
             });
@@ -215,6 +218,7 @@ pub fn draft(
         let extra = &mut wishes.statistics.extra;
         extra.text_bytes_max = spec.text_bytes_max.or(text_limit(release)).unwrap_or(0);
         extra.pixels_max = spec.pixels_max.unwrap_or(0);
+        extra.plans_by_size = spec.plans_by_size.unwrap_or_else(|| is_slow(release));
     }
     add_measures(spec, &release.labels, &mut wishes)?;
     let outputs = wishes.head.as_ref().map(|_| release.labels.len().max(1));

@@ -113,6 +113,29 @@ fn a_head_campaign_gets_its_defaults() {
 }
 
 #[test]
+fn a_head_campaign_that_plans_by_size_leaves_a_tenth_for_the_send_time() {
+    let node = node();
+    let variances = |keys: &str| {
+        let spec = SpecFile::<CampaignSpec>::read(format!("{HEAD}{keys}").as_bytes())
+            .unwrap()
+            .spec;
+        let campaign = draft(&spec, &node.store, &node.operator, NOW_MS, trained).unwrap();
+        assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
+        Cost::of(&campaign).unwrap();
+        let rounds = campaign
+            .head
+            .unwrap()
+            .rounds
+            .into_iter()
+            .map(|round| round.sigma_squared);
+        Vec::from_iter(rounds.chain([campaign.comparison.sigma_squared]))
+    };
+    for (plain, sized) in variances("").into_iter().zip(variances("plans_by_size = true\n")) {
+        assert!((plain as f64 / sized as f64 - 0.9).abs() < 1e-3);
+    }
+}
+
+#[test]
 fn a_campaign_signs_its_contract_with_the_classes_of_its_model() {
     let node = node();
     for (sound, classes) in [(HEAD, 77), (SOUND, testing::release("1.0.0").labels.len())] {

@@ -107,6 +107,7 @@ pub(super) fn check_keys(spec: &CampaignSpec, checks: &mut Checks) {
         ("public_rows", spec.public_rows.is_some()),
         ("text_bytes_max", spec.text_bytes_max.is_some()),
         ("pixels_max", spec.pixels_max.is_some()),
+        ("plans_by_size", spec.plans_by_size.is_some()),
     ];
     if kind == CampaignKind::Statistics {
         excluded.extend([

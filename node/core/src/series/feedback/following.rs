@@ -74,7 +74,12 @@ pub(crate) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, St
         .ok()
         .and_then(|schema| {
             let promised = (task.privacy.epsilon(), task.privacy.delta());
-            params::promise(promised, params::sensitivity_squared(&next, &schema), 1).ok()
+            params::promise_for(
+                &next.statistics.extra,
+                promised,
+                params::sensitivity_squared(&next, &schema),
+            )
+            .ok()
         });
     let next = privacy.map(|privacy| Task { privacy, ..next });
     Ok(next

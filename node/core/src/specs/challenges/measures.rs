@@ -91,6 +91,7 @@ impl Draft<'_> {
         extra.per_person = self.per_person;
         extra.windows_per_person = self.windows_per_person.unwrap_or(0);
         super::conditions::choose(*self, &mut extra)?;
+        super::send_time::choose(*self, &mut extra)?;
         extra.check().map_err(SpecError::Measures)?;
         self.comparing(&extra)?;
         Ok(extra)

@@ -12,7 +12,7 @@ use fieldmark_protocol::task::{Eligibility, ExternalModel, Extra, RELEASES_MAX, 
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{SpecError, aggregator, edges, eligibility, submissions};
-use crate::aggregation::params::{self, promise, schema_params};
+use crate::aggregation::params::{self, promise_for, schema_params};
 
 /// Why there is no next window.
 #[derive(Debug, thiserror::Error)]
@@ -244,7 +244,7 @@ fn adapt(store: &dyn Read, before: &Task, task: &mut Task) -> Result<(), NextErr
     // The same ε and δ, with the noise that these models need.
     let schema = Schema::new(&schema_params(task))?;
     let promised = (task.privacy.epsilon(), task.privacy.delta());
-    task.privacy = promise(promised, schema.l2_report_squared(), 1)?;
+    task.privacy = promise_for(&task.statistics.extra, promised, schema.l2_report_squared())?;
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use fieldmark_api::challenges::{Similarity, SmallestGap};
 use fieldmark_api::per_person;
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::metrics::guide;
-use fieldmark_fl::privacy::{self, Delta};
+use fieldmark_fl::privacy::Rho;
 use fieldmark_fl::registry::PairedSum;
 use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, NEEDED_CHANCE, Noise, Rehearsed, Site, least};
 use fieldmark_fl::schema::{Block, ENTRIES_MAX, Family, Schema};
@@ -18,6 +18,7 @@ use super::{
     Draft, EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, SiteSpec, SpecError,
     StatisticRow, Verdict, ranking,
 };
+use crate::aggregation::params;
 
 mod designs;
 
@@ -229,9 +230,10 @@ impl Draft<'_> {
         let next = expected.pairs.iter().filter(|pair| pair.second == pair.first + 1);
         let windows_needed = windows_needed(&rehearsed, expected.released)?;
         let privacy = draft.privacy(&rehearsed.schema)?;
-        let all = privacy
-            .l2_squared
-            .saturating_mul(windows_needed.unwrap_or(1).into());
+        let windows = u64::from(windows_needed.unwrap_or(1));
+        let all = privacy.l2_squared.saturating_mul(windows);
+        let time = params::rho_limit(&privacy)?.for_send_time(self.plans_by_size == Some(true));
+        let times = Rho::from_units(time.units().saturating_mul(windows));
         Ok(EpsilonRow {
             epsilon,
             field: expected.field,
@@ -247,7 +249,7 @@ impl Draft<'_> {
             separable: is_separable(&expected),
             records_needed: records_needed(&rehearsed)?,
             windows_needed,
-            cost: privacy::epsilon_at(all, privacy.sigma_squared, Delta::new(self.delta)?),
+            cost: params::total_epsilon(&privacy, all, times)?,
         })
     }
 

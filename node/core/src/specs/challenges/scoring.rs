@@ -193,6 +193,9 @@ impl Draft<'_> {
         {
             series.check_labels.get_or_insert(false);
         }
+        if spec.plans_by_size.is_none() && super::send_time::is_default(Draft(&spec), store, &ids)? {
+            spec.plans_by_size = Some(true);
+        }
         let is_run_isolated = [None, Some(ScoreKind::Preference), Some(ScoreKind::Supplied)]
             .iter()
             .all(|kind| *kind != self.score().ok());

@@ -117,6 +117,7 @@ fn a_cache_is_never_read_for_another_mode_release_dataset_or_limit() {
         of_base(|base| base.statistics.slices.reverse()),
         of_base(|base| base.statistics.extra.text_bytes_max = 100),
         of_base(|base| base.statistics.extra.pixels_max = 100),
+        of_base(|base| base.statistics.extra.plans_by_size = true),
         of_dataset(|data| data.source = "other".into()),
         of_dataset(|data| data.version = "b".into()),
         of_dataset(|data| data.reading = r#"{"label":"priority"}"#.into()),
