@@ -2,6 +2,7 @@
 //!
 //! They know the ledger's catalogue and the artifacts, and nothing else of the node.
 
+pub mod checked;
 pub mod laid_out;
 pub(crate) mod stateless;
 
@@ -24,6 +25,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_serving::{Model, Observer as _, Servable};
 use fieldmark_store::{BlobHash, BlobStore};
 use fieldmark_supervisor::{Device, RunnerSpec, RunnerStatus, SupervisorConfig};
+use fieldmark_tensors::size_class::BySize;
 use fieldmark_tensors::{Tensor, values, zeros};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 
@@ -196,8 +198,8 @@ impl Runners {
         Ok(Recordable::new(Some(id), &signature, manifest, bins))
     }
 
-    /// The same for private records, each of which is answered by a process of its own. Answers with how long the `largest` of them
-    /// takes at most, and with what the release returns on its sample. Where there is `room` for more, a record may take it.
+    /// The same for private records, each of which is answered by a process of its own. Answers with how long one of each size up to
+    /// the `largest` takes at most, and with what the release returns on its sample. Where there is `room` for more, a record may take it.
     ///
     /// # Errors
     /// As [`Self::model`], and if the release fails on its own sample.
@@ -206,7 +208,7 @@ impl Runners {
         id: RecordId,
         largest: &Largest,
         room: Duration,
-    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+    ) -> Result<(Model, BySize<Duration>, Vec<Tensor>), CommandError> {
         let (release, spec) = (self.release(id)?, Box::pin(self.spec(id)).await?);
         let (signature, sample) = (self.signature(id)?, self.sample(&release)?);
         self.timed_on_largest((&release, &signature), spec, sample, (largest, room))
@@ -219,7 +221,7 @@ impl Runners {
         id: RecordId,
         largest: Vec<Tensor>,
         room: Duration,
-    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+    ) -> Result<(Model, BySize<Duration>, Vec<Tensor>), CommandError> {
         let (release, mut spec) = (self.release(id)?, Box::pin(self.spec(id)).await?);
         spec.is_sample_longest = true;
         Box::pin(self.timed(&release, spec, (largest, 1), room)).await
@@ -243,7 +245,7 @@ impl Runners {
         model: VectorModel,
         largest: &Largest,
         room: Duration,
-    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+    ) -> Result<(Model, BySize<Duration>, Vec<Tensor>), CommandError> {
         let sample = self.sample(&self.release(id)?)?;
         let signature = Signature::new(&model.release, Some(&model.manifest));
         self.timed_on_largest((&model.release, &signature), model.spec, sample, (largest, room))
@@ -257,7 +259,8 @@ impl Runners {
         mut spec: RunnerSpec,
         sample: Vec<Tensor>,
         (largest, room): (&Largest, Duration),
-    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+    ) -> Result<(Model, BySize<Duration>, Vec<Tensor>), CommandError> {
+        spec.smaller_samples = largest.smaller(&spec, signature, &sample);
         if let Some(generator) = &mut spec.generator {
             generator.trial_tokens = largest.generator_tokens();
             return Box::pin(self.timed(release, spec, (sample, largest.views), room)).await;
@@ -270,6 +273,7 @@ impl Runners {
         match Box::pin(self.timed(release, spec.clone(), (generated, largest.views), room)).await {
             // Its strings may be categories or encoded values, which it does not declare.
             Err(_) if !takes_any_text && largest.image.is_none() => {
+                spec.smaller_samples.clear();
                 Box::pin(self.timed(release, spec, (sample, largest.views), room)).await
             }
             timed => timed,
@@ -283,22 +287,19 @@ impl Runners {
         mut spec: RunnerSpec,
         (sample, views): (Vec<Tensor>, usize),
         room: Duration,
-    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+    ) -> Result<(Model, BySize<Duration>, Vec<Tensor>), CommandError> {
         let is_by_record = self.builder.answered_by(spec.clone(), release).is_by_record();
         let (sample, calls) = with_views(is_by_record, sample, views);
+        for (_, smaller) in &mut spec.smaller_samples {
+            *smaller = with_views(is_by_record, std::mem::take(smaller), views).0;
+        }
         spec.record_room = room / calls.max(1);
         let spec = spec.private(sample.clone());
         let model = load(self.builder.answered_by(spec, release)).await?;
-        let times = model.status().into_iter().filter_map(|runner| runner.record_time);
-        let record = times.max().unwrap_or_default() * calls;
-        // On a busy machine one answer may take too long.
-        let mut outputs = ask(&model, sample.clone()).await;
-        for _ in 1..SAMPLE_TRIES {
-            if outputs.is_err() {
-                outputs = ask(&model, sample.clone()).await;
-            }
-        }
-        Ok((model, record, outputs?))
+        let times = model.status().into_iter().find_map(|runner| runner.record_time);
+        let record = times.unwrap_or_default().map(|time| *time * calls);
+        let outputs = ask_patiently(&model, &sample).await?;
+        Ok((model, record, outputs))
     }
 
     fn watched(&self, id: RecordId) -> Result<Option<Arc<Watched>>, CommandError> {
@@ -449,6 +450,16 @@ impl Runners {
 pub(crate) async fn load(servable: Servable) -> Result<Model, CommandError> {
     let model = Box::pin(Model::load(servable)).await;
     model.map_err(|failure| CommandError::new("runner", failure.message))
+}
+
+/// Runs a model on its sample, with retries: on a busy machine one run may exceed its limit.
+async fn ask_patiently(model: &Model, sample: &[Tensor]) -> Result<Vec<Tensor>, CommandError> {
+    for _ in 1..SAMPLE_TRIES {
+        if let Ok(outputs) = ask(model, sample.to_vec()).await {
+            return Ok(outputs);
+        }
+    }
+    ask(model, sample.to_vec()).await
 }
 
 /// Runs a model once.

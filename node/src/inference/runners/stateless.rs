@@ -19,8 +19,6 @@ pub(crate) struct StatelessModel {
     pub(crate) outputs: Vec<Tensor>,
     /// How much longer than the sample any record can take.
     pub(crate) bound: Duration,
-    /// How long any record takes at most in a fork of its own.
-    pub(crate) fork_time: Duration,
 }
 
 impl Runners {
@@ -35,7 +33,7 @@ impl Runners {
             return Err("it has a tokenizer or a head".to_owned());
         }
         let sample = self.sample(&release).map_err(|error| error.message)?;
-        let sample = first_row(&release, &sample).ok_or("its inputs are not rows of a fixed width")?;
+        let sample = first_row(&release, &sample, 1).ok_or("its inputs are not rows of a fixed width")?;
         // The runner gets the bytes of this file, which is in the content-addressed store.
         let (artifact, record) = (spec.artifact.clone(), sample.clone());
         let checked = tokio::task::spawn_blocking(move || inspect::stateless(&artifact, &record)).await;
@@ -44,21 +42,20 @@ impl Runners {
             .map_err(|reason| reason.to_string())?;
         spec.stateless = Some(bound);
         let timed = Box::pin(self.timed(&release, spec, (sample.clone(), 1), Duration::ZERO)).await;
-        let (model, fork_time, outputs) = timed.map_err(|error| error.message)?;
+        let (model, _, outputs) = timed.map_err(|error| error.message)?;
         Ok(StatelessModel {
             model,
             sample,
             outputs,
             bound,
-            fork_time,
         })
     }
 }
 
-/// The first record of a sample, in the order of the release's inputs.
-fn first_row(release: &Release, sample: &[Tensor]) -> Option<Vec<Tensor>> {
+/// The first record of a sample, in the order of the release's inputs, if it has at most `axes_max` axes, all of a fixed size.
+pub(super) fn first_row(release: &Release, sample: &[Tensor], axes_max: usize) -> Option<Vec<Tensor>> {
     let rows = release.inputs.iter().map(|input| match input.shape.as_slice() {
-        [-1 | 1] | [-1 | 1, 1..=i64::MAX] => {
+        [-1 | 1, axes @ ..] if axes.len() <= axes_max && axes.iter().all(|size| *size > 0) => {
             sample.iter().find(|tensor| tensor.name == input.name)?.rows(0, 1)
         }
         _ => None,

@@ -1,6 +1,6 @@
 //! From the outputs of a backbone to its vectors, or to the outputs of its head.
 
-use fieldmark_fl::head::Head;
+use fieldmark_fl::head::{Head, HeadError, Linear, Projection};
 use fieldmark_supervisor::Postprocessor;
 use fieldmark_tensors::{Datatype, Tensor, element_count};
 
@@ -10,6 +10,9 @@ use super::backbone::{Vector, WIDTH_MAX};
 pub(crate) const EMBEDDING: &str = "embedding";
 /// Most values that a head returns for one request (64 MiB).
 const VALUES_MAX: usize = 16 << 20;
+/// Smaller weights and features count as zero. Their products could be subnormal numbers, with which a hostile release could make
+/// one private record slow.
+const TINY: f32 = 1e-15;
 
 /// Reads one vector per record from an output of the backbone.
 #[derive(Debug)]
@@ -38,7 +41,7 @@ impl Reader {
         Self {
             source: vector.output.clone(),
             width: Some(head.projection.inputs()),
-            head: Some(head),
+            head: Some(without_tiny_weights(&head).unwrap_or(head)),
             output,
         }
     }
@@ -92,14 +95,30 @@ impl Postprocessor for Reader {
 /// yield the bias.
 fn predict(head: &Head, vector: &[f32]) -> Vec<f32> {
     match vector.iter().all(|value| value.is_finite()) {
-        true => head.linear.apply(&head.projection.features(vector)),
+        true => head.linear.apply(&flushed(&head.projection.features(vector))),
         false => vec![f32::NAN; head.linear.outputs()],
     }
 }
 
+fn flushed(values: &[f32]) -> Vec<f32> {
+    Vec::from_iter(
+        values
+            .iter()
+            .map(|value| if value.abs() < TINY { 0.0 } else { *value }),
+    )
+}
+
+fn without_tiny_weights(head: &Head) -> Result<Head, HeadError> {
+    let mut projection = Projection::new(head.projection.mean().to_vec(), flushed(head.projection.matrix()))?;
+    if let Some(radius) = head.projection.radius() {
+        projection = projection.with_radius(radius)?;
+    }
+    let linear = Linear::new(flushed(head.linear.weights()), head.linear.bias().to_vec())?;
+    Ok(Head { projection, linear })
+}
+
 #[cfg(test)]
 mod tests {
-    use fieldmark_fl::head::{Linear, Projection};
     use fieldmark_tensors::{Arena, Elements};
 
     use super::*;
@@ -126,6 +145,18 @@ mod tests {
         let values = logits.numbers();
         assert!(values[0].is_nan() && values[1].is_nan());
         assert_eq!(values[2..], [0.5, 4.25]);
+    }
+
+    #[test]
+    fn tiny_weights_become_zero() {
+        let head = |weight| Head {
+            projection: Projection::new(vec![1.0], vec![weight, 2.0])
+                .unwrap()
+                .with_radius(3.0)
+                .unwrap(),
+            linear: Linear::new(vec![1e-9, weight], vec![0.5]).unwrap(),
+        };
+        assert_eq!(without_tiny_weights(&head(-1e-30)).unwrap(), head(0.0));
     }
 
     #[test]
