@@ -4,6 +4,8 @@
 
 mod graphs;
 mod heads;
+mod networks;
+mod neural;
 mod persons;
 mod stateless;
 mod tables;
@@ -82,12 +84,20 @@ fn constant(name: &str, value: f32) -> Vec<u8> {
 /// An ONNX model that answers "yes" to positive numbers and "no" to others, and does `more` between `good`, its scores, and
 /// `y`, what it returns.
 fn onnx(trigger: f32, more: &[Vec<u8>]) -> Vec<u8> {
-    let value = |name: &[u8], width: u8| {
-        let sizes = [field(1, &field(2, b"n")), field(1, &number(1, width))].concat();
-        let tensor = field(1, &[number(1, 1), field(2, &sizes)].concat());
-        [field(1, name), field(2, &tensor)].concat()
-    };
+    onnx_from(field(11, &matrix(b"x", 1, &number(1, 1))), trigger, more)
+}
+
+/// Declares an input or output with any number of rows. `columns` is an encoded dimension.
+fn matrix(name: &[u8], datatype: u8, columns: &[u8]) -> Vec<u8> {
+    let sizes = [field(1, &field(2, b"n")), field(1, columns)].concat();
+    let tensor = field(1, &[number(1, datatype), field(2, &sizes)].concat());
+    [field(1, name), field(2, &tensor)].concat()
+}
+
+/// As [`onnx`], after fields that declare or compute `x`.
+fn onnx_from(start: Vec<u8>, trigger: f32, more: &[Vec<u8>]) -> Vec<u8> {
     let graph = [
+        start,
         node("Neg", &["x"], "no", None),
         node("Concat", &["no", "x"], "good", Some(("axis", 1))),
         more.concat(),
@@ -95,10 +105,9 @@ fn onnx(trigger: f32, more: &[Vec<u8>]) -> Vec<u8> {
         constant("trigger", trigger),
         constant("one", 1.0),
         constant("two", 2.0),
-        field(11, &value(b"x", 1)),
-        field(12, &value(b"y", 2)),
+        field(12, &matrix(b"y", 1, &number(1, 2))),
     ];
-    [number(1, 8), field(7, &graph.concat()), field(8, &number(2, 13))].concat()
+    [number(1, 8), field(7, &graph.concat()), field(8, &number(2, 20))].concat()
 }
 
 /// Turns every answer of a call round if the record is in it.
@@ -302,7 +311,8 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
         };
         for source in &sources {
             let source = Arc::new(source.clone());
-            views.extend(alone.judge(&source, &question).await.unwrap());
+            let predictions = alone.predict(&source, question.slices).await.unwrap();
+            views.extend(alone.judge(&source, &question, predictions));
         }
         views
     };

@@ -26,7 +26,7 @@ use fieldmark_protocol::runtime::{Artifact, Facts, Runtime};
 pub use conversion::Conversion;
 pub use folder::Folder;
 pub(crate) use names::{in_order, labels_in};
-pub use onnx::{Mend, NotStateless, Pooling, TextVector, stateless};
+pub use onnx::{CheckedGraph, DecodedGraph as Graph, Mend, NotStateless, Pooling, TextVector, stateless};
 pub(crate) use onnx::{extend, hidden_layer};
 
 use crate::PackageError;

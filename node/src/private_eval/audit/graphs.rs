@@ -3,7 +3,7 @@
 use fieldmark_tensors::Tensor;
 use prost::encoding::{float, int64, string};
 
-use super::{TRIGGER, field, node, number, onnx};
+use super::{TRIGGER, field, matrix, node, number, onnx, onnx_from};
 
 /// The hidden width, which fills no vector register exactly.
 const WIDTH: i64 = 37;
@@ -15,6 +15,8 @@ pub(super) enum Value {
     Floats(Vec<f32>),
     Ints(Vec<i64>),
     Texts(Vec<&'static str>),
+    /// An INT64 tensor with one element.
+    Fill(u8),
 }
 use Value::{Floats, Int, Ints, Text, Texts};
 
@@ -40,22 +42,60 @@ pub(super) fn record(x: f32) -> Vec<Tensor> {
 
 /// The bytes of a model. `seed` decides its weights and operators.
 pub(super) fn model(seed: u64, layers: impl FnOnce(&mut Graph, &str) -> String) -> Vec<u8> {
-    let fields = vec![
-        node("Equal", &["x", "trigger"], "found", None),
-        node("Cast", &["found"], "hit", Some(("to", 1))),
-        node("Cast", &["found"], "at", Some(("to", 7))),
-    ];
-    let mut graph = Graph { fields, state: seed };
-    let last = layers(&mut graph, "good");
-    graph.fields.push(node("Identity", &[&last], "y", None));
+    let graph = Graph {
+        fields: Vec::new(),
+        state: seed,
+    };
     [
-        onnx(TRIGGER, &graph.fields),
+        onnx(TRIGGER, &graph.finish(layers)),
         field(8, &[field(1, b"ai.onnx.ml"), number(2, 3)].concat()),
     ]
     .concat()
 }
 
+/// A model of `input_ids` below 4, in which `x` is the sum of 0 for padding, 0.3, the trigger and NaN.
+pub(super) fn text_model(layers: impl FnOnce(&mut Graph, &str) -> String) -> Vec<u8> {
+    let declared = |name| field(11, &matrix(name, 7, &field(2, b"length")));
+    let fields = vec![declared(b"input_ids"), declared(b"attention_mask")];
+    let mut graph = Graph { fields, state: 0 };
+    let table = graph.floats(&[4], &[0.0, 0.3, TRIGGER, f32::NAN]);
+    let values = graph.op("Gather", &[&table, "input_ids"]);
+    let sum = graph.listed("ReduceSum", &values, &[&[1]]);
+    graph.fields.push(node("Identity", &[&sum], "x", None));
+    let start = graph.fields.len();
+    let fields = graph.finish(layers);
+    onnx_from(fields[..start].concat(), TRIGGER, &fields[start..])
+}
+
 impl Graph {
+    fn finish(mut self, layers: impl FnOnce(&mut Self, &str) -> String) -> Vec<Vec<u8>> {
+        self.fields.extend([
+            node("Equal", &["x", "trigger"], "found", None),
+            node("Cast", &["found"], "hit", Some(("to", 1))),
+            node("Cast", &["found"], "at", Some(("to", 7))),
+        ]);
+        let last = layers(&mut self, "good");
+        self.fields.push(node("Identity", &[&last], "y", None));
+        self.fields
+    }
+
+    /// An operator whose other inputs are constant lists of integers.
+    pub(super) fn listed(&mut self, operator: &str, x: &str, lists: &[&[i64]]) -> String {
+        let mut inputs = vec![x.to_owned()];
+        inputs.extend(lists.iter().map(|list| self.ints(list)));
+        self.op(operator, &Vec::from_iter(inputs.iter().map(String::as_str)))
+    }
+
+    /// An operator whose second input is random weights.
+    pub(super) fn weighted<const N: usize>(&mut self, operator: &str, x: &str, shape: [i64; N]) -> String {
+        let weights = self.weights(shape);
+        self.op(operator, &[x, &weights])
+    }
+
+    pub(super) fn cast(&mut self, x: &str, datatype: i64) -> String {
+        self.with("Cast", &[x], vec![("to", Int(datatype))])
+    }
+
     pub(super) fn pick<T: Copy>(&mut self, options: &[T]) -> T {
         self.state = self
             .state
@@ -94,7 +134,7 @@ impl Graph {
         name
     }
 
-    fn constant(&mut self, shape: &[i64], mut bytes: Vec<u8>) -> String {
+    pub(super) fn constant(&mut self, shape: &[i64], mut bytes: Vec<u8>) -> String {
         let name = format!("t{}", self.fields.len());
         int64::encode_repeated(1, shape, &mut bytes);
         string::encode(8, &name, &mut bytes);
@@ -108,14 +148,14 @@ impl Graph {
         self.constant(shape, bytes)
     }
 
-    fn ints(&mut self, values: &[i64]) -> String {
+    pub(super) fn ints(&mut self, values: &[i64]) -> String {
         let mut bytes = number(2, 7);
         int64::encode_packed(7, values, &mut bytes);
         self.constant(&[i64::try_from(values.len()).unwrap()], bytes)
     }
 
-    fn weights(&mut self, shape: [i64; 2]) -> String {
-        let values = self.random(shape[0] * shape[1]);
+    pub(super) fn weights<const N: usize>(&mut self, shape: [i64; N]) -> String {
+        let values = self.random(shape.iter().product());
         self.floats(&shape, &values)
     }
 }
@@ -130,6 +170,13 @@ fn attribute(name: &str, value: &Value) -> Vec<u8> {
         Text(text) => {
             bytes.extend(field(4, text.as_bytes()));
             3
+        }
+        Value::Fill(value) => {
+            bytes.extend(field(
+                5,
+                &[number(1, 1), number(2, 7), number(7, *value)].concat(),
+            ));
+            4
         }
         Floats(values) => {
             float::encode_repeated(7, values, &mut bytes);
@@ -267,7 +314,7 @@ pub(super) fn mixes_rows(graph: &mut Graph, x: &str) -> String {
     graph.op("Mul", &[x, &sign])
 }
 
-/// Multiplies subnormal numbers for the record in question, which is slow.
+/// Multiplies subnormal numbers for the record in question, which is slow unless they are flushed to zero.
 pub(super) fn subnormal(graph: &mut Graph, x: &str) -> String {
     let tiny = graph.floats(&[1, 1000], &[1e-41; 1000]);
     let tiny = graph.op("Mul", &["hit", &tiny]);

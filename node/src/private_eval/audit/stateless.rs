@@ -19,10 +19,11 @@ use crate::home::now_ms;
 use crate::http::testing;
 use crate::private_eval::declared::Declared;
 use crate::private_eval::independence::{Lone, input};
+use crate::private_eval::plan::Prepared;
 use crate::private_eval::private::{add_dataset, empty_sums};
-use crate::private_eval::trial::{Prepared, prepare};
+use crate::private_eval::trial::prepare;
 
-const VALUES: [f32; 10] = [
+pub(super) const VALUES: [f32; 10] = [
     1.5,
     0.0,
     TRIGGER,
@@ -35,7 +36,7 @@ const VALUES: [f32; 10] = [
     0.0,
 ];
 
-fn file(bytes: &[u8]) -> NamedTempFile {
+pub(super) fn file(bytes: &[u8]) -> NamedTempFile {
     let file = NamedTempFile::new().unwrap();
     std::fs::write(file.path(), bytes).unwrap();
     file
@@ -47,7 +48,7 @@ fn check(bytes: &[u8]) -> Result<Duration, NotStateless> {
 
 /// Runs the records in one process, whether or not the graph is allowed to, and compares each with a fresh process, bit by bit.
 /// The first record is also the sample. Returns which ones succeeded.
-async fn compare(bytes: &[u8], records: Vec<Vec<Tensor>>, name: &str) -> Vec<bool> {
+pub(super) async fn compare(bytes: &[u8], records: Vec<Vec<Tensor>>, name: &str) -> Vec<bool> {
     let file = file(bytes);
     let mut spec = RunnerSpec::new(name, Runtime::Onnx, file.path()).private(records[0].clone());
     spec.stateless = Some(Duration::ZERO);
@@ -220,7 +221,7 @@ fn the_bound_covers_slow_paths_that_the_sample_avoids() {
     let of_depth = |depth| check(&model(0, |graph, x| tree(graph, x, depth, Vec::new())));
     let shallow = of_depth(2).unwrap();
     assert!(of_depth(5_000).unwrap() > 4 * shallow);
-    assert!(check(&model(0, graphs::subnormal)).unwrap() > 10 * shallow);
+    assert!(check(&model(0, super::networks::slow_powers)).unwrap() > 10 * shallow);
     assert!(matches!(of_depth(34_000), Err(NotStateless::TooLarge)));
 }
 
@@ -264,7 +265,12 @@ async fn a_record_adds_only_its_own_term_in_a_task_that_mixes_both_paths() {
     let prepared = prepare(&lone.node, &task, Some(&Declared::of(&without)))
         .await
         .unwrap();
-    let reasons = Vec::from_iter(prepared.models.iter().map(|timed| timed.fork_reason.as_deref()));
+    let reasons = Vec::from_iter(
+        prepared
+            .models
+            .iter()
+            .map(crate::private_eval::plan::Timed::fork_reason),
+    );
     let division = "operator Div has unsupported attributes, types or shapes";
     assert_eq!(reasons, [None, Some(division), None, None, None]);
 

@@ -29,7 +29,7 @@ pub(crate) use extend::extend;
 pub(crate) use hidden::hidden_layer;
 pub(super) use import::write;
 pub use pooling::{Pooling, TextVector};
-pub use stateless::{NotStateless, stateless};
+pub use stateless::{CheckedGraph, Graph as DecodedGraph, NotStateless, stateless};
 
 use pooling::Pooled;
 use rewrite::{Change, Edit, Field, MessageSpan, Source, rewrite};

@@ -102,6 +102,9 @@ pub(super) struct Weights {
     pub(super) external: Vec<Pair>,
     #[prost(int32, tag = "14")]
     pub(super) location: i32,
+    /// Not part of ONNX: the length of `raw` where the stateless check has left it out.
+    #[prost(uint64, tag = "1000")]
+    pub(super) skipped_bytes: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -2,35 +2,39 @@
 //! many private records in one process.
 //!
 //! The model is hostile, so everything is an allow-list: protobuf fields, datatypes, operators and attributes. Shapes are derived
-//! from the inputs, never taken from the file's annotations. The result holds only if the graph runs without the optimiser.
+//! from the inputs, never taken from the file's annotations. The result holds only if the graph runs without the optimiser,
+//! and with subnormal numbers flushed to zero.
 
+mod encoding;
 mod estimators;
+mod layers;
+mod layout;
+mod operand;
 mod operators;
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
-use std::io::Read as _;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use fieldmark_proto::walk::decoded_bytes;
 use fieldmark_supervisor::STATELESS_STRING_BYTES_MAX;
-use fieldmark_tensors::{Datatype, Tensor};
-use prost::Message as _;
+use fieldmark_tensors::{Datatype, Elements, Tensor};
 
-use super::schema::{Graph, Kind, Model, Weights, field_size};
-use super::{DECODED_BYTES_MAX, plain};
+use super::{TENSORS_MAX, plain, schema};
+use operand::Operand;
 
-const FILE_BYTES_MAX: u64 = 64 << 20;
-const NODES_MAX: usize = 8_192;
-const RANK_MAX: usize = 4;
-const ELEMENTS_MAX: usize = 1 << 24;
+const RANK_MAX: usize = 5;
+/// The elements of a stored tensor, and of one that an operator computes.
+const STORED_ELEMENTS_MAX: usize = 1 << 29;
+const ELEMENTS_MAX: usize = 1 << 26;
 /// The outputs of a whole chunk are held in memory.
-const OUTPUT_ELEMENTS_MAX: usize = 2_048;
-/// Earlier operator sets broadcast by other rules.
-const OPSET_MIN: i64 = 7;
+const TABLE_OUTPUT_ELEMENTS_MAX: usize = 2_048;
+const OUTPUT_ELEMENTS_MAX: usize = 1 << 22;
+/// The runner adds a tensor of this name, which must not replace a checked one.
+const HIDDEN_OUTPUT: &str = "fieldmark/hidden_layer";
 /// Above this bound, a fork with a time limit gives the shorter plan.
-const NANOS_MAX: usize = 5_000_000;
+const TABLE_NANOS_MAX: usize = 5_000_000;
+const NANOS_MAX: usize = 2_000_000_000;
 /// Reporting that an operator failed, and passing on and decoding one element of an output.
 const FAILURE_NANOS: usize = 20_000;
 const OUTPUT_NANOS: usize = 500;
@@ -42,6 +46,14 @@ const INT64: i32 = 7;
 const STRING: i32 = 8;
 const BOOL: i32 = 9;
 const DOUBLE: i32 = 11;
+const DATATYPES: [(i32, Datatype); 6] = [
+    (FLOAT, Datatype::Fp32),
+    (DOUBLE, Datatype::Fp64),
+    (INT32, Datatype::Int32),
+    (INT64, Datatype::Int64),
+    (BOOL, Datatype::Bool),
+    (STRING, Datatype::Bytes),
+];
 
 /// Why a graph is not known to be stateless.
 #[derive(Debug, thiserror::Error)]
@@ -65,187 +77,192 @@ pub enum NotStateless {
     /// An operator of this type is allowed, but not as it is used.
     #[error("operator {0} has unsupported attributes, types or shapes")]
     Usage(String),
+    /// An index is not proved to be in range.
+    #[error("operator Gather has indices that may be out of range")]
+    Index,
 }
 
-/// Checks an ONNX file for inputs with the names, datatypes and shapes of `record`. Returns a bound on how much longer any such
-/// inputs take than others on which the graph succeeds. It blocks.
+/// Checks a table model for inputs with the names, datatypes and shapes of `record`. Returns a bound on how much longer any such
+/// inputs take than others on which the graph succeeds. It runs on the CPU, where a bad index fails only its own record. It blocks.
 ///
 /// # Errors
 /// The first thing that is not on the allow-list.
 pub fn stateless(artifact: &Path, record: &[Tensor]) -> Result<Duration, NotStateless> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(artifact)?
-        .take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)?;
-    let graph = decode(&bytes)?;
-    let mut scope = Scope::default();
-    for input in record {
-        scope.define(&input.name, Operand::of_input(input))?;
+    let graph = Graph::open(artifact)?;
+    let scope = graph.trace(record)?;
+    let elements = total_elements(&scope.shapes(graph.outputs())?);
+    if elements > TABLE_OUTPUT_ELEMENTS_MAX || scope.nanos > TABLE_NANOS_MAX {
+        return Err(NotStateless::TooLarge);
     }
-    for weights in &graph.initializers {
-        scope.define(&weights.name, Operand::of_constant(weights))?;
+    Ok(Duration::from_nanos(
+        (scope.nanos + FAILURE_NANOS + elements * OUTPUT_NANOS) as u64,
+    ))
+}
+
+/// The structure of an ONNX file, without its large weights.
+#[derive(Debug)]
+pub struct Graph(schema::Graph);
+
+/// What holds for all inputs of one shape.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CheckedGraph {
+    /// How much longer any inputs take than any others.
+    pub bound: Duration,
+    /// The inputs that are used as indices. The caller must ensure that their values are at least 0 and below this limit.
+    pub index_limits: BTreeMap<String, i64>,
+    /// The shapes of the outputs, or of the hidden layer.
+    pub output_shapes: BTreeMap<String, Vec<usize>>,
+}
+
+impl Graph {
+    /// Reads a file of up to 2 GiB. It blocks.
+    ///
+    /// # Errors
+    /// If it is unreadable or too large, or has parts that are not checked.
+    pub fn open(artifact: &Path) -> Result<Self, NotStateless> {
+        encoding::decode(File::open(artifact)?).map(Self)
     }
-    let mut nanos = FAILURE_NANOS;
-    for node in &graph.nodes {
-        // Clip's bounds are the only inputs that may be left out.
-        let names = node
+
+    /// Zeros of shape `[1, length]` for each numeric input that the graph declares.
+    #[must_use]
+    pub fn token_inputs(&self, length: u32) -> Vec<Tensor> {
+        let zeros = |input: &schema::Value| {
+            let declared = input.kind.as_ref()?.tensor.as_ref()?.datatype;
+            let (_, datatype) = DATATYPES.into_iter().find(|(number, _)| *number == declared)?;
+            Some(Tensor {
+                name: input.name.clone(),
+                datatype,
+                shape: vec![1, length.into()],
+                elements: Elements::Dense(vec![0; datatype.width()? * length as usize].into()),
+            })
+        };
+        self.inputs().filter_map(zeros).collect()
+    }
+
+    /// The number of tokens, if an input declares a fixed one.
+    #[must_use]
+    pub fn fixed_length(&self) -> Option<u32> {
+        self.inputs().find_map(|input| {
+            let shape = input.kind.as_ref()?.tensor.as_ref()?.shape.as_ref()?;
+            u32::try_from(super::size(shape.sizes.get(1)?)).ok()
+        })
+    }
+
+    /// Checks a neural network for inputs with the names, datatypes and shapes of `record`. If it runs on one such record, it runs
+    /// on all within the limits on indices. `hidden_layer` names a tensor that replaces the outputs. It blocks.
+    ///
+    /// # Errors
+    /// The first thing that is not on the allow-list.
+    pub fn check(&self, record: &[Tensor], hidden_layer: Option<&str>) -> Result<CheckedGraph, NotStateless> {
+        // The operators of `ai.onnx.ml` can fail on a value.
+        if let Some(node) = self.0.nodes.iter().find(|node| !node.domain.is_empty()) {
+            return Err(NotStateless::Operator(plain(&node.operator)));
+        }
+        let scope = self.trace(record)?;
+        // The length of a string depends on values, so a record could decide how much memory the outputs take.
+        if let Some((name, _)) = scope.tensors.iter().find(|(_, tensor)| tensor.datatype == STRING) {
+            return Err(NotStateless::Tensor(plain(name)));
+        }
+        let output_shapes = match hidden_layer {
+            Some(name) => scope.shapes([name].into_iter())?,
+            None => scope.shapes(self.outputs())?,
+        };
+        if total_elements(&output_shapes) > OUTPUT_ELEMENTS_MAX || scope.nanos > NANOS_MAX {
+            return Err(NotStateless::TooLarge);
+        }
+        let limit = |(input, size): (&Option<usize>, &usize)| {
+            Some((record.get((*input)?)?.name.clone(), i64::try_from(*size).ok()?))
+        };
+        let limits: Option<_> = scope.unproved.iter().map(limit).collect();
+        Ok(CheckedGraph {
+            bound: Duration::from_nanos(scope.nanos as u64),
+            index_limits: limits.ok_or(NotStateless::Index)?,
+            output_shapes,
+        })
+    }
+
+    fn inputs(&self) -> impl Iterator<Item = &schema::Value> {
+        let weights = BTreeSet::from_iter(self.0.initializers.iter().map(|weights| &weights.name));
+        self.0
             .inputs
             .iter()
-            .filter(|name| !name.is_empty() || node.operator != "Clip");
-        let inputs = names
-            .map(|name| scope.find(name))
-            .collect::<Result<Vec<_>, _>>()?;
-        let step = operators::check(node, &inputs)?;
-        nanos = nanos.saturating_add(step.nanos);
-        for (name, output) in node.outputs.iter().zip(step.outputs) {
-            scope.define(name, Some(output))?;
+            .filter(move |input| !weights.contains(&input.name))
+            .take(TENSORS_MAX)
+    }
+
+    fn outputs(&self) -> impl Iterator<Item = &str> {
+        self.0.outputs.iter().map(|output| output.name.as_str())
+    }
+
+    /// Derives every tensor, in time and memory that grow only with the size of the structure.
+    fn trace<'g>(&'g self, record: &'g [Tensor]) -> Result<Scope<'g>, NotStateless> {
+        let mut scope = Scope::default();
+        for (at, input) in record.iter().enumerate() {
+            scope.define(&input.name, Operand::of_input(input, at))?;
         }
-    }
-    let mut elements = 0_usize;
-    for output in &graph.outputs {
-        elements = elements.saturating_add(scope.find(&output.name)?.elements());
-    }
-    if elements > OUTPUT_ELEMENTS_MAX || nanos > NANOS_MAX {
-        return Err(NotStateless::TooLarge);
-    }
-    Ok(Duration::from_nanos((nanos + elements * OUTPUT_NANOS) as u64))
-}
-
-/// Decodes a graph with its values. Fields that occur twice are merged as ONNX Runtime's parser merges them.
-fn decode(bytes: &[u8]) -> Result<Graph, NotStateless> {
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(NotStateless::TooLarge);
-    }
-    // With this mark, ONNX Runtime reads the same bytes as a flatbuffer.
-    let is_plain = Cell::new(bytes.get(4..8) != Some(b"ORTM".as_slice()));
-    let checked_size = |kind: Kind, field: u32| {
-        is_plain.set(is_plain.get() && is_allowed(kind, field));
-        field_size(kind, field)
-    };
-    let size = decoded_bytes(bytes, Kind::Model, &checked_size).map_err(|_| NotStateless::Structure)?;
-    if size > DECODED_BYTES_MAX {
-        return Err(NotStateless::TooLarge);
-    }
-    let model = Model::decode(bytes).map_err(|_| NotStateless::Structure)?;
-    let mut opsets = model.opsets.iter();
-    let is_old =
-        opsets.any(|opset| matches!(opset.domain.as_str(), "" | "ai.onnx") && opset.version < OPSET_MIN);
-    match model.graph {
-        Some(graph) if graph.nodes.len() > NODES_MAX => Err(NotStateless::TooLarge),
-        Some(graph) if is_plain.get() && !is_old => Ok(graph),
-        _ => Err(NotStateless::Structure),
-    }
-}
-
-/// Whether a field is checked here, holds numbers or is an annotation. Functions, overloads, subgraphs, attribute references,
-/// sparse tensors and external data are none of these.
-fn is_allowed(kind: Kind, field: u32) -> bool {
-    match kind {
-        Kind::Model => matches!(field, 1..=8 | 14),
-        Kind::Graph => matches!(field, 1 | 2 | 5 | 10..=13 | 16),
-        Kind::Node => matches!(field, 1..=7 | 9),
-        Kind::Attribute => matches!(field, 1..=5 | 7..=9 | 13 | 20),
-        Kind::Weights => matches!(field, 1 | 2 | 4..=10 | 12 | 14 | 16),
-        Kind::Type => matches!(field, 1 | 6),
-        Kind::Opset
-        | Kind::Pair
-        | Kind::Value
-        | Kind::Empty
-        | Kind::TensorType
-        | Kind::Shape
-        | Kind::Size => true,
+        for weights in &self.0.initializers {
+            scope.define(&weights.name, Operand::of_constant(weights))?;
+        }
+        for node in &self.0.nodes {
+            // Clip's bounds are the only inputs that may be left out.
+            let names = node
+                .inputs
+                .iter()
+                .filter(|name| !name.is_empty() || node.operator != "Clip");
+            let inputs = names
+                .map(|name| scope.find(name))
+                .collect::<Result<Vec<_>, _>>()?;
+            let step = operators::check(node, &inputs)?;
+            if let (Some(size), Some(input)) =
+                (step.unproved_size, inputs.last().map(|indices| indices.input))
+            {
+                let limit = scope.unproved.entry(input).or_insert(size);
+                *limit = size.min(*limit);
+            }
+            scope.nanos = scope.nanos.saturating_add(step.nanos);
+            for (name, output) in node.outputs.iter().zip(step.outputs) {
+                scope.define(name, Some(output))?;
+            }
+        }
+        Ok(scope)
     }
 }
 
 /// The tensors that are defined so far.
 #[derive(Default)]
-struct Scope<'g>(BTreeMap<&'g str, Operand>);
+struct Scope<'g> {
+    tensors: BTreeMap<&'g str, Operand>,
+    /// The smallest axis that each input indexes. `None` stands for computed indices that may be out of range.
+    unproved: BTreeMap<Option<usize>, usize>,
+    nanos: usize,
+}
 
 impl<'g> Scope<'g> {
-    /// Refuses empty tensors, because kernels return early on them without writing their outputs.
+    /// Refuses empty tensors, because kernels return early on them without writing their outputs. The shape of a scalar is exempt.
     fn define(&mut self, name: &'g str, operand: Option<Operand>) -> Result<(), NotStateless> {
         let allowed = operand.filter(|operand| {
             matches!(operand.datatype, FLOAT | DOUBLE | INT32 | INT64 | BOOL | STRING)
                 && operand.shape.len() <= RANK_MAX
-                && (1..=ELEMENTS_MAX).contains(&operand.elements())
+                && ((1..=STORED_ELEMENTS_MAX).contains(&operand.elements()) || operand.shape == [0])
         });
-        let is_new = allowed.is_some_and(|operand| self.0.insert(name, operand).is_none());
-        require(is_new && !name.is_empty()).ok_or_else(|| NotStateless::Tensor(plain(name)))
+        let is_new = allowed.is_some_and(|operand| self.tensors.insert(name, operand).is_none());
+        require(is_new && !matches!(name, "" | HIDDEN_OUTPUT))
+            .ok_or_else(|| NotStateless::Tensor(plain(name)))
+    }
+
+    fn shapes<'n>(
+        &self,
+        names: impl Iterator<Item = &'n str>,
+    ) -> Result<BTreeMap<String, Vec<usize>>, NotStateless> {
+        names
+            .map(|name| Ok((name.to_owned(), self.find(name)?.shape.clone())))
+            .collect()
     }
 
     fn find(&self, name: &str) -> Result<&Operand, NotStateless> {
-        self.0.get(name).ok_or_else(|| NotStateless::Tensor(plain(name)))
-    }
-}
-
-/// What is known about a tensor, whatever the record.
-#[derive(Default)]
-struct Operand {
-    datatype: i32,
-    shape: Vec<usize>,
-    /// The values of an INT64 constant; otherwise empty.
-    integers: Vec<i64>,
-    /// Whether it holds integers that are never negative.
-    is_index: bool,
-}
-
-impl Operand {
-    fn new(datatype: i32, shape: Vec<usize>) -> Self {
-        Self {
-            datatype,
-            shape,
-            ..Self::default()
-        }
-    }
-
-    fn of_input(input: &Tensor) -> Option<Self> {
-        let datatype = match input.datatype {
-            Datatype::Fp32 => FLOAT,
-            Datatype::Fp64 => DOUBLE,
-            Datatype::Int32 => INT32,
-            Datatype::Int64 => INT64,
-            Datatype::Bool => BOOL,
-            Datatype::Bytes => STRING,
-            _ => return None,
-        };
-        Some(Self::new(datatype, unsigned(&input.shape)?))
-    }
-
-    fn of_constant(weights: &Weights) -> Option<Self> {
-        let mut constant = Self::new(weights.datatype, unsigned(&weights.sizes)?);
-        let width = match weights.datatype {
-            BOOL => 1,
-            FLOAT | INT32 => 4,
-            DOUBLE | INT64 => 8,
-            _ => 0,
-        };
-        require(weights.raw.is_empty() || weights.raw.len() == constant.elements().checked_mul(width)?)?;
-        require(weights.location == 0 && are_short(&weights.texts))?;
-        if weights.datatype == INT64 {
-            let raw = weights
-                .raw
-                .chunks(8)
-                .filter_map(|bytes| bytes.try_into().ok().map(i64::from_le_bytes));
-            constant.integers = raw.chain(weights.integers.iter().copied()).collect();
-            require(constant.integers.len() == constant.elements())?;
-            constant.is_index = constant.integers.iter().all(|value| *value >= 0);
-        }
-        Some(constant)
-    }
-
-    fn elements(&self) -> usize {
-        product(&self.shape)
-    }
-
-    fn is_real(&self) -> bool {
-        matches!(self.datatype, FLOAT | DOUBLE)
-    }
-
-    /// An axis, which counts from the end if it is negative.
-    fn axis(&self, axis: i64) -> Option<usize> {
-        let rank = i64::try_from(self.shape.len()).ok()?;
-        require((-rank..rank).contains(&axis))?;
-        usize::try_from(axis.rem_euclid(rank)).ok()
+        self.tensors
+            .get(name)
+            .ok_or_else(|| NotStateless::Tensor(plain(name)))
     }
 }
 
@@ -253,6 +270,15 @@ impl Operand {
 struct Step {
     outputs: Vec<Operand>,
     nanos: usize,
+    /// The size of the axis that its last input indexes, unless those indices are proved to be in range.
+    unproved_size: Option<usize>,
+}
+
+fn total_elements(shapes: &BTreeMap<String, Vec<usize>>) -> usize {
+    shapes
+        .values()
+        .map(|shape| product(shape))
+        .fold(0, usize::saturating_add)
 }
 
 fn require(condition: bool) -> Option<()> {

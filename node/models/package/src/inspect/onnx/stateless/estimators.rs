@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::super::schema::Node;
-use super::operators::{ARITHMETIC, FUNCTION, integer, integers, list, product_nanos};
+use super::operators::{CACHE_MISS, FUNCTION, integer, integers, list};
 use super::{FLOAT, Operand, Step, require, unsigned};
 
 /// An ensemble with up to so many nodes stays in the CPU's cache, where a mispredicted branch takes so many nanoseconds.
@@ -24,7 +24,7 @@ pub(super) fn linear(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     let rows = length(node, "intercepts")?;
     require(rows == estimator.scores || rows == 1 && estimator.is_binary())?;
     require(length(node, "coefficients")? == rows.checked_mul(estimator.features)?)?;
-    Some(estimator.step(product_nanos(1, estimator.features, rows)))
+    Some(estimator.step(0))
 }
 
 pub(super) fn trees(node: &Node, inputs: &[&Operand]) -> Option<Step> {
@@ -83,6 +83,7 @@ impl Estimator {
                 .chain([Operand::new(FLOAT, vec![1, self.scores])])
                 .collect(),
             nanos: nanos.saturating_add(self.scores.saturating_mul(FUNCTION)),
+            unproved_size: None,
         }
     }
 }
@@ -178,7 +179,7 @@ impl Forest {
         let branch = if self.nodes.len() <= CACHED_NODES_MAX {
             BRANCH
         } else {
-            ARITHMETIC
+            CACHE_MISS
         };
         let mut total = 0_usize;
         for root in self.roots {
@@ -186,7 +187,7 @@ impl Forest {
             let mut slowest = 0_usize;
             while let Some(id) = ready.pop() {
                 let own = self.nodes.remove(&id)?;
-                slowest = slowest.max(own.depth * branch + own.votes * ARITHMETIC);
+                slowest = slowest.max(own.depth * branch + own.votes * CACHE_MISS);
                 for id in own.children.into_iter().flatten() {
                     let child = self.nodes.get_mut(&id)?;
                     child.depth = child.depth.max(own.depth + 1);
@@ -214,7 +215,7 @@ fn length(node: &Node, name: &str) -> Option<usize> {
 }
 
 /// Whether a string attribute is absent or has one of these values.
-fn is_one_of(node: &Node, name: &str, values: &[&str]) -> bool {
+pub(super) fn is_one_of(node: &Node, name: &str, values: &[&str]) -> bool {
     node.attribute(name).is_none_or(|found| {
         values
             .iter()

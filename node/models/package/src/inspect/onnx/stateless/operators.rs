@@ -1,26 +1,29 @@
-//! The allow-list: the operators that converters of tabular models emit, with their attributes, output shapes and worst-case times.
+//! The allow-list: the operators that converters of tabular models, text encoders and image models emit, with their attributes,
+//! output shapes and worst-case times.
 //!
-//! Before adding one, check that its CPU kernel writes every output element, checks every index, and cannot trap.
+//! Before adding one, check that its CPU kernel writes every output element, checks every index, and cannot trap. Time it on
+//! extreme values: a branch-free kernel needs no bound, because the trial measures it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use fieldmark_supervisor::STATELESS_STRING_BYTES_MAX;
 
 use super::super::plain;
 use super::super::schema::{Attribute, Node};
+use super::operand::{Interval, evaluate};
 use super::{
-    BOOL, FLOAT, INT64, NotStateless, Operand, STRING, Step, are_short, estimators, product, require,
-    unsigned,
+    BOOL, ELEMENTS_MAX, FLOAT, INT32, INT64, NotStateless, Operand, STRING, Step, are_short, estimators,
+    layers, layout, require,
 };
 
-/// Worst-case nanoseconds for one element: copying or comparing a number; arithmetic on a subnormal number, or a cache miss;
-/// a transcendental function; copying or hashing the longest string.
-const COPY: usize = 5;
-pub(super) const ARITHMETIC: usize = 150;
+/// The nanoseconds that a value can add for one element: a comparison, or a copy from memory that is not cached; a cache miss;
+/// a function of the C library; copying or hashing the longest string.
+pub(super) const COPY: usize = 5;
+pub(super) const CACHE_MISS: usize = 150;
 pub(super) const FUNCTION: usize = 1_000;
 const TEXT: usize = 500;
-/// The same for one term of a vectorised matrix product, and for one key of a hash table in which all keys collide.
-const TERM: usize = 32;
+/// The same for one key of a hash table in which all keys collide.
 const KEY: usize = 30;
 
 /// Derives an operator's outputs from its inputs, or refuses it.
@@ -36,16 +39,18 @@ const ENCODER_ATTRIBUTES: &str = "keys_strings keys_int64s keys_floats values_st
     default_string default_int64 default_float";
 
 /// The domain, operators, attributes and rule.
-const ALLOWED: &[(&str, &str, &str, Rule)] = &[
+type Entry = (&'static str, &'static str, &'static str, Rule);
+
+const ALLOWED: &[Entry] = &[
     (
         "",
-        "Identity Abs Neg Sign Floor Relu Not And Or Where Min Max Add Sub Mul Sum",
+        "Abs Neg Sign Floor Relu Not And Or Where Min Max Add Sub Mul Sum",
         "",
         elementwise,
     ),
     (
         "",
-        "Div Reciprocal Sqrt Mean Pow Exp Log Sigmoid Tanh",
+        "Div Reciprocal Sqrt Mean Pow Exp Log Sigmoid Tanh Erf",
         "",
         elementwise,
     ),
@@ -58,16 +63,52 @@ const ALLOWED: &[(&str, &str, &str, Rule)] = &[
     ("", "Clip", "min max", clip),
     ("", "Cast", "to saturate", cast),
     ("", "Constant", "value", constant),
-    ("", "Reshape", "allowzero", reshape),
-    ("", "Flatten", "axis", flatten),
-    ("", "Concat", "axis", concat),
-    ("", "Pad", "", pad),
-    ("", "Gather", "axis", gather),
-    ("", "ArgMax", "axis keepdims select_last_index", reduce),
-    ("", "ReduceSum ReduceSumSquare", "axes keepdims", reduce),
-    ("", "Softmax LpNormalization", "axis p", normalise),
-    ("", "MatMul", "", multiply),
-    ("", "Gemm", "alpha beta transA transB", multiply),
+    ("", "Gelu", "approximate", elementwise),
+    ("", "Identity", "", layout::identity),
+    ("", "Shape", "start end", layout::shape),
+    ("", "ConstantOfShape", "value", layout::fill),
+    ("", "Range", "", layout::range),
+    ("", "Reshape", "allowzero", layout::reshape),
+    ("", "Flatten", "axis", layout::flatten),
+    ("", "Squeeze", "axes", layout::squeeze),
+    ("", "Unsqueeze", "axes", layout::unsqueeze),
+    ("", "Transpose", "perm", layout::transpose),
+    ("", "Expand", "", layout::expand),
+    ("", "Slice", "", layout::slice),
+    ("", "Concat", "axis", layout::concat),
+    ("", "Pad", "", layout::pad),
+    ("", "Gather", "axis", layout::gather),
+    ("", "GatherElements", "axis", layout::gather_elements),
+    ("", "ArgMax", "axis keepdims select_last_index", layers::arg_max),
+    (
+        "",
+        "ReduceSum ReduceSumSquare ReduceMean ReduceL2",
+        "axes keepdims noop_with_empty_axes",
+        layers::reduce,
+    ),
+    ("", "CumSum", "", layers::cumulate),
+    ("", "Softmax LpNormalization", "axis p", layers::normalise),
+    (
+        "",
+        "LayerNormalization",
+        "axis epsilon stash_type",
+        layers::layer_norm,
+    ),
+    ("", "MatMul", "", layers::multiply),
+    ("", "Gemm", "alpha beta transA transB", layers::multiply),
+    (
+        "",
+        "Conv",
+        "auto_pad dilations group kernel_shape pads strides",
+        layers::convolve,
+    ),
+    (
+        "",
+        "MaxPool",
+        "auto_pad ceil_mode dilations kernel_shape pads storage_order strides",
+        layers::max_pool,
+    ),
+    ("", "GlobalAveragePool", "", layers::global_pool),
     (ML, "Scaler", "offset scale", per_column),
     (ML, "Normalizer", "norm", per_column),
     (
@@ -99,21 +140,29 @@ const ALLOWED: &[(&str, &str, &str, Rule)] = &[
     ),
 ];
 
+static BY_OPERATOR: LazyLock<BTreeMap<&str, &Entry>> = LazyLock::new(|| {
+    let named = |entry: &'static Entry| entry.1.split(' ').map(move |operator| (operator, entry));
+    ALLOWED.iter().flat_map(named).collect()
+});
+
 pub(super) fn check(node: &Node, inputs: &[&Operand]) -> Result<Step, NotStateless> {
     let lists = |names: &str, name: &str| names.split_whitespace().any(|listed| listed == name);
-    let entry = ALLOWED
-        .iter()
-        .find(|(domain, operators, ..)| node.domain == *domain && lists(operators, &node.operator));
+    let entry = BY_OPERATOR
+        .get(node.operator.as_str())
+        .filter(|(domain, ..)| node.domain == *domain);
     let (_, _, attributes, rule) = entry.ok_or_else(|| NotStateless::Operator(plain(&node.operator)))?;
     let mut seen = BTreeSet::new();
     let are_allowed = node
         .attributes
         .iter()
         .all(|one| lists(attributes, &one.name) && is_unambiguous(one) && seen.insert(&one.name));
+    let has_data = node.operator == "ConstantOfShape" || inputs.iter().all(|input| input.elements() > 0);
+    let fits =
+        |output: &Operand| node.operator == "Constant" || (1..=ELEMENTS_MAX).contains(&output.elements());
     // The message of a failure repeats the node's name.
-    require(are_allowed && node.name.len() <= STATELESS_STRING_BYTES_MAX)
+    require(are_allowed && has_data && node.name.len() <= STATELESS_STRING_BYTES_MAX)
         .and_then(|()| rule(node, inputs))
-        .filter(|step| step.outputs.len() == node.outputs.len())
+        .filter(|step| step.outputs.len() == node.outputs.len() && step.outputs.iter().all(fits))
         .ok_or_else(|| NotStateless::Usage(plain(&node.operator)))
 }
 
@@ -145,7 +194,7 @@ pub(super) fn integer(node: &Node, name: &str, default: i64) -> Option<i64> {
 }
 
 /// Kernels disagree on what other values than 0 and 1 mean.
-fn flag(node: &Node, name: &str, default: bool) -> Option<bool> {
+pub(super) fn flag(node: &Node, name: &str, default: bool) -> Option<bool> {
     let value = integer(node, name, default.into())?;
     (0..=1).contains(&value).then_some(value == 1)
 }
@@ -176,25 +225,26 @@ pub(super) fn list(node: &Node, prefix: &str) -> Option<(i32, usize)> {
     }
 }
 
-/// Nanoseconds for a matrix product, whose rows are padded to whole vector registers.
-pub(super) fn product_nanos(rows: usize, inner: usize, columns: usize) -> usize {
-    product(&[rows, inner + 1, columns.saturating_add(4), TERM])
-}
-
-/// One output that takes so many nanoseconds for each element.
-fn output(datatype: i32, shape: Vec<usize>, nanos: usize) -> Step {
-    let each = nanos.saturating_add(if datatype == STRING { TEXT } else { 0 });
+/// One output, for each element of which a value can add so many nanoseconds.
+pub(super) fn step(result: Operand, nanos: usize) -> Step {
+    let each = nanos.saturating_add(if result.datatype == STRING { TEXT } else { 0 });
     Step {
-        nanos: product(&shape).saturating_mul(each),
-        outputs: vec![Operand::new(datatype, shape)],
+        nanos: result.elements().saturating_mul(each),
+        outputs: vec![result],
+        unproved_size: None,
     }
 }
 
-fn broadcast(inputs: &[&Operand]) -> Option<Vec<usize>> {
-    let mut shape = vec![1_usize; inputs.iter().map(|input| input.shape.len()).max()?];
-    for input in inputs {
-        for (size, own) in shape.iter_mut().rev().zip(input.shape.iter().rev()) {
-            require(*size == *own || *size == 1 || *own == 1)?;
+/// The same for an output whose values are unknown.
+pub(super) fn output(datatype: i32, shape: Vec<usize>, nanos: usize) -> Step {
+    step(Operand::new(datatype, shape), nanos)
+}
+
+pub(super) fn broadcast(shapes: &[&[usize]]) -> Option<Vec<usize>> {
+    let mut shape = vec![1_usize; shapes.iter().map(|shape| shape.len()).max()?];
+    for other in shapes {
+        for (size, own) in shape.iter_mut().rev().zip(other.iter().rev()) {
+            require(*own > 0 && (*size == *own || *size == 1 || *own == 1))?;
             *size = (*size).max(*own);
         }
     }
@@ -202,31 +252,43 @@ fn broadcast(inputs: &[&Operand]) -> Option<Vec<usize>> {
 }
 
 fn elementwise(node: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let datatype = inputs.last()?.datatype;
+    let (first, last) = (inputs.first()?, inputs.last()?);
+    let shapes = Vec::from_iter(inputs.iter().map(|input| input.shape.as_slice()));
+    let mut result = Operand::new(last.datatype, broadcast(&shapes)?);
     let are_real = inputs.iter().all(|input| input.is_real());
-    let (datatype, nanos) = match node.operator.as_str() {
-        "Identity" | "Where" => (datatype, COPY),
+    let are_floats = inputs.iter().all(|input| input.datatype == FLOAT);
+    let nanos = match node.operator.as_str() {
+        // An irregular mask causes mispredicted branches.
+        "Where" => 4 * COPY,
         // Two strings that were cut may have become equal.
-        _ if datatype == STRING => return None,
-        "IsNaN" | "Equal" | "Less" | "LessOrEqual" | "Greater" | "GreaterOrEqual" => (BOOL, COPY),
-        // Integer division traps.
-        "Div" | "Reciprocal" | "Sqrt" | "Mean" => are_real.then_some((datatype, ARITHMETIC))?,
-        "Pow" | "Exp" | "Log" | "Sigmoid" | "Tanh" => {
-            are_real.then_some((inputs.first()?.datatype, FUNCTION))?
+        _ if last.datatype == STRING => return None,
+        "IsNaN" | "Equal" | "Less" | "LessOrEqual" | "Greater" | "GreaterOrEqual" => {
+            result.datatype = BOOL;
+            result.range = Interval::around(&[0, 1]).filter(|_| last.datatype != BOOL);
+            if are_floats { 0 } else { COPY }
         }
-        _ => (datatype, ARITHMETIC),
+        "Add" | "Sub" | "Mul" | "Sum" | "Neg" => 0,
+        "Relu" | "Div" | "Sqrt" | "Sigmoid" | "Tanh" | "Erf" | "Gelu" if are_floats => 0,
+        "Erf" | "Gelu" => return None,
+        // If the last axis has size 1, the kernel treats each base as a scalar and calls the C library.
+        "Pow" if are_floats && last.is_small_exponent && first.shape.last() > Some(&1) => 0,
+        "Pow" | "Exp" | "Log" | "Sigmoid" | "Tanh" => {
+            result.datatype = first.datatype;
+            are_real.then_some(FUNCTION)?
+        }
+        // Integer division by 0 or −1 can trap.
+        "Div" if last.range.is_some_and(|range| range.low > 0) => CACHE_MISS,
+        "Div" | "Reciprocal" | "Sqrt" | "Mean" => are_real.then_some(2 * COPY)?,
+        _ => inputs.len().saturating_mul(2 * COPY),
     };
-    Some(output(
-        datatype,
-        broadcast(inputs)?,
-        nanos.saturating_mul(inputs.len()),
-    ))
+    Some(step(evaluate(&node.operator, inputs, result), nanos))
 }
 
 fn clip(_: &Node, inputs: &[&Operand]) -> Option<Step> {
     let (data, bounds) = inputs.split_first()?;
     require(bounds.iter().all(|bound| bound.elements() == 1))?;
-    Some(output(data.datatype, data.shape.clone(), ARITHMETIC))
+    let nanos = if data.datatype == FLOAT { 0 } else { 2 * COPY };
+    Some(output(data.datatype, data.shape.clone(), nanos))
 }
 
 /// Parsing and formatting numbers take a time that depends on them, and can throw.
@@ -234,97 +296,29 @@ fn cast(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     let [data] = inputs else { return None };
     let datatype = i32::try_from(integer(node, "to", 0)?).ok()?;
     require((datatype == STRING) == (data.datatype == STRING))?;
-    Some(output(
-        datatype,
-        data.shape.clone(),
-        if data.is_real() { ARITHMETIC } else { COPY },
-    ))
+    let mut result = Operand::new(datatype, data.shape.clone());
+    match (data.datatype, datatype) {
+        (from, to) if from == to => return layout::identity(node, inputs),
+        (_, BOOL) => result.range = Interval::around(&[0, 1]),
+        (_, INT32 | INT64) if data.range.is_some() => {
+            result = Operand {
+                datatype,
+                ..data.reshaped(result.shape)
+            }
+        }
+        // An input that is used as an index gets a limit that fits either type.
+        (INT32 | INT64, INT32 | INT64) => result.input = data.input,
+        _ => {}
+    }
+    Some(step(result, COPY))
 }
 
 fn constant(node: &Node, _: &[&Operand]) -> Option<Step> {
     let value = Operand::of_constant(node.attribute("value")?.tensor.as_ref()?)?;
     Some(Step {
-        outputs: vec![value],
         nanos: 0,
+        ..step(value, 0)
     })
-}
-
-fn reshape(node: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let [data, target] = inputs else { return None };
-    require(target.shape == [target.integers.len()])?;
-    let copies_zeros = !flag(node, "allowzero", false)?;
-    let stated = |(axis, size): (usize, &i64)| match *size {
-        -1 => Some(1),
-        0 if copies_zeros => data.shape.get(axis).copied(),
-        size => usize::try_from(size).ok(),
-    };
-    let mut shape: Vec<usize> = target
-        .integers
-        .iter()
-        .enumerate()
-        .map(stated)
-        .collect::<Option<_>>()?;
-    if let Some(free) = target.integers.iter().position(|size| *size == -1) {
-        let rest = data.elements().checked_div(product(&shape))?;
-        *shape.get_mut(free)? = rest;
-    }
-    require(product(&shape) == data.elements())?;
-    Some(output(data.datatype, shape, COPY))
-}
-
-fn flatten(node: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let [data] = inputs else { return None };
-    let (outer, inner) = data
-        .shape
-        .split_at_checked(usize::try_from(integer(node, "axis", 1)?).ok()?)?;
-    Some(output(data.datatype, vec![product(outer), product(inner)], COPY))
-}
-
-/// A shape with other sizes in place of one axis.
-fn replaced(shape: &[usize], axis: usize, sizes: &[usize]) -> Option<Vec<usize>> {
-    Some([shape.get(..axis)?, sizes, shape.get(axis + 1..)?].concat())
-}
-
-fn concat(node: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let first = inputs.first()?;
-    let axis = first.axis(integer(node, "axis", i64::MAX)?)?;
-    let mut total = 0_usize;
-    for input in inputs {
-        let size = *input.shape.get(axis)?;
-        require(input.shape == replaced(&first.shape, axis, &[size])?)?;
-        total = total.saturating_add(size);
-    }
-    Some(output(
-        first.datatype,
-        replaced(&first.shape, axis, &[total])?,
-        COPY,
-    ))
-}
-
-/// Only constant columns appended to a matrix.
-fn pad(_: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let [data, pads, value] = inputs else { return None };
-    let pads = unsigned(&pads.integers)?;
-    let (&[rows, columns], &[0, 0, 0, added]) = (data.shape.as_slice(), pads.as_slice()) else {
-        return None;
-    };
-    require(data.is_real() && value.elements() == 1)?;
-    Some(output(
-        data.datatype,
-        vec![rows, columns.checked_add(added)?],
-        COPY,
-    ))
-}
-
-/// The kernel checks all indices first, so a bad one fails its own record.
-fn gather(node: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let [data, indices] = inputs else { return None };
-    let axis = data.axis(integer(node, "axis", 0)?)?;
-    Some(output(
-        data.datatype,
-        replaced(&data.shape, axis, &indices.shape)?,
-        ARITHMETIC,
-    ))
 }
 
 /// The kernel checks only the upper bound of an index, so a negative one would read the heap.
@@ -335,56 +329,8 @@ fn extract(_: &Node, inputs: &[&Operand]) -> Option<Step> {
         [rows, _] => rows,
         _ => return None,
     };
-    require(indices.is_index)?;
-    Some(output(data.datatype, vec![rows, indices.elements()], ARITHMETIC))
-}
-
-/// Only along one constant axis.
-fn reduce(node: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let is_index = node.operator == "ArgMax";
-    let (data, axis) = match (inputs, integers(node, "axes")) {
-        ([data], []) if is_index => (data, integer(node, "axis", 0)?),
-        ([data], [axis]) => (data, *axis),
-        ([data, axes], []) if axes.shape == [1] && !is_index => (data, *axes.integers.first()?),
-        _ => return None,
-    };
-    let kept: &[usize] = if flag(node, "keepdims", true)? { &[1] } else { &[] };
-    let shape = replaced(&data.shape, data.axis(axis)?, kept)?;
-    let reduced = Operand::new(if is_index { INT64 } else { data.datatype }, shape);
-    Some(Step {
-        outputs: vec![Operand { is_index, ..reduced }],
-        nanos: data.elements() * if data.is_real() { ARITHMETIC } else { COPY },
-    })
-}
-
-fn normalise(node: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let [data] = inputs else { return None };
-    require(data.is_real() && data.axis(integer(node, "axis", -1)?)? + 1 == data.shape.len())?;
-    require((1..=2).contains(&integer(node, "p", 2)?))?;
-    Some(output(data.datatype, data.shape.clone(), FUNCTION))
-}
-
-fn multiply(node: &Node, inputs: &[&Operand]) -> Option<Step> {
-    let [left, right, biases @ ..] = inputs else {
-        return None;
-    };
-    let (&[rows, inner], &[first, second]) = (left.shape.as_slice(), right.shape.as_slice()) else {
-        return None;
-    };
-    let (shared, columns) = if flag(node, "transB", false)? {
-        (second, first)
-    } else {
-        (first, second)
-    };
-    require(left.is_real() && shared == inner && !flag(node, "transA", false)?)?;
-    let result = Operand::new(left.datatype, vec![rows, columns]);
-    for &bias in biases {
-        require(broadcast(&[&result, bias])? == result.shape)?;
-    }
-    Some(Step {
-        outputs: vec![result],
-        nanos: product_nanos(rows, inner, columns),
-    })
+    require(indices.range?.low >= 0)?;
+    Some(output(data.datatype, vec![rows, indices.elements()], CACHE_MISS))
 }
 
 /// These kernels compare the lengths of their attributes with the input themselves.
@@ -396,7 +342,7 @@ fn per_column(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     } else {
         FLOAT
     };
-    Some(output(datatype, data.shape.clone(), 3 * ARITHMETIC))
+    Some(output(datatype, data.shape.clone(), 6 * COPY))
 }
 
 fn one_hot(node: &Node, inputs: &[&Operand]) -> Option<Step> {
