@@ -106,8 +106,8 @@ impl Runner {
     /// If the process that forks has ended, which no record can cause.
     pub async fn infer_each(&self, records: Vec<Vec<Tensor>>) -> Result<ChunkResult, InferError> {
         let mut worker = self.turn().await;
-        let alive = Arc::clone(&self.alive);
-        let result = to_the_end(async move { unless_killed(&alive, worker.infer_each(records)).await });
+        // An abandoned chunk stops at once. If it ran on, the start of the next task would show how long its records took.
+        let result = Box::pin(unless_killed(&self.alive, worker.infer_each(records)));
         result.await.ok_or_else(|| self.stopped())?
     }
 

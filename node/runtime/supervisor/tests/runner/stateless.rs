@@ -99,6 +99,19 @@ async fn a_killed_worker_changes_no_output() {
 }
 
 #[tokio::test]
+async fn an_abandoned_chunk_runs_no_further_record() {
+    let forking = RunnerSpec {
+        stateless: None,
+        ..spec(1)
+    };
+    let runner = Runner::start(&config(), forking).await.unwrap();
+    let abandoned = runner.infer_each(vec![matrix(2, 2.0); 32]);
+    assert!(futures::FutureExt::now_or_never(abandoned).is_none());
+    runner.infer_each(Vec::new()).await.unwrap();
+    assert_eq!(runner.status().requests, 1);
+}
+
+#[tokio::test]
 async fn only_a_stateless_graph_that_is_allowed_to_opens_a_gpu() {
     let mut config = config();
     config.limits.device = Device::Cuda(99);
