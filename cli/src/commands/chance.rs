@@ -2,12 +2,15 @@
 //!
 //! Only `data check --for`, a dry run and a join that can ask its user do so.
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::Dataset;
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::chance::{self, Allowance, ChanceCheck};
 use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_package::ComputeDevice;
 use fieldmark_pipeline::models::Models;
 use fieldmark_results::CommandError;
+use fieldmark_supervisor::Device;
 
 use super::challenges::run_time;
 use super::contract::Check;
@@ -52,8 +55,13 @@ fn run(
     let allowance = Allowance::new(&*home.snapshot()?, &home, &home.trust, task, check.mode)?;
     let names = Vec::from_iter(task.statistics.releases.iter().map(ToString::to_string));
     run_time::fetch(&client, &names, out)?;
+    let mut runner = runner.clone();
+    if check.mode == Mode::Isolated {
+        // In this mode only checked graphs get a GPU.
+        runner.device = Some(ComputeDevice(Device::Cpu));
+    }
     let spinner = out.spinner("running the models on a sample of your data");
-    let scores = Models::find(&host::new(global, runner, out), &names, &spinner).and_then(|models| {
+    let scores = Models::find(&host::new(global, &runner, out), &names, &spinner).and_then(|models| {
         let check = ChanceCheck::new(task, &models.signatures(), client.home(), data)?;
         let models = &models;
         let prepare = |at: usize| async move {

@@ -294,7 +294,11 @@ pub(crate) async fn on_node(node: &NodeHandle, task: Task, data: Dataset) -> Fin
 /// A release for a process of its own, so that the model which answers requests never sees these records.
 async fn servable(node: &NodeHandle, id: Option<RecordId>) -> Result<Servable, CommandError> {
     let id = id.ok_or_else(|| invalid("there is no such model"))?;
-    let spec = Box::pin(node.runners.spec(id)).await?;
+    let mut spec = Box::pin(node.runners.spec(id)).await?;
+    if let Some(limits) = &mut spec.limits {
+        // In isolated mode only checked graphs get a GPU.
+        limits.device = fieldmark_supervisor::Device::Cpu;
+    }
     Ok(node
         .runners
         .builder()
