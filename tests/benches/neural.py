@@ -42,6 +42,8 @@ class Case:
 class Run:
     """Times are in seconds since `feedback join` started. `run_time` is the worst case that it stated."""
 
+    # The duration of `data add`, which comes before the timed part.
+    registering: float
     sent: float
     joined: float
     charged: float
@@ -64,6 +66,7 @@ RECORDS_DEFAULT = 1_000
 # A window is released only with a second company's report, which is not timed.
 PARTNER_RECORDS = 20
 SERIES = "bench"
+DATASET = "records"
 
 
 class CommandError(Exception):
@@ -171,7 +174,7 @@ def requests(case: Case, package: Path, folder: Path) -> Iterator[dict[str, Any]
         rows = list(csv.DictReader(file))
     if case.has_images:
         for row in rows:
-            pixels = np.asarray(ImageOps.fit(Image.open(folder / row["file"]), (224, 224)), dtype=np.float32)
+            pixels = np.asarray(ImageOps.fit(Image.open(folder / row["file"]).convert("RGB"), (224, 224)), dtype=np.float32)
             image = np.ascontiguousarray((pixels.transpose(2, 0, 1)[None] / 255 - 0.45) / 0.225)
             yield {"image": image, "pixel_values": image}
         return
@@ -222,9 +225,14 @@ def report(case: Case, options: argparse.Namespace, package: Path, datasets: lis
         for node in (company, partner):
             node.retry("pull", model)
             node.retry("feedback", "show", SERIES)
+        partner("data", "add", datasets[1], "--name", DATASET)
+        started = time.time()
+        company("data", "add", datasets[0], "--name", DATASET)
+        registering = time.time() - started
+        print(f"registering took {registering:.1f} s", file=sys.stderr)
         events = company.spawn(stack, "events")
         started = time.time()
-        joining = company("feedback", "join", SERIES, "--dataset", datasets[0], "--yes", "--force")
+        joining = company("feedback", "join", SERIES, "--dataset", DATASET, "--yes", "--force")
         joined = time.time() - started
         run_time = joining["run_time"]
         print(f"{joined:7.1f} s  joined: {run_time}", file=sys.stderr)
@@ -235,7 +243,7 @@ def report(case: Case, options: argparse.Namespace, package: Path, datasets: lis
         print(f"{scored:7.1f} s  planned for {planned:.1f} s: {contribution['counts']}", file=sys.stderr)
         # The company only waits from here on, so the partner takes no CPU time from it.
         with ThreadPoolExecutor() as pool:
-            second = pool.submit(partner, "feedback", "join", SERIES, "--dataset", datasets[1], "--yes", "--force")
+            second = pool.submit(partner, "feedback", "join", SERIES, "--dataset", DATASET, "--yes", "--force")
             sent = wait_for("uploaded", events, started, options.timeout)
             second.result()
         board = lab("leaderboard", SERIES, "--wait", options.timeout)["models"][0]
@@ -244,6 +252,7 @@ def report(case: Case, options: argparse.Namespace, package: Path, datasets: lis
     # The margin of a 95% interval alone would fail one correct run in forty.
     tolerance = 1.5 * (board["score"] - board["lo"])
     return Run(
+        registering=registering,
         sent=sent,
         joined=joined,
         charged=charged,
