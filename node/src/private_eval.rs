@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fieldmark_api::challenges::LocalCounts;
 use fieldmark_ledger::campaigns::{self, CampaignView};
 use fieldmark_ledger::tasks;
-use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::io::{CommandError, Dataset, WorkPlan, Workload};
 use fieldmark_node_core::privacy::datasets::{self, Pinned};
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_data::{DatasetFile, ImageLimits, Quota, ReadOptions, Roster};
@@ -43,9 +43,11 @@ mod heads;
 #[cfg(test)]
 mod independence;
 mod judge;
+mod media;
 #[cfg(test)]
 mod neighbours;
 mod pace;
+mod plan;
 mod private;
 mod rounds;
 mod runnable;
@@ -71,23 +73,25 @@ pub use tables::{TableTimes, time_table_round};
 pub(crate) use trial::run_time;
 pub use trusted::Trusted;
 
-/// The `Trial` port; a round has a `lesson`. Returns the milliseconds that a report takes at most.
+/// The `Trial` port; a round has a `lesson`.
 pub(crate) async fn trial(
     node: &NodeHandle,
     (batch, dataset): (BatchId, &Pinned),
     statistics: &Statistics,
     lesson: Option<&Lesson>,
-) -> Result<u64, CommandError> {
+) -> Result<WorkPlan, CommandError> {
     // A campaign must not charge for its rounds if its comparison cannot be measured.
     check_outputs(node, &task_of(node, batch)?)?;
     Box::pin(availability::check(node, dataset)).await?;
     if let Some(step) = tables::Step::find(node, batch, dataset)? {
-        return Box::pin(step.trial(node)).await;
+        return Box::pin(step.trial(node)).await.map(WorkPlan::from);
     }
     let step = Box::pin(Step::find(node, batch, dataset)).await?;
     match (step, lesson) {
         (Some(step), _) => Box::pin(step.trial(node)).await,
-        (None, Some(lesson)) => Box::pin(rounds::prepare(node, dataset, statistics, lesson)).await,
+        (None, Some(lesson)) => Box::pin(rounds::prepare(node, dataset, statistics, lesson))
+            .await
+            .map(WorkPlan::from),
         (None, None) => Box::pin(trial::trial(node, batch, dataset)).await,
     }
 }
@@ -98,14 +102,17 @@ pub(crate) async fn learn(
     (batch, dataset): (BatchId, &Pinned),
     statistics: &Statistics,
     lesson: &Lesson,
-) -> Result<Vec<u64>, CommandError> {
+) -> Result<(Vec<u64>, Option<Workload>), CommandError> {
     if let Some(step) = tables::Step::find(node, batch, dataset)? {
-        return Box::pin(step.learn(node, lesson)).await;
+        return Ok((Box::pin(step.learn(node, lesson)).await?, None));
     }
     let step = Box::pin(Step::find(node, batch, dataset)).await?;
     match step {
         Some(step) => Box::pin(step.learn(node, lesson)).await,
-        None => Box::pin(rounds::learn(node, (batch, dataset), statistics, lesson)).await,
+        None => Ok((
+            Box::pin(rounds::learn(node, (batch, dataset), statistics, lesson)).await?,
+            None,
+        )),
     }
 }
 
@@ -114,15 +121,15 @@ pub(crate) async fn measure(
     node: &NodeHandle,
     batch: BatchId,
     dataset: &Pinned,
-) -> Result<(Vec<u64>, LocalCounts), CommandError> {
-    if let Some(step) = tables::Step::find(node, batch, dataset)? {
-        return Box::pin(step.compare(node)).await;
-    }
-    let step = Box::pin(Step::find(node, batch, dataset)).await?;
-    match step {
-        Some(step) => Box::pin(step.compare(node)).await,
-        None => Box::pin(private::measure(node, batch, dataset)).await,
-    }
+) -> Result<(Vec<u64>, LocalCounts, Option<Workload>), CommandError> {
+    let (values, counts) = if let Some(step) = tables::Step::find(node, batch, dataset)? {
+        Box::pin(step.compare(node)).await?
+    } else if let Some(step) = Box::pin(Step::find(node, batch, dataset)).await? {
+        Box::pin(step.compare(node)).await?
+    } else {
+        return Box::pin(private::measure(node, batch, dataset)).await;
+    };
+    Ok((values, counts, None))
 }
 
 /// Whether another try may get further: where no process could be had, or the store did not answer.

@@ -12,8 +12,8 @@ use fieldmark_protocol::task::{ConditionFamily, Feature, LevelSet, Measure, Stat
 
 use super::contained::contained;
 use super::judge::Question;
-use super::pace::{self, Images};
-use super::trial::preprocess;
+use super::media::Images;
+use super::pace;
 
 /// Microseconds planned for one record in an optimised build.
 mod micros {
@@ -106,7 +106,7 @@ pub(super) fn with_levels(mut outcome: RecordOutcome, levels: &[LevelSet]) -> Re
 }
 
 /// Milliseconds for the conditions of all records of a report. `data` is absent for a feedback window, whose images are stored
-/// preprocessed. Those of a dataset are preprocessed once more, as for its `first` release.
+/// preprocessed. Those of a dataset are preprocessed once more, as for its `first` release, which adds to the time of the `images`.
 pub(super) fn planned_ms(
     statistics: &Statistics,
     data: Option<DataKind>,
@@ -130,11 +130,12 @@ pub(super) fn planned_ms(
     };
     let has_images = reads_images(conditions);
     let work = conditions.families.iter().map(family).sum::<u64>() + u64::from(has_images) * micros::IMAGE;
-    let preprocessing = match images.zip(first) {
-        _ if !has_images || images.is_none() && data != Some(DataKind::Pictures) => Duration::ZERO,
-        Some((images, first)) => preprocess(images, first).0,
-        None => pace::ARRAY_IMAGE,
-    };
+    let mut preprocessing = Duration::ZERO;
+    match images {
+        Some(images) if has_images => images.add_conditions(first),
+        None if has_images && data == Some(DataKind::Pictures) => preprocessing = pace::ARRAY_IMAGE,
+        _ => {}
+    }
     let record =
         Duration::from_micros(work * if IS_OPTIMISED { 1 } else { UNOPTIMISED_FACTOR }) + preprocessing;
     u64::try_from(record.saturating_mul(statistics.scored_max()).as_millis()).unwrap_or(u64::MAX)

@@ -1,7 +1,7 @@
 //! The ports of a head campaign. Rounds and the comparison are computed from cached features, without model code.
 //!
 //! In isolated mode, the first step that finds no cache computes the features, after its charge and within its planned time. In
-//! trusted mode, `campaign join` has already filled the cache. Planned times depend only on public sizes and on whether the cache
+//! trusted mode, `campaign join` has already filled the cache. The worst case depends only on public sizes and on whether the cache
 //! counts, which no record can influence.
 
 mod isolated;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use fieldmark_api::challenges::{LocalCounts, Mode};
 use fieldmark_fl::head::{Example, Head};
-use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::io::{CommandError, Dataset, WorkPlan, Workload};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_core::series::contributor::{self, Sample};
@@ -25,7 +25,8 @@ use fieldmark_protocol::task::Task;
 
 use super::comparison::{self, Comparison};
 use super::declared::Declared;
-use super::trial::{Prepared, Tried, prepare_backbone};
+use super::plan::Prepared;
+use super::trial::{Tried, prepare_backbone};
 use super::{blocking, campaign_of, invalid, joined, pace, storage, task_of};
 use crate::datasets::sample;
 use crate::services::handle::NodeHandle;
@@ -77,8 +78,8 @@ impl Step {
         }))
     }
 
-    /// The `Trial` port. Returns the milliseconds that a report takes at most.
-    pub(super) async fn trial(&self, node: &NodeHandle) -> Result<u64, CommandError> {
+    /// The `Trial` port.
+    pub(super) async fn trial(&self, node: &NodeHandle) -> Result<WorkPlan, CommandError> {
         let each = u64::from(self.base.records_each(&self.data));
         let from_cache = match self.task.round() {
             Some(round) => pace::head_round(&self.base, round.number).saturating_mul(each),
@@ -88,27 +89,33 @@ impl Step {
             }
         };
         if self.has_cache(node).await? {
-            return Ok(from_cache);
+            return Ok(from_cache.into());
         }
-        let prepared = self.prepare(node).await?;
-        let features_ms = pace::features(&self.base).saturating_mul(each);
-        let work_ms = prepared.work_ms.saturating_add(features_ms);
-        let work_ms = work_ms.saturating_add(pace::drawing(&self.data, self.base.statistics.records_max));
+        let mut prepared = self.prepare(node).await?;
+        prepared.plan.unit_ms = prepared.plan.unit_ms.saturating_mul(each);
+        prepared.add_fixed(pace::features(&self.base).saturating_mul(each));
+        prepared.add_fixed(pace::drawing(&self.data, self.base.statistics.records_max));
+        prepared.add_fixed(from_cache);
+        let plan = prepared.plan;
         node.state::<Tried>().keep(self.batch, prepared);
-        Ok(work_ms.saturating_add(from_cache))
+        Ok(plan)
     }
 
     /// The `Learn` port: the class sums or the clipped gradients of all records that train.
     ///
     /// # Errors
     /// What no record can cause: the dataset's file has changed, or a process does not start.
-    pub(super) async fn learn(&self, node: &NodeHandle, lesson: &Lesson) -> Result<Vec<u64>, CommandError> {
+    pub(super) async fn learn(
+        &self,
+        node: &NodeHandle,
+        lesson: &Lesson,
+    ) -> Result<(Vec<u64>, Option<Workload>), CommandError> {
         let (Some(start), Some(shape)) = (lesson.head, lesson.shape()) else {
             return Err(invalid(
                 "the round's length or bound is outside the range that a report supports",
             ));
         };
-        let records = self.records(node).await?;
+        let (records, workload) = self.records(node).await?;
         let (base, lesson) = (Arc::clone(&self.base), lesson.clone());
         blocking(move || {
             let mut training = Vec::from_iter(records.into_iter().filter(|record| !record.held_out));
@@ -125,7 +132,7 @@ impl Step {
                 .take(most);
             let report =
                 features::replay(&lesson, start, &base.head.linear).report_of_persons(shape, persons);
-            Ok(report.into_iter().map(i64::cast_unsigned).collect())
+            Ok((report.into_iter().map(i64::cast_unsigned).collect(), workload))
         })
         .await
     }
@@ -139,7 +146,7 @@ impl Step {
         for id in &self.task.statistics.releases {
             heads.push(head_of(node, *id).await?.linear);
         }
-        let records = self.records(node).await?;
+        let (records, _) = self.records(node).await?;
         let (base, task, node) = (Arc::clone(&self.base), self.task.clone(), node.clone());
         blocking(move || {
             let (mut comparison, statistics) = (Comparison::new(&node, &task)?, &base.statistics);
@@ -217,19 +224,20 @@ impl Step {
     }
 
     /// All records of the dataset, from the cache or else computed into it.
-    async fn records(&self, node: &NodeHandle) -> Result<Vec<Record>, CommandError> {
+    async fn records(&self, node: &NodeHandle) -> Result<(Vec<Record>, Option<Workload>), CommandError> {
         let cache = self.cache(node)?;
         if let Some((stamp, records)) = blocking(move || Ok(cache.read())).await?
             && (stamp.step == Some(self.batch) || was_reported(node, stamp.step)?)
         {
-            return Ok(records);
+            return Ok((records, None));
         }
         // After a restart of this node, the trial is repeated.
         let prepared = match node.state::<Tried>().take(&self.batch) {
             Some(prepared) => prepared,
             None => self.prepare(node).await?,
         };
-        self.compute(node, &prepared).await
+        let records = self.compute(node, &prepared).await?;
+        Ok((records, prepared.workload()))
     }
 
     /// Computes and caches the features in isolated mode.

@@ -29,8 +29,9 @@ use tempfile::TempDir;
 
 use super::audit::{TRIGGER, fails_on_it};
 use super::declared::Declared;
+use super::plan::Prepared;
 use super::private::{add_dataset, empty_sums};
-use super::trial::{Prepared, prepare};
+use super::trial::prepare;
 use super::trusted::{Prompted, Trusted};
 use crate::home::now_ms;
 use crate::home::{Home, InitOptions};

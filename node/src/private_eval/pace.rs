@@ -1,33 +1,24 @@
 //! How long the work on private records takes at most, whatever they hold. It is measured on generated records before the first
-//! record is read, and a report leaves when it is over.
+//! record is read.
 
 use std::time::Duration;
 
 use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_fl::table::Setup;
-use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{
-    Corpus, DataKind, ImageLimits, PERSON_RECORDS_MAX, Picture, ReadOptions, audio_time, find_decoder,
-    image_times, thread_time,
-};
-use fieldmark_protocol::task::{PIXELS_DEFAULT, Statistics, Task};
+use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::series::feedback;
+use fieldmark_node_data::{Corpus, DataKind, PERSON_RECORDS_MAX, thread_time};
+use fieldmark_protocol::task::{Statistics, Task};
 
-use super::{interrupted, storage};
 use crate::datasets::{sample, timing};
-use crate::home::now_ms;
 use crate::training::features::Base;
 
 /// Reading and preprocessing one view of an array of images, which all have the size in its header.
 pub(super) const ARRAY_IMAGE: Duration = Duration::from_millis(30);
-/// The time for decoding an image, in multiples of a generated one of the largest size. It lets a photo of 12 megapixels be scaled
-/// down to the default size.
-const DECODING_MARGIN: u32 = 6;
-/// What ending the decoder takes after an image has used its time.
-const DECODER_END: Duration = Duration::from_millis(30);
-/// The largest image where a task states none and its window is too short for the default.
-const SMALLER_DEFAULTS: [u32; 2] = [512 * 512, 128 * 128];
 /// Reading one view of a table or a text from its file.
 const VIEW_READING: Duration = Duration::from_micros(200);
+/// Reading a member of a feedback window from the store, and counting it.
+const MEMBER: Duration = Duration::from_millis(1);
 /// Opening a dataset, and whatever else does not grow with it.
 const START: Duration = Duration::from_millis(250);
 
@@ -67,33 +58,33 @@ mod nanos {
     pub(super) const TABLE_VALUE: u64 = 10_000;
 }
 
-/// The part of a task's window that reports may wait for, so that models have more time for a record than their samples make
-/// likely: some work longer on some records.
-const PATIENCE: u32 = 50;
-
 /// The time limit that even the fastest model should have for a record. The kernel charges a process for interrupts and for a
 /// hypervisor's page faults, so a prediction of under a millisecond occasionally costs many milliseconds of CPU time.
-const RECORD_TIME_MIN: Duration = Duration::from_millis(50);
-/// Reports wait for at most one in so many parts of the window to allow for that.
-const RECORD_TIME_MIN_PATIENCE: u32 = 10;
+const RECORD_ROOM: Duration = Duration::from_millis(30);
+/// The range of that time for a whole report.
+const REPORT_ROOM_MIN: Duration = Duration::from_secs(15);
+const REPORT_ROOM_MAX: Duration = Duration::from_secs(120);
+/// In a window of a few minutes, it takes at most one in so many parts.
+const WINDOW_PARTS: u32 = 10;
 
-/// How long each of so many steps may take for one record within the [`PATIENCE`], and at least [`room_min`].
+/// How long each of so many steps may take for one record, however fast it was in the trial. It does not depend on the clock, so an
+/// estimate and a later plan agree.
 pub(super) fn room(task: &Task, steps: usize) -> Duration {
-    (left_per_step(task, steps) / PATIENCE).max(room_min(task, steps))
-}
-
-/// [`RECORD_TIME_MIN`], or as much of it as the window allows.
-pub(super) fn room_min(task: &Task, steps: usize) -> Duration {
-    (left_per_step(task, steps) / RECORD_TIME_MIN_PATIENCE).min(RECORD_TIME_MIN)
-}
-
-fn left_per_step(task: &Task, steps: usize) -> Duration {
     let steps = u32::try_from(steps).unwrap_or(u32::MAX);
-    left(task) / task.statistics.scored_max().saturating_mul(steps).max(1)
+    let steps = task.statistics.scored_max().saturating_mul(steps).max(1);
+    let report = (RECORD_ROOM * steps).clamp(REPORT_ROOM_MIN, REPORT_ROOM_MAX);
+    let window = Duration::from_millis(task.closes_at_ms.saturating_sub(starts_at_ms(task)));
+    report.min(window / WINDOW_PARTS) / steps
 }
 
-fn left(task: &Task) -> Duration {
-    Duration::from_millis(task.closes_at_ms.saturating_sub(now_ms().max(task.opens_at_ms)))
+/// When the work on a report is scheduled to start. Traffic waits for its labels.
+pub(super) fn starts_at_ms(task: &Task) -> u64 {
+    task.recurrence
+        .map_or(task.opens_at_ms, |_| feedback::reports_at_ms(task))
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// What is planned for work that took this long on a generated record.
@@ -102,19 +93,10 @@ pub(super) fn with_margin(time: Duration) -> Duration {
 }
 
 /// The margin on the measured time of a stateless model. It is smaller than a fork's, because only the mean of all records counts.
-const STATELESS_MARGIN: u32 = 2;
+pub(super) const STATELESS_MARGIN: u32 = 2;
 /// A short delay would overrun a short plan, so the models of a task may take this long, or so many times their allowances.
 const SLACK: Duration = Duration::from_secs(2);
 const SLACK_FACTOR_MAX: u32 = 4;
-
-/// The allowance of a stateless model for a record, from the CPU time of one view and the bound on what its values add.
-pub(super) fn stateless(measured: Duration, bound: Duration, statistics: &Statistics) -> Duration {
-    let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
-    with_slack(
-        (measured * STATELESS_MARGIN + bound).saturating_mul(views),
-        statistics,
-    )
-}
 
 /// An allowance with its share of the [`SLACK`].
 pub(super) fn with_slack(allowance: Duration, statistics: &Statistics) -> Duration {
@@ -123,11 +105,10 @@ pub(super) fn with_slack(allowance: Duration, statistics: &Statistics) -> Durati
     share.clamp(allowance, allowance.saturating_mul(SLACK_FACTOR_MAX))
 }
 
-/// As [`report`] for a snapshot whose rows take so long to read, and stateless models, whose allowances cover the node's work.
-pub(super) fn snapshot_report(row: Duration, statistics: &Statistics, models: &[Duration]) -> u64 {
+/// As [`reading`] for a snapshot whose rows take so long to read, and stateless models, whose allowances cover the node's work.
+pub(super) fn snapshot_reading(row: Duration, statistics: &Statistics) -> u64 {
     let further_views = u32::try_from(statistics.slices.len().saturating_sub(1)).unwrap_or(u32::MAX);
-    let steps = [row, VIEW_READING * further_views, models.iter().sum()];
-    planned_ms(0).saturating_add(report(None, statistics, &steps))
+    millis(START + (row + VIEW_READING * further_views).saturating_mul(statistics.scored_max()))
 }
 
 /// Times work on one thread. A trial's times are multiplied by the number of records, so they must not include waiting for a CPU.
@@ -162,107 +143,21 @@ pub(super) fn structured(bytes: usize, corpus: Option<&Corpus>) -> Duration {
     Duration::from_nanos(bytes as u64 * nanos::BYTE + corpus.map_or(0, |corpus| corpus.count) * nanos::SCORE)
 }
 
-/// How encoded images or recordings are decoded within a record's time.
-#[derive(Debug)]
-pub(super) struct Images {
-    pub(super) limits: ImageLimits,
-    /// Generated images of the largest size, an ordinary one first.
-    pub(super) largest: Vec<Picture>,
-    /// The number of corrupted views of a record, and the time for all of them.
-    corrupted: u32,
-    corrupting: Duration,
-}
-
-impl Images {
-    /// Times a generated recording of this length.
-    pub(super) async fn of_audio(seconds_max: u32, room: Duration) -> Result<Self, CommandError> {
-        let timed = tokio::task::spawn_blocking(move || {
-            let decoder = find_decoder().map_err(storage)?;
-            let least =
-                with_margin(audio_time(&decoder, seconds_max, &ReadOptions::default()).map_err(storage)?)
-                    + RECORD_TIME_MIN;
-            let limits = ImageLimits {
-                decoder,
-                pixels_max: 0,
-                seconds_max,
-                time: room.clamp(least, least * 4),
-            };
-            Ok(Self {
-                limits,
-                largest: Vec::new(),
-                corrupted: 0,
-                corrupting: Duration::ZERO,
-            })
-        });
-        timed.await.unwrap_or_else(|_| Err(interrupted()))
-    }
-
-    /// Times generated images of the task's size. With `room`, larger images have more time to be scaled down. A task that states no
-    /// size gets the default, or a smaller one if its window leaves no time for that.
-    pub(super) async fn timed(
-        options: ReadOptions,
-        task: Option<&Task>,
-        room: Duration,
-    ) -> Result<Self, CommandError> {
-        let stated = task.map_or(0, |task| task.statistics.extra.pixels_max);
-        let share = task.map_or(Duration::MAX, |task| {
-            left(task) / 2 / task.statistics.scored_max().max(1)
-        });
-        let of = move |pixels_max: u32| {
-            let (decoder, pixels_max) = (find_decoder().map_err(storage)?, u64::from(pixels_max));
-            let times = image_times(&decoder, pixels_max, &options).map_err(storage)?;
-            let least = times.decoding * DECODING_MARGIN + Duration::from_millis(3);
-            let time = room.clamp(least, least * 8);
-            Ok(Self {
-                corrupted: u32::try_from(options.corruptions.len()).unwrap_or(0),
-                corrupting: with_margin(times.deriving),
-                limits: ImageLimits {
-                    decoder,
-                    pixels_max,
-                    seconds_max: 0,
-                    time,
-                },
-                largest: times.largest,
-            })
-        };
-        let timed = tokio::task::spawn_blocking(move || {
-            if stated != 0 {
-                return of(stated);
-            }
-            let mut images: Self = of(PIXELS_DEFAULT)?;
-            for pixels_max in SMALLER_DEFAULTS {
-                if images.limits.time + images.corrupting > share {
-                    images = of(pixels_max)?;
-                }
-            }
-            Ok(images)
-        });
-        timed.await.unwrap_or_else(|_| Err(interrupted()))
-    }
-}
-
-/// Milliseconds that a report takes at most, where each model may take so long for one record. `read` describes the records, if
-/// they have to be read.
-pub(super) fn report(
-    read: Option<(DataKind, Option<&Images>)>,
-    statistics: &Statistics,
-    models: &[Duration],
-) -> u64 {
+/// Milliseconds for opening a dataset and reading its records. Encoded images and recordings have [their own time](super::media).
+pub(super) fn reading(kind: DataKind, is_encoded: bool, statistics: &Statistics) -> u64 {
     let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
-    let reading = match read {
-        None => Duration::ZERO,
-        // Any view that is not a corruption may be a file of its own.
-        Some((_, Some(images))) => {
-            (images.limits.time + DECODER_END) * views.saturating_sub(images.corrupted).max(1)
-                + images.corrupting
-        }
-        Some((DataKind::Table | DataKind::Texts | DataKind::Queries, None)) => VIEW_READING * views,
-        Some((DataKind::Pictures | DataKind::Audio, None)) => ARRAY_IMAGE * views,
+    let view = match kind {
+        _ if is_encoded => Duration::ZERO,
+        DataKind::Table | DataKind::Texts | DataKind::Queries => VIEW_READING,
+        DataKind::Pictures | DataKind::Audio => ARRAY_IMAGE,
     };
-    let record = reading + models.iter().sum::<Duration>();
-    let start = if read.is_some() { START } else { Duration::ZERO };
-    let whole = start + record.saturating_mul(statistics.scored_max());
-    u64::try_from(whole.as_millis()).unwrap_or(u64::MAX)
+    millis(START + (view * views).saturating_mul(statistics.scored_max()))
+}
+
+/// Milliseconds for the members of a feedback window, including those that no model gets; 0 for any other task.
+pub(super) fn members(task: &Task) -> u64 {
+    task.recurrence
+        .map_or(0, |_| millis(MEMBER * task.statistics.scored_max()))
 }
 
 /// Milliseconds for finding and admitting the persons of a dataset, and for passing over the rows that are not drawn. They follow
@@ -391,7 +286,7 @@ fn all_views(base: &Base, records: u32) -> u64 {
 }
 
 fn planned_ms(nanoseconds: u64) -> u64 {
-    u64::try_from((START + Duration::from_nanos(nanoseconds)).as_millis()).unwrap_or(u64::MAX)
+    millis(START + Duration::from_nanos(nanoseconds))
 }
 
 #[cfg(test)]
@@ -414,15 +309,18 @@ mod tests {
     }
 
     #[test]
-    fn a_record_gets_the_minimum_time_if_a_tenth_of_the_window_allows_it() {
-        let opens_at_ms = now_ms() + 3_600_000;
-        for (window_ms, expected_ms) in [(100_000, [5, 5]), (2_000_000, [50, 50]), (20_000_000, [50, 200])] {
-            let mut task = Task::example().with_window(opens_at_ms, opens_at_ms + window_ms);
-            task.statistics.records_max = 1_000;
+    fn the_room_of_a_record_does_not_grow_with_the_window() {
+        let room_ms = |records_max, minutes: u64| {
+            let mut task = Task::example().with_window(0, minutes * 60_000);
+            task.statistics.records_max = records_max;
+            room(&task, 2).as_millis()
+        };
+        for minutes in [20, 1_440, 43_200] {
             assert_eq!(
-                [room_min(&task, 2), room(&task, 2)],
-                expected_ms.map(Duration::from_millis)
+                [50, 1_000, 10_000].map(|records| room_ms(records, minutes)),
+                [150, 30, 6]
             );
         }
+        assert_eq!(room_ms(1_000, 1), 3);
     }
 }

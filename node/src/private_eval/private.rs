@@ -10,10 +10,11 @@ pub(super) mod stateless;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fieldmark_api::challenges::LocalCounts;
 use fieldmark_fl::schema::ViewOutcome;
-use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::io::{CommandError, Dataset, Workload};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::served::text::TEXT_BYTES_MAX;
 use fieldmark_node_data::{DatasetFile, Source, Target, View};
@@ -22,14 +23,16 @@ use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Record, Request};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{ExternalModel, Task};
 use fieldmark_serving::{Kind, Model};
+use fieldmark_tensors::size_class::request_size;
 
 use super::as_requests::{Requests, scored_as};
 use super::conditions::SourceConditions;
 use super::contained::{contained, contained_async};
 use super::judge::Question;
+use super::plan::{Prepared, Timed};
 use super::structured::Limits;
 use super::sums::Sums;
-use super::trial::{Prepared, Tried, prepare_batch};
+use super::trial::{Tried, prepare_batch};
 use super::{file_within, fit, joined, never_trains, served, task_of};
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
@@ -45,7 +48,56 @@ pub(super) struct Alone {
     pub(super) limits: Option<Limits>,
 }
 
+/// The prediction for one view, with the drift bin of its input.
+type Predicted = (Option<Prediction>, Option<u16>);
+
 impl Alone {
+    /// What [`Self::predict`] returns for each record of a chunk, in the way that the trial has `timed`.
+    pub(super) async fn predict_all(
+        &self,
+        timed: &Timed,
+        sources: &[Arc<Source>],
+        slices: &[String],
+    ) -> Result<Vec<Vec<Predicted>>, CommandError> {
+        if timed.fork_reason().is_none() {
+            return self.predict_each(sources, slices).await;
+        }
+        let mut records = Vec::with_capacity(sources.len());
+        for source in sources {
+            let predicted = contained_async(&source.target, Box::pin(self.predict(source, slices))).await;
+            records.push(predicted.unwrap_or_else(|| Ok(vec![(None, None); slices.len()]))?);
+        }
+        Ok(records)
+    }
+
+    /// The time that a record is allowed, after its texts were truncated.
+    pub(super) fn allowance(&self, timed: &Timed, source: &Source, slices: &[String]) -> Duration {
+        if timed.allowance.smaller.is_empty() {
+            return timed.allowance.largest;
+        }
+        let size = contained(&source.target, || {
+            let requests = self
+                .fit
+                .inputs
+                .alone(source, &Vec::from_iter(slices.iter().map(String::as_str)))?;
+            Some(
+                requests
+                    .iter()
+                    .map(|(request, _)| request_size(&request.inputs))
+                    .max()
+                    .unwrap_or(0),
+            )
+        });
+        *timed.allowance.get(size.flatten().unwrap_or(u32::MAX))
+    }
+
+    /// Whether preprocessing the images of a record stays within what was timed.
+    fn admits(&self, source: &Source) -> bool {
+        let mut pictures = source.views.values().filter_map(View::picture);
+        let fits = || pictures.all(|picture| self.fit.inputs.preparation.pixels(picture) <= self.pixels_max);
+        contained(&source.target, fits) == Some(true)
+    }
+
     /// Its prediction for each slice of a record, with the drift bin of the input. A failure or a missing view has no prediction.
     ///
     /// # Errors
@@ -54,14 +106,13 @@ impl Alone {
         &self,
         source: &Arc<Source>,
         slices: &[String],
-    ) -> Result<Vec<(Option<Prediction>, Option<u16>)>, CommandError> {
+    ) -> Result<Vec<Predicted>, CommandError> {
         let (inputs, record) = (Arc::clone(&self.fit.inputs), Arc::clone(source));
-        let (names, pixels_max) = (slices.to_vec(), self.pixels_max);
+        let names = slices.to_vec();
+        let fits = self.admits(source);
         // A structured kind is timed on one view.
         let together = if self.limits.is_some() { 1 } else { usize::MAX };
         let made = tokio::task::spawn_blocking(move || {
-            let mut pictures = record.views.values().filter_map(View::picture);
-            let fits = pictures.all(|picture| inputs.preparation.pixels(picture) <= pixels_max);
             let present = names.iter().map(String::as_str);
             let present: Vec<&str> = present
                 .filter(|slice| record.views.contains_key(*slice))
@@ -101,28 +152,45 @@ impl Alone {
     }
 
     /// What counts of its predictions for a record, by slice.
-    ///
-    /// # Errors
-    /// As [`Self::predict`].
-    pub(super) async fn judge(
+    pub(super) fn judge(
         &self,
-        source: &Arc<Source>,
+        source: &Source,
         question: &Question<'_>,
-    ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
-        let predictions =
-            contained_async(&source.target, Box::pin(self.predict(source, question.slices))).await;
-        let predictions = predictions.unwrap_or_else(|| Ok(vec![(None, None); question.slices.len()]))?;
+        predictions: Vec<Predicted>,
+    ) -> Vec<Option<ViewOutcome>> {
         let views = question.slices.iter().zip(predictions);
-        Ok(views
+        views
             .map(|(slice, predicted)| {
-                outcome(
-                    question,
-                    &self.fit.decoder,
-                    (source.as_ref(), slice.as_str()),
-                    predicted,
-                )
+                outcome(question, &self.fit.decoder, (source, slice.as_str()), predicted)
             })
-            .collect())
+            .collect()
+    }
+}
+
+/// The records of a dataset in chunks of one size. The reader's own chunks depend on the records, so their number cannot be planned.
+pub(super) struct Chunks {
+    pub(super) reading: Reading,
+    waiting: VecDeque<Source>,
+    size: usize,
+}
+
+impl Chunks {
+    pub(super) fn new(node: &NodeHandle, file: DatasetFile, prepared: &Prepared) -> Self {
+        Self {
+            reading: Reading::in_turn(file, &node.home.dataset_secret),
+            waiting: VecDeque::new(),
+            size: prepared.chunk,
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> Option<Vec<Source>> {
+        while self.waiting.len() < self.size
+            && let Some(more) = self.reading.next().await
+        {
+            self.waiting.extend(more);
+        }
+        let size = self.size.min(self.waiting.len());
+        (size > 0).then(|| self.waiting.drain(..size).collect())
     }
 }
 
@@ -131,7 +199,7 @@ fn outcome(
     question: &Question<'_>,
     decoder: &Decoder,
     view: (&Source, &str),
-    (prediction, bin): (Option<Prediction>, Option<u16>),
+    (prediction, bin): Predicted,
 ) -> Option<ViewOutcome> {
     let output = prediction.map(|prediction| Output {
         prediction,
@@ -154,28 +222,30 @@ pub(super) async fn measure(
     node: &NodeHandle,
     batch: BatchId,
     dataset: &Pinned,
-) -> Result<(Vec<u64>, LocalCounts), CommandError> {
+) -> Result<(Vec<u64>, LocalCounts, Option<Workload>), CommandError> {
     let task = task_of(node, batch)?;
     let members = served::members(&node.store, batch)?;
     let data = members.is_none().then(|| joined(node, dataset)).transpose()?;
     // After a restart of this node, the trial is repeated.
-    let prepared = match node.state::<Tried>().take(&batch) {
+    let mut prepared = match node.state::<Tried>().take(&batch) {
         Some(prepared) => prepared,
         None => Box::pin(prepare_batch(node, (batch, &task), data.as_ref())).await?,
     };
     let Some(data) = data else {
-        let models = Vec::from_iter(
-            prepared
-                .models
-                .into_iter()
-                .map(|timed| (timed.model, timed.limits)),
-        );
-        return match prepared.scored {
+        let models = Vec::from_iter(prepared.models.iter().map(|timed| timed.model.clone()));
+        let (values, counts) = match prepared.scored.take() {
             Some(sums) => sums.finish(),
-            None => served::window(node, &task, (&models, false), &members.unwrap_or_default())
-                .await?
-                .finish(),
-        };
+            None => served::window(
+                node,
+                &task,
+                &models,
+                Some(&prepared),
+                &members.unwrap_or_default(),
+            )
+            .await?
+            .finish(),
+        }?;
+        return Ok((values, counts, prepared.workload()));
     };
     let mut sums = empty_sums(node, &task)?;
     let file = persons::restrict_by(
@@ -193,18 +263,11 @@ pub(super) async fn measure(
         watched.advance(1)
     })
     .await?;
-    sums.finish()
+    let (values, counts) = sums.finish()?;
+    Ok((values, counts, prepared.workload()))
 }
 
 impl Prepared {
-    /// How many records go to the models together.
-    fn records_at_once(&self) -> usize {
-        match self.models.iter().any(|timed| timed.fork_reason.is_none()) {
-            true => stateless::CHUNK as usize,
-            false => 1,
-        }
-    }
-
     /// Opens a dataset, whose images are decoded within the planned limits.
     pub(super) async fn open(&self, node: &NodeHandle, data: &Dataset) -> Result<DatasetFile, CommandError> {
         file_within(
@@ -228,7 +291,7 @@ pub(super) fn empty_sums(node: &NodeHandle, task: &Task) -> Result<Sums, Command
     Sums::new(statistics, &titles)
 }
 
-/// Adds every record of a dataset, one at a time.
+/// Adds every record of a dataset.
 pub(super) async fn add_dataset(
     node: &NodeHandle,
     (task, prepared): (&Task, &Prepared),
@@ -260,10 +323,12 @@ pub(super) async fn add_dataset(
         first.map(|timed| &*timed.signature),
         first.map(|timed| timed.pixels_max),
     );
-    let mut reading = Reading::in_turn(file, &node.home.dataset_secret);
-    reading.keep_spellings(models.iter().map(|model| &model.fit));
-    while let Some(chunk) = reading.next().await {
-        let (mut sources, mut described) = (Vec::with_capacity(chunk.len()), VecDeque::new());
+    let mut chunks = Chunks::new(node, file, prepared);
+    chunks
+        .reading
+        .keep_spellings(models.iter().map(|model| &model.fit));
+    while let Some(chunk) = chunks.next().await {
+        let (mut sources, mut described) = (Vec::with_capacity(chunk.len()), Vec::new());
         for mut source in chunk {
             if task.training.is_some() && !never_trains(&source) {
                 advance();
@@ -274,32 +339,30 @@ pub(super) async fn add_dataset(
                 .and_then(|requests| requests.keep_one_view(&mut source));
             let limits = first.and_then(|timed| timed.limits.as_ref());
             if limits.is_some_and(|limits| !limits.bounds.admits(&source)) {
+                prepared.allow(prepared.models.iter().map(|timed| timed.allowance.largest).sum());
                 sums.add_oversized(&reported);
                 advance();
                 continue;
             }
-            described.push_back((conditions.levels(&source), slice));
-            // An image takes milliseconds, and a chunk has thousands.
+            described.push((conditions.levels(&source), slice));
+            // An image takes milliseconds.
             tokio::task::coop::consume_budget().await;
             let is_cut = limits.is_none() && truncate(&mut source, &columns, statistics.extra.text_bytes_max);
             sums.counts.truncated += u64::from(is_cut);
             sources.push(Arc::new(source));
         }
-        for sources in sources.chunks(prepared.records_at_once()) {
-            let views = judge_all(&models, prepared, sources, &question).await?;
-            for (source, views) in sources.iter().zip(views) {
-                let (levels, slice) = described.pop_front().unwrap_or_default();
-                match &requests {
-                    Some(requests) => requests.add(sums, (source, slice.as_deref()), &views, &levels),
-                    None => sums.add_under(&levels, &question, source, &views),
-                }
-                advance();
+        let views = judge_all(&models, prepared, &sources, &question).await?;
+        for ((source, views), (levels, slice)) in sources.iter().zip(views).zip(described) {
+            match &requests {
+                Some(requests) => requests.add(sums, (source, slice.as_deref()), &views, &levels),
+                None => sums.add_under(&levels, &question, source, &views),
             }
+            advance();
         }
     }
     node.evaluations
         .keep_warnings((task, data), input_warnings(&models));
-    reading.finish().await
+    chunks.reading.finish().await
 }
 
 /// What did not fit the models, once they have seen all records.
@@ -339,15 +402,10 @@ async fn judge_all(
 ) -> Result<Vec<Vec<Option<ViewOutcome>>>, CommandError> {
     let mut records = vec![Vec::new(); sources.len()];
     for (model, timed) in models.iter().zip(&prepared.models) {
-        if timed.fork_reason.is_none() {
-            let judged = model.judge_each(sources, question).await?;
-            for (record, views) in records.iter_mut().zip(judged) {
-                record.extend(views);
-            }
-        } else {
-            for (record, source) in records.iter_mut().zip(sources) {
-                record.extend(model.judge(source, question).await?);
-            }
+        let predicted = model.predict_all(timed, sources, question.slices).await?;
+        for ((record, source), predictions) in records.iter_mut().zip(sources).zip(predicted) {
+            prepared.allow(model.allowance(timed, source, question.slices));
+            record.extend(model.judge(source, question, predictions));
         }
     }
     Ok(records)

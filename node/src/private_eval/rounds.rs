@@ -25,7 +25,8 @@ use fieldmark_tensors::Tensor;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::declared::Declared;
-use super::pace::{self, Images};
+use super::media::Images;
+use super::pace;
 use super::{file, file_within, joined, never_trains, storage, task_of};
 use crate::datasets::sample;
 use crate::inference::largest::{Largest, with_views};
@@ -160,14 +161,18 @@ pub(super) async fn prepare(
         .as_ref()
         .is_some_and(|read| read.admission == admission);
     let kind = DataKind::named(&data.kind).unwrap_or(DataKind::Table);
-    let read = (!is_read).then_some((kind, kept.images.as_ref()));
     let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
-    let resizing = kept
-        .images
-        .as_ref()
-        .filter(|_| !is_read)
-        .map(|_| pace::ARRAY_IMAGE * views);
-    let work_ms = pace::report(read, statistics, &[kept.record, resizing.unwrap_or_default()]);
+    let images = kept.images.as_ref().filter(|_| !is_read);
+    let decoding = images.map_or(Duration::ZERO, |images| {
+        images.record_max(views) + pace::ARRAY_IMAGE * views
+    });
+    let reading = if is_read {
+        0
+    } else {
+        pace::reading(kind, images.is_some(), statistics)
+    };
+    let work_ms = pace::millis((kept.record + decoding).saturating_mul(statistics.scored_max()))
+        .saturating_add(reading);
     let drawing = if is_read { 0 } else { pace::drawing(&data, size) };
     Ok(work_ms
         .saturating_mul(records_each(&data).into())
@@ -324,7 +329,12 @@ async fn kept(
         (sample, &base),
     )
     .await?;
-    let record = learner.runner().status().record_time.unwrap_or_default();
+    let record = learner
+        .runner()
+        .status()
+        .record_time
+        .unwrap_or_default()
+        .highest();
     let most = usize::try_from(
         calls
             .saturating_mul(statistics.records_max)

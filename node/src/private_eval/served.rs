@@ -3,6 +3,7 @@
 //! that is not possible. All models are scored on the same requests: one without a label, or that any model cannot be scored on,
 //! counts as a record in no slice, that is, as unlabelled. If the series has a default label, a request without a label gets that.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +13,14 @@ use fieldmark_node_core::served::entry::Members;
 use fieldmark_node_core::{series::feedback, served};
 use fieldmark_node_data::{Source, Target};
 use fieldmark_prediction::conditions::RequestConditions;
-use fieldmark_prediction::{Decoder, Request, Signature};
+use fieldmark_prediction::{Decoder, Prediction, Request, Signature};
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{LevelSet, Statistic, Task};
 use fieldmark_results::traffic::ServedModel;
 use fieldmark_serving::Model;
+use fieldmark_tensors::size_class::request_size;
 use fieldmark_tensors::{Tensor, packed};
 
 use self::inputs::{adapted, truncate};
@@ -27,8 +29,9 @@ use super::chat::{self, Replay};
 use super::conditions::with_levels;
 use super::contained::{contained, contained_async};
 use super::judge::Question;
-use super::private::{ask_within, empty_sums};
-use super::structured::{Bounds, Limits};
+use super::plan::{Prepared, Timed};
+use super::private::{ask_within, empty_sums, stateless};
+use super::structured::Bounds;
 use super::sums::Sums;
 use super::{invalid, may_pass, storage};
 use crate::inference::drift::InputBins;
@@ -90,7 +93,7 @@ fn source_of(id: &ServedId, target: Target) -> Source {
         record_id: id.to_string(),
         target,
         group: None,
-        attributes: std::collections::BTreeMap::new(),
+        attributes: BTreeMap::new(),
         views: std::iter::empty().collect(),
     }
 }
@@ -113,7 +116,7 @@ struct Challenger<'a> {
     /// The largest record and prediction of a structured kind, which the time of isolated mode is planned for.
     bounds: Option<Bounds>,
     /// What its trial fixed, in isolated mode.
-    limits: Option<&'a Limits>,
+    timed: Option<&'a Timed>,
 }
 
 impl Challenger<'_> {
@@ -132,7 +135,7 @@ impl Challenger<'_> {
                 records: 1,
                 rows: 1,
             };
-            let said = match self.limits {
+            let said = match self.timed.and_then(|timed| timed.limits.as_ref()) {
                 None => replay.ask(self.model, &self.decoder, request).await,
                 limits => ask_within(self.model, &self.decoder, request, limits).await,
             };
@@ -142,11 +145,25 @@ impl Challenger<'_> {
             }
             waited += 1;
         };
-        let view = said.and_then(|said| question.read(&self.decoder, &source.target, &said).ok());
-        Ok(ViewOutcome {
-            outlying: self.bins.as_ref().and_then(|bins| bins.of(&inputs, 1).pop()?),
+        Ok(self.outcome(question, source, said, self.bin(&inputs)))
+    }
+
+    fn bin(&self, inputs: &[Tensor]) -> Option<u16> {
+        self.bins.as_ref()?.of(inputs, 1).pop()?
+    }
+
+    fn outcome(
+        &self,
+        question: &Question<'_>,
+        source: &Source,
+        prediction: Option<Prediction>,
+        outlying: Option<u16>,
+    ) -> ViewOutcome {
+        let view = prediction.and_then(|said| question.read(&self.decoder, &source.target, &said).ok());
+        ViewOutcome {
+            outlying,
             ..view.unwrap_or_else(|| question.failed(&self.decoder, source))
-        })
+        }
     }
 }
 
@@ -161,75 +178,77 @@ pub(super) async fn trusted(node: &NodeHandle, task: &Task, members: &Members) -
     {
         models.push(Box::pin(node.runners.on_gpu(*id)).await?);
     }
-    let models = Vec::from_iter(models.into_iter().map(|model| (model, None)));
-    window(node, task, (&models, true), members).await
+    window(node, task, &models, None, members).await
 }
 
-/// Adds up the members of a window. `models` are the task's releases, loaded for isolated or for trusted mode.
+/// Adds up the members of a window. `models` are the task's releases, which are `prepared` in isolated mode.
 pub(super) async fn window(
     node: &NodeHandle,
     task: &Task,
-    (models, is_trusted): (&[(Model, Option<Limits>)], bool),
+    models: &[Model],
+    prepared: Option<&Prepared>,
     members: &Members,
 ) -> Result<Sums, CommandError> {
-    let scorer = Scorer::new(node, task, models, is_trusted)?;
+    let scorer = Scorer::new(node, task, models, prepared)?;
     let question = scorer.question;
     let (mut sums, mut known) = (empty_sums(node, task)?, Models::default());
     let (mut scored, mut logged, mut unscored) = (0, 0, 0);
-    for id in &members.records {
-        let predictions = member(&node.store, id)?;
-        let Some(kept) = predictions.first() else {
-            continue;
-        };
-        let (mut source, mut found) = (None, Scored::default());
-        let predictions = known.of(&node.store, &predictions);
-        let own = predictions.first().map_or(&[][..], |(_, model)| &model.labels);
-        let is_foreign = predictions
-            .first()
-            .is_some_and(|(_, model)| !annotated::is_same_kind(&question, model));
-        if task.reports_ratings() {
-            found.views.extend(
-                kept.rating
-                    .map(|rating| ViewOutcome::of_score(rating.satisfaction)),
-            );
-        } else if is_foreign
-            || question.kind().is_some() && kept.reported_truth().is_none()
-            || kept.is_marked() && !is_trusted
-        {
-            unscored += u64::from(kept.label().is_some());
-        } else if let Some(labelled) = labelled(&question, kept, own) {
-            match scorer.score(node, id, &predictions, &labelled).await? {
-                Some(all) => (source, found) = (Some(labelled), all),
-                None => unscored += 1,
+    for chunk in members.records.chunks(scorer.chunk()) {
+        let (mut requests, mut described) = (Vec::new(), Vec::new());
+        for id in chunk {
+            let predictions = member(&node.store, id)?;
+            let Some(kept) = predictions.first() else {
+                continue;
+            };
+            let (mut source, mut found) = (None, Scored::default());
+            let predictions = known.of(&node.store, &predictions);
+            let served = predictions.first().map(|(_, model)| Arc::clone(model));
+            let own = served.as_ref().map_or(&[][..], |model| &model.labels);
+            let is_foreign = served
+                .as_ref()
+                .is_some_and(|model| !annotated::is_same_kind(&question, model));
+            if task.reports_ratings() {
+                found.views.extend(
+                    kept.rating
+                        .map(|rating| ViewOutcome::of_score(rating.satisfaction)),
+                );
+            } else if is_foreign
+                || question.kind().is_some() && kept.reported_truth().is_none()
+                || kept.is_marked() && !scorer.is_trusted
+            {
+                unscored += u64::from(kept.label().is_some());
+            } else if let Some(labelled) = labelled(&question, kept, own) {
+                match scorer.score(node, id, &predictions, &labelled).await? {
+                    Some(all) => (source, found) = (Some(labelled), all),
+                    None => unscored += 1,
+                }
             }
+            scored += u64::from(!found.views.is_empty());
+            logged += u64::from(found.is_logged);
+            requests.push(found);
+            described.push(Member {
+                source,
+                slice: kept.slice.clone(),
+                served,
+            });
         }
-        scored += u64::from(!found.views.is_empty());
-        logged += u64::from(found.is_logged);
-        sums.counts.truncated += u64::from(found.is_truncated);
-        let views = views(
-            &question,
-            scorer.columns.len(),
-            &found.views,
-            kept.slice.as_deref(),
-        );
-        let mut outcome = with_levels(outcome(&question, source.as_ref(), &views), &found.levels);
-        outcome
-            .details
-            .iter_mut()
-            .for_each(|details| details.is_logged = found.is_logged);
-        let before = sums.counts.records;
-        sums.add_outcome(&outcome, views.chunks(question.slices.len().max(1)));
-        if let Some((source, view)) = source.as_ref().zip(found.views.first())
-            && sums.counts.records > before
-        {
-            let first = scorer.challengers.first().map(|first| first.decoder.classes());
-            count_labelled(&question, (view, source), first.unwrap_or(own), &mut sums);
+        scorer.run_graphs(&mut requests).await?;
+        for (found, member) in requests.iter().zip(&described) {
+            scorer.add(member, found, &mut sums);
         }
     }
     Box::pin(scorer.count_unlabelled(node, members, &mut sums)).await?;
     let counts = &mut sums.counts;
     (counts.labelled, counts.logged, counts.unscored) = (Some(scored), Some(logged), Some(unscored));
     Ok(sums)
+}
+
+/// What a report needs of a member besides its outcomes.
+struct Member {
+    /// Its label, if it was scored.
+    source: Option<Source>,
+    slice: Option<String>,
+    served: Option<Arc<ServedModel>>,
 }
 
 /// Scores each request from that request alone.
@@ -241,6 +260,7 @@ struct Scorer<'a> {
     conditions: RequestConditions,
     chats: chat::Mode,
     is_trusted: bool,
+    prepared: Option<&'a Prepared>,
 }
 
 /// The outcome of each model for one request.
@@ -251,26 +271,29 @@ struct Scored {
     levels: Vec<LevelSet>,
     is_logged: bool,
     is_truncated: bool,
+    /// By model, its label and inputs for a stateless graph. Its view is a failure until [`Scorer::run_graphs`].
+    waiting: BTreeMap<usize, (Source, Vec<Tensor>)>,
 }
 
 impl<'a> Scorer<'a> {
     fn new(
         node: &NodeHandle,
         task: &'a Task,
-        models: &'a [(Model, Option<Limits>)],
-        is_trusted: bool,
+        models: &'a [Model],
+        prepared: Option<&'a Prepared>,
     ) -> Result<Self, CommandError> {
+        let is_trusted = prepared.is_none();
         let statistics = &task.statistics;
         let question = Question::new(&statistics.slices, &statistics.extra, task.version);
         let mut challengers = Vec::new();
-        for (id, (model, limits)) in statistics.releases.iter().zip(models) {
+        for (id, model) in statistics.releases.iter().zip(models) {
             let (release, signature) = (node.runners.release(*id)?, node.runners.signature(*id)?);
             let has_bins = statistics.extra.collected.contains(&Statistic::InputDrift);
             let decoder = question.decoder(&signature).map_err(invalid)?;
             challengers.push(Challenger {
                 model,
                 signature: Arc::clone(&signature),
-                limits: limits.as_ref(),
+                timed: prepared.and_then(|prepared| prepared.models.get(challengers.len())),
                 bounds: Bounds::of(question.extra, &decoder),
                 decoder,
                 bins: has_bins.then(|| node.runners.input_bins(&release)).flatten(),
@@ -286,7 +309,95 @@ impl<'a> Scorer<'a> {
             columns: Column::all(node, task),
             chats: chat::Mode::of(node, task, is_trusted),
             is_trusted,
+            prepared,
         })
+    }
+
+    /// How many requests go to the models together.
+    fn chunk(&self) -> usize {
+        self.prepared.map_or(1, |prepared| prepared.chunk)
+    }
+
+    /// Runs each stateless graph on the requests of a chunk that wait for it.
+    async fn run_graphs(&self, chunk: &mut [Scored]) -> Result<(), CommandError> {
+        for (at, challenger) in self.challengers.iter().enumerate() {
+            let (mut requests, mut places) = (Vec::new(), Vec::new());
+            for scored in &mut *chunk {
+                if let Some(((source, inputs), view)) =
+                    scored.waiting.get_mut(&at).zip(scored.views.get_mut(at))
+                {
+                    requests.push((&source.target, std::mem::take(inputs)));
+                    places.push((&*source, view));
+                }
+            }
+            if requests.is_empty() {
+                continue;
+            }
+            let (predictions, _) =
+                stateless::predictions(challenger.model, &challenger.decoder, requests).await?;
+            for ((source, view), prediction) in places.into_iter().zip(predictions) {
+                let outcome = || challenger.outcome(&self.question, source, prediction, view.outlying);
+                *view = contained(&source.target, outcome).unwrap_or(*view);
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&self, member: &Member, found: &Scored, sums: &mut Sums) {
+        let question = &self.question;
+        sums.counts.truncated += u64::from(found.is_truncated);
+        let views = views(
+            question,
+            self.columns.len(),
+            &found.views,
+            member.slice.as_deref(),
+        );
+        let mut outcome = with_levels(outcome(question, member.source.as_ref(), &views), &found.levels);
+        outcome
+            .details
+            .iter_mut()
+            .for_each(|details| details.is_logged = found.is_logged);
+        let before = sums.counts.records;
+        sums.add_outcome(&outcome, views.chunks(question.slices.len().max(1)));
+        if let Some((source, view)) = member.source.as_ref().zip(found.views.first())
+            && sums.counts.records > before
+        {
+            let own = member.served.as_ref().map_or(&[][..], |model| &model.labels);
+            let first = self.challengers.first().map(|first| first.decoder.classes());
+            count_labelled(question, (view, source), first.unwrap_or(own), sums);
+        }
+    }
+
+    /// Adds a release's outcome for a request, or leaves it to [`Self::run_graphs`].
+    async fn replay(
+        &self,
+        challenger: &Challenger<'_>,
+        source: Source,
+        inputs: Vec<Tensor>,
+        replay: &Replay,
+        scored: &mut Scored,
+    ) -> Result<(), CommandError> {
+        if let Some((prepared, timed)) = self.prepared.zip(challenger.timed) {
+            // `score` has counted the smallest class.
+            let allowance = &timed.allowance;
+            prepared.allow(
+                allowance
+                    .get(request_size(&inputs))
+                    .saturating_sub(*allowance.get(0)),
+            );
+            if timed.fork_reason().is_none() {
+                let failure = challenger.outcome(&self.question, &source, None, challenger.bin(&inputs));
+                scored.waiting.insert(scored.views.len(), (source, inputs));
+                scored.views.push(failure);
+                return Ok(());
+            }
+        }
+        let restarts = if self.is_trusted { RESTARTS } else { 0 };
+        let view = challenger
+            .view(&self.question, &source, (inputs, replay), restarts)
+            .await?;
+        scored.views.push(view);
+        Ok(())
     }
 
     /// `None` if some model can be neither replayed nor read from a log, or if scoring this request fails.
@@ -300,6 +411,10 @@ impl<'a> Scorer<'a> {
         predictions: &[(&served::Prediction, Arc<ServedModel>)],
         source: &Source,
     ) -> Result<Option<Scored>, CommandError> {
+        if let Some(prepared) = self.prepared {
+            // Even if a release cannot take the request: its manifest must not choose which requests the send time counts.
+            prepared.allow(prepared.models.iter().map(|timed| timed.allowance.get(0)).sum());
+        }
         let scoring = Box::pin(self.try_score(node, id, predictions, source));
         match contained_async(&source.target, scoring).await {
             Some(Err(error)) if may_pass(&error) => Err(error),
@@ -345,7 +460,6 @@ impl<'a> Scorer<'a> {
             _ => source.clone(),
         };
         let limit = Some(extra.text_bytes_max).filter(|limit| *limit > 0 && !self.is_trusted);
-        let restarts = if self.is_trusted { RESTARTS } else { 0 };
         for (at, column) in self.columns.iter().enumerate() {
             if let Some((challenger, (stored, replay))) = self.challengers.get(at).zip(stored.as_ref()) {
                 let inputs = first
@@ -354,11 +468,8 @@ impl<'a> Scorer<'a> {
                 if let Ok(mut inputs) = inputs {
                     scored.is_truncated |= limit.is_some_and(|limit| truncate(&mut inputs, limit as usize));
                     let source = spelled_for(challenger.decoder.classes());
-                    scored.views.push(
-                        challenger
-                            .view(question, &source, (inputs, replay), restarts)
-                            .await?,
-                    );
+                    self.replay(challenger, source, inputs, replay, &mut scored)
+                        .await?;
                     continue;
                 } else if !kept.is_logged() {
                     scored.views.push(question.failed(&challenger.decoder, source));

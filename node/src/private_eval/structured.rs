@@ -18,8 +18,9 @@ use fieldmark_tensors::{PARAMETERS, Tensor};
 
 use super::invalid;
 use super::judge::Question;
-use super::pace::{self, Images};
-use super::trial::{Timed, preprocess};
+use super::media::{Images, Preprocessed};
+use super::pace;
+use super::plan::{Isolation, Timed};
 use crate::inference::largest::prose;
 use crate::services::handle::NodeHandle;
 
@@ -243,13 +244,15 @@ impl Trial<'_> {
         );
         let read = outputs.into_iter().filter(|output| output.name == kind.output());
         let shapes = read.map(|output| (output.name, output.shape)).collect();
-        let allowance = (reading + preprocessing + record + scoring) * self.views;
+        let allowance = record.map(|record| (reading + preprocessing + *record + scoring) * self.views);
         Ok(Timed {
             model,
             signature,
             pixels_max,
             allowance,
-            fork_reason: Some("it predicts neither one class nor a number".to_owned()),
+            isolation: Isolation::Forks {
+                reason: "it predicts neither one class nor a number".to_owned(),
+            },
             limits: Some(Limits {
                 bounds,
                 index,
@@ -293,10 +296,14 @@ impl Trial<'_> {
         };
         let preparation = Preparation::for_decoder(signature, self.schema.unwrap_or(&plain), decoder)
             .map_err(|error| error.to_string())?;
-        if let Some((time, pixels_max, Some(inputs))) =
-            self.images.map(|images| preprocess(images, &preparation))
+        if let Some(Preprocessed {
+            pixels_max,
+            inputs: Some(inputs),
+        }) = self
+            .images
+            .map(|images| images.add_model(&preparation, self.views))
         {
-            return Ok((time, pixels_max, inputs));
+            return Ok((Duration::ZERO, pixels_max, inputs));
         }
         let view = view.unwrap_or_else(|| {
             let pixels = self.question.extra.pixels_max.max(1) as usize;

@@ -23,7 +23,7 @@ use super::{Step, head_of};
 use crate::home::now_ms;
 use crate::http::testing;
 use crate::private_eval::independence::{Lone, input};
-use crate::private_eval::trial::Prepared;
+use crate::private_eval::plan::Prepared;
 use crate::private_eval::{file, never_trains};
 use crate::services::handle::NodeHandle;
 use crate::training::features::{self, Base, Batched, Record, Stamp, Vectors};
@@ -289,6 +289,6 @@ impl HeadCampaign {
             step.learn(&self.node, &sums).await,
             step.learn(&self.node, &gradients).await,
         ];
-        reports.map(|report| report.unwrap().into_iter().map(u64::cast_signed).collect())
+        reports.map(|report| report.unwrap().0.into_iter().map(u64::cast_signed).collect())
     }
 }

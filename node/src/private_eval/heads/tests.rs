@@ -51,17 +51,17 @@ async fn each_mode_uses_only_its_own_cache_and_plans_from_public_sizes() {
         "{error}"
     );
     campaign.trusted(&data, &campaign.entrant().await).await;
-    assert_eq!(trusted.trial(node).await.unwrap(), from_cache);
+    assert_eq!(trusted.trial(node).await.unwrap().worst_ms, from_cache);
     assert!(node.state::<Tried>().take(&trusted.batch).is_none());
 
     // The trusted cache does not save an isolated step its backbone.
-    assert!(isolated.trial(node).await.unwrap() > from_cache);
+    assert!(isolated.trial(node).await.unwrap().worst_ms > from_cache);
     let [sums, _] = campaign.lessons();
     isolated.learn(node, &sums).await.unwrap();
     assert!(node.state::<Tried>().take(&isolated.batch).is_none());
     // Its report was never sent, as after an abort, so the next step must not show that the computation had ended.
     assert!(isolated.cache(node).unwrap().stamp().is_some());
-    assert!(isolated.trial(node).await.unwrap() > from_cache);
+    assert!(isolated.trial(node).await.unwrap().worst_ms > from_cache);
     assert!(
         isolated.cache(node).unwrap().stamp().is_some(),
         "the trial spent time on the cache"
@@ -80,9 +80,10 @@ async fn a_fast_backbone_is_allowed_the_minimum_time_for_each_record() {
         .step(&data, Mode::Isolated)
         .trial(&lone.node)
         .await
-        .unwrap();
+        .unwrap()
+        .worst_ms;
     assert!(
-        planned_ms >= 50 * u64::from(campaign.base.statistics.records_max),
+        planned_ms >= 30 * u64::from(campaign.base.statistics.records_max),
         "{planned_ms}"
     );
 }

@@ -1,4 +1,4 @@
-//! Isolated mode for stateless graphs: one process scores a chunk of records, each view as a batch of one.
+//! Isolated mode for stateless graphs: a chunk of records shares processes, and each view is a batch of one.
 //!
 //! No time limit cuts a record short here. The allowance is the measured CPU time of this very code, with a margin, plus a static
 //! bound on all that depends on a record's values.
@@ -8,29 +8,29 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{DataKind, Source, Target, View};
+use fieldmark_package::VectorModel;
 use fieldmark_pipeline::Fit;
-use fieldmark_prediction::{DatasetSchema, Decoder, Record, Signature};
+use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Record, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Task;
 use fieldmark_serving::Model;
 use fieldmark_supervisor::STATELESS_STRING_BYTES_MAX;
-use fieldmark_tensors::Tensor;
+use fieldmark_tensors::size_class::BySize;
+use fieldmark_tensors::{Datatype, Elements, Tensor};
 
-use super::{Alone, outcome, truncate};
+use super::{Alone, Predicted, outcome, truncate};
+use crate::inference::largest::Largest;
 use crate::inference::runners::stateless::StatelessModel;
 use crate::private_eval::contained::contained;
 use crate::private_eval::declared::Declared;
 use crate::private_eval::judge::Question;
 use crate::private_eval::pace;
+use crate::private_eval::plan::{CHUNK, Isolation, Timed, input_numbers, view_count};
 use crate::private_eval::sums::Sums;
-use crate::private_eval::trial::Timed;
 use crate::services::handle::NodeHandle;
 
-/// Records that share a process.
-pub(super) const CHUNK: u32 = 256;
 /// A small task is timed on a chunk of one in so many of its records, which overestimates its forks.
 const TIMED_FRACTION: u32 = 16;
 /// The trial takes the quickest of up to so many chunks, and starts none after this much CPU time.
@@ -41,30 +41,41 @@ const FORK: Duration = Duration::from_millis(1);
 /// Nanoseconds for preparing a column if that cannot be measured, and for comparing two names of up to 256 bytes.
 const COLUMN_NANOS: u64 = 10_000;
 const NAME_NANOS: usize = 30;
+/// Making the request for a text, and finding its size.
+const REQUEST: Duration = Duration::from_micros(300);
+/// Searches through a model's classes for one prediction, besides one for each class of the task.
+const SEARCHES: usize = 4;
+/// Reading the inputs of a request from the store, and nanoseconds for each number in them.
+const STORED_REQUEST: Duration = Duration::from_millis(1);
+const STORED_NUMBER_NANOS: u64 = 40;
 
 /// The inputs for one view, which are empty if it is missing or cannot be prepared, and their drift bin.
 type Request = (Vec<Tensor>, Option<u16>);
 
 impl Alone {
-    /// What [`Self::judge`] returns for each of these records.
-    pub(in crate::private_eval) async fn judge_each(
+    /// What [`Self::predict`] returns for each of these records.
+    pub(super) async fn predict_each(
         &self,
         sources: &[Arc<Source>],
-        question: &Question<'_>,
-    ) -> Result<Vec<Vec<Option<ViewOutcome>>>, CommandError> {
-        let scorer = Scorer {
-            model: &self.model,
-            decoder: &self.fit.decoder,
-            question,
-        };
+        slices: &[String],
+    ) -> Result<Vec<Vec<Predicted>>, CommandError> {
         let mut records = vec![Vec::new(); sources.len()];
-        for slice in question.slices {
-            let requests = sources
-                .iter()
-                .map(|source| request(&self.fit, source, slice, question).unwrap_or_default())
-                .collect();
-            let (views, _) = scorer.score(sources, slice, requests).await?;
-            for (record, view) in records.iter_mut().zip(views) {
+        for slice in slices {
+            let (mut requests, mut bins) = (Vec::new(), Vec::new());
+            for source in sources {
+                let made = self
+                    .admits(source)
+                    .then(|| request(&self.fit, source, slice, slices));
+                let (inputs, bin) = made.flatten().unwrap_or_default();
+                requests.push((&source.target, inputs));
+                bins.push(bin);
+                if self.pixels_max < usize::MAX {
+                    // Preprocessing an image takes milliseconds.
+                    tokio::task::yield_now().await;
+                }
+            }
+            let (predicted, _) = predictions(&self.model, &self.fit.decoder, requests).await?;
+            for (record, view) in records.iter_mut().zip(predicted.into_iter().zip(bins)) {
                 record.push(view);
             }
         }
@@ -73,10 +84,9 @@ impl Alone {
 }
 
 /// Prepares one view. Even a panic fails only that view.
-fn request(fit: &Fit, source: &Source, slice: &str, question: &Question<'_>) -> Option<Request> {
+fn request(fit: &Fit, source: &Source, slice: &str, slices: &[String]) -> Option<Request> {
     let view = source.views.get(slice)?;
-    let first = question
-        .slices
+    let first = slices
         .iter()
         .find(|name| source.views.contains_key(name.as_str()))?;
     let prepare = || {
@@ -92,6 +102,15 @@ fn request(fit: &Fit, source: &Source, slice: &str, question: &Question<'_>) -> 
     Some((request.inputs, bins.pop().flatten()))
 }
 
+/// An output whose real numbers are all small and positive.
+fn with_finite_values(output: &Tensor) -> Tensor {
+    let mut finite = output.clone();
+    if matches!(output.datatype, Datatype::Fp32 | Datatype::Fp64) {
+        finite.elements = Elements::Dense(vec![0x3c; output.elements.bytes()].into());
+    }
+    finite
+}
+
 /// A label that resembles no class, and is therefore compared with each in every spelling.
 fn unknown_label(classes: &[String]) -> String {
     let mut label = "Unknown label".to_owned();
@@ -104,37 +123,20 @@ fn unknown_label(classes: &[String]) -> String {
     label
 }
 
-struct Scorer<'a> {
-    model: &'a Model,
-    decoder: &'a Decoder,
-    question: &'a Question<'a>,
-}
-
-impl Scorer<'_> {
-    /// The outcome of each record in one slice, and the runner's CPU time.
-    async fn score(
-        &self,
-        sources: &[Arc<Source>],
-        slice: &str,
-        requests: Vec<Request>,
-    ) -> Result<(Vec<Option<ViewOutcome>>, Duration), CommandError> {
-        let (inputs, bins): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
-        let result = self.model.infer_each(inputs).await;
-        let result = result.map_err(|failure| CommandError::new("runner", failure.message))?;
-        let mut views = Vec::with_capacity(sources.len());
-        for ((source, outputs), bin) in sources.iter().zip(result.outputs).zip(bins) {
-            let decoded = outputs
-                .and_then(|outputs| contained(&source.target, || self.decoder.decode(&outputs, 1).ok())?);
-            let prediction = decoded.filter(|all| all.len() == 1).and_then(|mut all| all.pop());
-            views.push(outcome(
-                self.question,
-                self.decoder,
-                (source.as_ref(), slice),
-                (prediction, bin),
-            ));
-        }
-        Ok((views, result.cpu_time))
-    }
+/// A stateless model's prediction for each request, which comes with its label, and the runner's CPU time.
+pub(in crate::private_eval) async fn predictions(
+    model: &Model,
+    decoder: &Decoder,
+    requests: Vec<(&Target, Vec<Tensor>)>,
+) -> Result<(Vec<Option<Prediction>>, Duration), CommandError> {
+    let (targets, inputs): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
+    let result = model.infer_each(inputs).await;
+    let result = result.map_err(|failure| CommandError::new("runner", failure.message))?;
+    let decoded = targets.into_iter().zip(result.outputs).map(|(target, outputs)| {
+        let all = contained(target, || decoder.decode(&outputs?, 1).ok())?;
+        all.filter(|all| all.len() == 1)?.pop()
+    });
+    Ok((decoded.collect(), result.cpu_time))
 }
 
 /// The trial of one release as a stateless model.
@@ -145,6 +147,8 @@ pub(in crate::private_eval) struct Trial<'a> {
     /// Both are absent for a feedback window, and for an estimate without a dataset.
     pub(in crate::private_eval) data: Option<&'a Declared>,
     pub(in crate::private_eval) fit: Option<&'a Fit>,
+    pub(in crate::private_eval) largest: &'a Largest,
+    pub(in crate::private_eval) room: Duration,
 }
 
 impl Trial<'_> {
@@ -154,26 +158,122 @@ impl Trial<'_> {
         node: &NodeHandle,
         id: RecordId,
     ) -> Result<Timed, String> {
+        if !matches!(
+            self.decoder,
+            Decoder::Class(_) | Decoder::Word(_) | Decoder::Value(_)
+        ) {
+            return Err("it predicts neither one class nor a number".to_owned());
+        }
+        match self.table(node, id).await {
+            Err(_) if !self.takes_columns() => self.neural(node, id, None).await,
+            timed => timed,
+        }
+    }
+
+    async fn table(&self, node: &NodeHandle, id: RecordId) -> Result<Timed, String> {
         self.check()?;
         let loaded = Box::pin(node.runners.stateless(id)).await?;
         self.decoder
             .decode(&loaded.outputs, 1)
             .map_err(|error| error.to_string())?;
-        let allowance = if self.task.recurrence.is_some() {
-            // A window replays its requests one by one, each in a fork.
-            pace::with_slack(loaded.fork_time + self.lookups(), &self.task.statistics)
-        } else {
-            let measured = self.measure(&loaded).await.map_err(|error| error.message)?;
-            pace::stateless(measured, loaded.bound + self.lookups(), &self.task.statistics)
+        let measured = self.measure(&loaded).await.map_err(|error| error.message)?;
+        let view =
+            measured * pace::STATELESS_MARGIN + loaded.bound + self.lookups(self.decoder.classes().len());
+        Ok(self.timed(loaded.model, &BySize::uniform(view), Isolation::TableGraph))
+    }
+
+    /// As [`Self::run`] for a model of texts or images, or for its `backbone`.
+    pub(in crate::private_eval) async fn neural(
+        &self,
+        node: &NodeHandle,
+        id: RecordId,
+        backbone: Option<VectorModel>,
+    ) -> Result<Timed, String> {
+        if self.takes_columns() {
+            return Err("it takes neither texts nor images".to_owned());
+        }
+        let checked = node
+            .runners
+            .checked(id, backbone, self.largest, self.room)
+            .await?;
+        // A graph could return NaN for its sample, which is quicker to score.
+        let finite = Vec::from_iter(checked.outputs.iter().map(with_finite_values));
+        let mut scoring = Duration::MAX;
+        for _ in 0..ROUNDS_MAX {
+            let of_finite = self.time_scoring(&finite).unwrap_or_default();
+            scoring = scoring.min(self.time_scoring(&checked.outputs)?.max(of_finite));
+        }
+        let searches = self.task.statistics.extra.classes.len() + SEARCHES;
+        let own = REQUEST + scoring * pace::STATELESS_MARGIN + self.lookups(searches);
+        let view = checked.allowance.map(|time| *time + own);
+        let isolation = Isolation::NeuralGraph {
+            tail: checked.tail,
+            device: checked.device,
+            device_note: checked.device_note,
         };
-        Ok(Timed {
-            model: loaded.model,
+        Ok(self.timed(checked.model, &view, isolation))
+    }
+
+    /// The model with its allowance for a record, given that for one `view`.
+    fn timed(&self, model: Model, view: &BySize<Duration>, isolation: Isolation) -> Timed {
+        let numbers = input_numbers(self.signature).saturating_mul(STORED_NUMBER_NANOS);
+        let stored = self
+            .task
+            .recurrence
+            .map(|_| STORED_REQUEST + Duration::from_nanos(numbers));
+        let record =
+            |view: &Duration| view.saturating_mul(view_count(self.task)) + stored.unwrap_or_default();
+        Timed {
+            model,
             signature: Arc::clone(self.signature),
             pixels_max: usize::MAX,
-            allowance,
+            allowance: view.map(|view| pace::with_slack(record(view), &self.task.statistics)),
             limits: None,
-            fork_reason: None,
+            isolation,
+        }
+    }
+
+    /// Whether it takes numbers or categories from a table.
+    fn takes_columns(&self) -> bool {
+        self.signature.inputs.iter().any(|input| {
+            let is_text = input.datatype == "BYTES" && input.categories.is_empty();
+            !is_text && input.picture.is_none() && input.shape.len() <= 2
         })
+    }
+
+    /// The node's CPU time for reading and counting these outputs, with both a known and an unknown label.
+    fn time_scoring(&self, outputs: &[Tensor]) -> Result<Duration, String> {
+        let statistics = &self.task.statistics;
+        let question = Question::new(&statistics.slices, &statistics.extra, self.task.version);
+        let slice = statistics.slices.first().map_or("", String::as_str);
+        let generated = self.generated(slice);
+        let classes = question.label_classes(self.decoder.classes());
+        let unknown = unknown_label(classes);
+        let sums = Sums::new(statistics, &[])
+            .ok()
+            .filter(|_| self.task.training.is_none());
+        let clock = pace::CpuClock::start();
+        let decoded = self
+            .decoder
+            .decode(outputs, 1)
+            .map_err(|error| error.to_string())?;
+        let [prediction] =
+            <[_; 1]>::try_from(decoded).map_err(|_| "it returns several predictions for one record")?;
+        black_box(question.rules().class(black_box(unknown.as_str()), classes));
+        let view = outcome(
+            &question,
+            self.decoder,
+            (&generated, slice),
+            (Some(prediction), None),
+        );
+        if let Some(mut sums) = sums {
+            sums.add(
+                &question,
+                &generated,
+                &vec![view; statistics.releases.len() * statistics.slices.len()],
+            );
+        }
+        Ok(clock.elapsed())
     }
 
     fn schema(&self) -> Option<&DatasetSchema> {
@@ -183,12 +283,6 @@ impl Trial<'_> {
     fn check(&self) -> Result<(), &'static str> {
         if self.data.is_some() && self.schema().is_none_or(|schema| schema.kind != DataKind::Table) {
             return Err("the dataset is not a table with declared columns");
-        }
-        if !matches!(
-            self.decoder,
-            Decoder::Class(_) | Decoder::Word(_) | Decoder::Value(_)
-        ) {
-            return Err("it predicts neither one class nor a number");
         }
         let is_unbatched = self
             .fit
@@ -206,7 +300,7 @@ impl Trial<'_> {
     }
 
     /// A bound on this node's searches through the manifest's categories and classes, which a generated record may cut short.
-    fn lookups(&self) -> Duration {
+    fn lookups(&self, class_searches: usize) -> Duration {
         let search = |names: &[String]| {
             names
                 .iter()
@@ -214,7 +308,7 @@ impl Trial<'_> {
                 .sum::<usize>()
         };
         let classes = self.decoder.classes();
-        let mut nanos = search(classes).saturating_mul(classes.len());
+        let mut nanos = search(classes).saturating_mul(class_searches);
         for input in self
             .signature
             .inputs
@@ -284,20 +378,26 @@ impl Trial<'_> {
         for _ in 0..count {
             let mut source = generated.clone();
             truncate(&mut source, &columns, statistics.extra.text_bytes_max);
-            if black_box(self.fit.and_then(|fit| request(fit, &source, slice, &question))).is_none() {
+            if black_box(
+                self.fit
+                    .and_then(|fit| request(fit, &source, slice, question.slices)),
+            )
+            .is_none()
+            {
                 unmeasured += Duration::from_nanos(width * COLUMN_NANOS);
             }
             // A model can keep the generated label from being searched for, by its class names or by predicting NaN.
             black_box(question.rules().class(black_box(unknown.as_str()), classes));
             sources.push(Arc::new(source));
         }
-        let scorer = Scorer {
-            model: &loaded.model,
-            decoder: self.decoder,
-            question: &question,
-        };
-        let requests = vec![(loaded.sample.clone(), None); sources.len()];
-        let (views, runner) = scorer.score(&sources, slice, requests).await?;
+        let requests = Vec::from_iter(
+            sources
+                .iter()
+                .map(|source| (&source.target, loaded.sample.clone())),
+        );
+        let (predicted, runner) = predictions(&loaded.model, self.decoder, requests).await?;
+        let judged = |prediction| outcome(&question, self.decoder, (&generated, slice), (prediction, None));
+        let views = Vec::from_iter(predicted.into_iter().map(judged));
         // A record is added once for all models and slices, so each view bears its share.
         let cells = (statistics.releases.len() * statistics.slices.len()).max(1);
         if let Some(mut sums) = sums {

@@ -54,22 +54,26 @@ impl Scorer<'_> {
             return Ok(());
         }
         let mut known = Models::default();
-        for id in requests {
-            let predictions = member(&node.store, id)?;
-            let predictions = known.of(&node.store, &predictions);
-            let is_usable = predictions.first().is_some_and(|(kept, model)| {
-                !kept.is_too_large() && annotated::is_same_kind(&self.question, model)
-            });
-            if !is_usable {
-                continue;
+        for chunk in requests.chunks(self.chunk()) {
+            let mut scored = Vec::new();
+            for id in chunk {
+                let predictions = member(&node.store, id)?;
+                let predictions = known.of(&node.store, &predictions);
+                let is_usable = predictions.first().is_some_and(|(kept, model)| {
+                    !kept.is_too_large() && annotated::is_same_kind(&self.question, model)
+                });
+                if !is_usable {
+                    continue;
+                }
+                // Only the prediction is read, so any label will do.
+                let target = match extra.target_range {
+                    Some(_) => Target::Value(0.0),
+                    None => Target::Class(extra.classes.first().cloned().unwrap_or_default()),
+                };
+                scored.extend(self.score(node, id, &predictions, &source_of(id, target)).await?);
             }
-            // Only the prediction is read, so any label will do.
-            let target = match extra.target_range {
-                Some(_) => Target::Value(0.0),
-                None => Target::Class(extra.classes.first().cloned().unwrap_or_default()),
-            };
-            let scored = self.score(node, id, &predictions, &source_of(id, target)).await?;
-            if let Some(view) = scored.as_ref().and_then(|scored| scored.views.first()) {
+            self.run_graphs(&mut scored).await?;
+            for view in scored.iter().filter_map(|scored| scored.views.first()) {
                 sums.add_prediction(
                     LabelTable::Unlabelled,
                     view,

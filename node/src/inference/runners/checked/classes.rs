@@ -26,8 +26,10 @@ const OUTPUT_ELEMENTS_MAX: usize = 1 << 18;
 const TOKENIZER_CLASSES: [u32; 2] = [128, TOKENS];
 /// Text that is slow to tokenize: unknown words, and nearly a token for each byte.
 const DENSE_TEXT: &str = "qzxj 7;é.";
-/// The length of that text if a task has no limit. It has as many tokens as three times as much prose.
-const DENSE_BYTES: u32 = 16 << 10;
+/// The length of that text if a task has no limit. It grows with the model, so that tokenizing does not dominate a small model's plan.
+const DENSE_BYTES_MIN: u32 = 1 << 10;
+const DENSE_BYTES_MAX: u32 = 16 << 10;
+const MODEL_BYTES_PER_DENSE_BYTE: u64 = 4096;
 
 /// One input shape.
 #[derive(Debug, Default)]
@@ -283,9 +285,12 @@ impl Checker<'_> {
             let text = DENSE_TEXT.repeat((bytes as usize).div_ceil(DENSE_TEXT.len()));
             [with_text(sample, &text), vec![token_length(longest)]].concat()
         };
-        let bytes = Some(largest.text_bytes)
-            .filter(|bytes| *bytes > 0)
-            .unwrap_or(DENSE_BYTES);
+        let weights = std::fs::metadata(&self.spec.artifact).map_or(0, |file| file.len());
+        let scaled = u32::try_from(weights / MODEL_BYTES_PER_DENSE_BYTE).unwrap_or(u32::MAX);
+        let bytes = match largest.text_bytes {
+            0 => scaled.clamp(DENSE_BYTES_MIN, DENSE_BYTES_MAX),
+            stated => stated,
+        };
         let smaller = TOKENIZER_CLASSES
             .into_iter()
             .filter(|class| largest.by_size && 2 * class < bytes);
