@@ -281,7 +281,11 @@ impl Company {
                         plan == upload.measured && used_ms <= plan.variable_ms,
                         "{workload:?} {upload:?}"
                     );
-                    upload.used_ms = Some(used_ms * UNIT_MS / plan.unit_ms);
+                    // Each trial measures another allowance, so count whole allowances: this model has one size class.
+                    let scored = u64::from(task.statistics.scored_max());
+                    let used = (used_ms * scored + plan.variable_ms / 2) / plan.variable_ms;
+                    let unit = plan.unit_ms * scored / plan.variable_ms;
+                    upload.used_ms = Some(used * UNIT_MS / unit);
                 }
                 let workload = upload.used_ms.map(|used_ms| Workload {
                     plan: upload.plan,
