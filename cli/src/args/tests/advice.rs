@@ -65,7 +65,7 @@ const RUN_BY: &[(&str, &str, &str)] = &[
 ];
 
 /// Values that are tried for a placeholder.
-const VALUES: [&str; 3] = ["1", "127.0.0.1:1", "smoke"];
+const VALUES: [&str; 4] = ["1", "127.0.0.1:1", "smoke", "cuda:0"];
 
 /// A value that is filled in when the message is printed, or by the user.
 static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\{[^{}]*\}|\b[A-Z][A-Z_]+\b").unwrap());
