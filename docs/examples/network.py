@@ -116,7 +116,7 @@ def report(root: Path) -> None:
 
     for name in COMPANIES:
         send(root / name)
-    print("The companies run the model on their reviews, which takes a few minutes.", flush=True)
+    print("The companies run the model on their reviews, which takes about a minute.", flush=True)
     wait_for("the result", is_released, seconds=1800)
     print("The result is released.")
 

@@ -1,6 +1,6 @@
 //! Registering data and admitting persons take turns with isolated reports, so that neither changes when a report leaves.
 //!
-//! Such [`Work`] waits for the time at which the current report leaves, which no record decides. The next [`Trial`] waits for the work,
+//! Such [`Work`] waits for the time at which the current report leaves, which ε covers. The next [`Trial`] waits for the work,
 //! whose duration is padded to a time that follows from the dataset's declared size. Turns are granted in the order of arrival.
 
 use std::sync::Arc;
