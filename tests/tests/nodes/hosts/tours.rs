@@ -134,7 +134,7 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     if hub_variables.is_some() {
         let shown = company.type_in("fieldmark show sst2\n", None)?;
         ensure!(
-            shown.contains(&format!("republished from  hf:{HUB_MODEL}")),
+            shown.contains(&format!("derived from  hf:{HUB_MODEL}")),
             "{shown}"
         );
     }
