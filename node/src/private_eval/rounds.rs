@@ -189,11 +189,25 @@ pub(super) async fn learn(
     statistics: &Statistics,
     lesson: &Lesson,
 ) -> Result<Vec<u64>, CommandError> {
-    let learnt = gradients(node, (batch, dataset), statistics, lesson).await;
-    if learnt.is_err() {
-        node.state::<Learners>().drop(&lesson.campaign);
+    let round = UnfinishedRound {
+        node,
+        campaign: lesson.campaign,
+    };
+    let learnt = gradients(node, (batch, dataset), statistics, lesson).await?;
+    std::mem::forget(round);
+    Ok(learnt)
+}
+
+/// Kills a campaign's process if its round fails or is cancelled, so that no record runs on beside the next task.
+struct UnfinishedRound<'a> {
+    node: &'a NodeHandle,
+    campaign: RecordId,
+}
+
+impl Drop for UnfinishedRound<'_> {
+    fn drop(&mut self) {
+        self.node.state::<Learners>().drop(&self.campaign);
     }
-    learnt
 }
 
 async fn gradients(

@@ -67,6 +67,9 @@ pub trait Instance: fmt::Debug + Send + Sync {
     fn kill(&self) -> Doing<'_, ()> {
         self.close()
     }
+
+    /// Called when its model is dropped. Work on private records must stop at once. Default: the running request is finished.
+    fn abandon(&self) {}
 }
 
 /// Inputs that were not answered.
@@ -154,6 +157,10 @@ impl Instance for Runner {
 
     fn kill(&self) -> Doing<'_, ()> {
         Box::pin(Self::kill(self.clone()))
+    }
+
+    fn abandon(&self) {
+        Self::abandon(self);
     }
 }
 

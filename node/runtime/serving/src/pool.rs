@@ -168,6 +168,9 @@ impl Drop for Pool {
     /// The tasks end when nothing waits any more, and the runners with them.
     fn drop(&mut self) {
         self.queue.close();
+        for instance in &self.instances {
+            instance.abandon();
+        }
     }
 }
 

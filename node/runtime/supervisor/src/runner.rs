@@ -2,7 +2,8 @@
 //!
 //! Whoever has a request waits for the worker (a fair lock) and then makes the exchange itself: a task in between
 //! would cost two wake-ups a request, more than a small model. A caller that goes away in the middle of it leaves the
-//! exchange to finish in a task of its own, so that the socket never holds half a frame.
+//! exchange to finish in a task of its own, so that the socket never holds half a frame. A private record has its own socket, and
+//! is not finished: see [`Runner::abandon`].
 
 mod generator;
 
@@ -30,7 +31,7 @@ pub struct Runner {
     postprocessor: Option<Arc<dyn Postprocessor>>,
     generator: Option<Box<Generator>>,
     is_private: bool,
-    /// Has no permits, and is closed by [`Runner::kill`].
+    /// Has no permits, and is closed by [`Runner::kill`] or [`Runner::abandon`].
     alive: Arc<Semaphore>,
 }
 
@@ -127,8 +128,12 @@ impl Runner {
             return Ok(ForwardResult { outputs, forward });
         }
         let (mut worker, alive) = (self.turn().await, Arc::clone(&self.alive));
-        let result = to_the_end(async move { unless_killed(&alive, worker.infer_chosen(inputs)).await });
-        result.await.ok_or_else(|| self.stopped())?
+        let exchange = async move { unless_killed(&alive, worker.infer_chosen(inputs)).await };
+        let result = match self.is_private {
+            true => Box::pin(exchange).await,
+            false => to_the_end(exchange).await,
+        };
+        result.ok_or_else(|| self.stopped())?
     }
 
     /// How many requests its process works on at once, if it is a language model's. Those are broken off when they are dropped.
@@ -208,6 +213,14 @@ impl Runner {
         self.alive.close();
         let mut worker = self.turn().await;
         to_the_end(async move { worker.kill().await }).await;
+    }
+
+    /// Stops work on private records at once and for good. If a record ran on, it would delay the next task by a time that depends
+    /// on its content. The process ends with the last clone. Other releases are unaffected.
+    pub fn abandon(&self) {
+        if self.is_private {
+            self.alive.close();
+        }
     }
 
     fn stopped(&self) -> InferError {

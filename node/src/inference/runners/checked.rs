@@ -255,4 +255,11 @@ impl Instance for Stages {
             self.graph.kill().await;
         })
     }
+
+    fn abandon(&self) {
+        if let Some(tokenizer) = &self.classes.tokenizer {
+            tokenizer.abandon();
+        }
+        self.graph.abandon();
+    }
 }

@@ -13,6 +13,7 @@ use crate::{Backend, Doing, Failure, Instance, Model, PoolOptions, Refusal, Reme
 #[derive(Debug, Default)]
 struct Echo {
     first_is_busy: AtomicBool,
+    is_abandoned: Arc<AtomicBool>,
     /// Records of each call.
     asked: Arc<Mutex<Vec<i64>>>,
 }
@@ -20,6 +21,7 @@ struct Echo {
 #[derive(Debug)]
 struct Voice {
     is_busy: bool,
+    is_abandoned: Arc<AtomicBool>,
     asked: Arc<Mutex<Vec<i64>>>,
 }
 
@@ -28,6 +30,7 @@ impl Backend for Echo {
         let voice = Voice {
             is_busy: self.first_is_busy.swap(false, Ordering::Relaxed),
             asked: Arc::clone(&self.asked),
+            is_abandoned: Arc::clone(&self.is_abandoned),
         };
         Box::pin(async { Ok(Box::new(voice) as Box<dyn Instance>) })
     }
@@ -52,6 +55,10 @@ impl Instance for Voice {
 
     fn close(&self) -> Doing<'_, ()> {
         Box::pin(async {})
+    }
+
+    fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::Relaxed);
     }
 }
 
@@ -161,4 +168,15 @@ async fn a_reloaded_version_keeps_its_counters_and_another_starts_at_zero() {
         assert!(metrics.contains(&line), "{metrics}");
     }
     repository.stop().await;
+}
+
+#[tokio::test]
+async fn dropping_the_last_clone_of_a_model_abandons_its_runners() {
+    let echo = Echo::default();
+    let is_abandoned = Arc::clone(&echo.is_abandoned);
+    let model = load(echo, PoolOptions::default()).await;
+    drop(model.clone());
+    assert!(!is_abandoned.load(Ordering::Relaxed));
+    drop(model);
+    assert!(is_abandoned.load(Ordering::Relaxed));
 }

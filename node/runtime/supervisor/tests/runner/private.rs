@@ -254,3 +254,22 @@ async fn the_demos_models_answer_private_records() {
         assert_eq!(answer(&runner, &image()).await, first, "{kind}");
     }
 }
+
+#[tokio::test]
+async fn a_record_that_is_cancelled_or_abandoned_is_not_finished() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = archive::write(folder.path(), archive::SPIN);
+    let runner = load(&config(), &path, x(&[1.0])).await.unwrap();
+    tokio::select! {
+        biased;
+        result = runner.infer(x(&[-1.0])) => panic!("an endless loop returned {result:?}"),
+        () = std::future::ready(()) => {}
+    }
+    tokio::select! {
+        biased;
+        result = runner.infer_each(Vec::new()) => assert!(result.is_ok()),
+        () = std::future::ready(()) => panic!("the cancelled record still holds the runner"),
+    }
+    let (result, ()) = tokio::join!(runner.infer(x(&[-1.0])), async { runner.abandon() });
+    assert!(matches!(result, Err(InferError::Stopped { .. })), "{result:?}");
+}
