@@ -261,6 +261,9 @@ pub(crate) struct Plan {
     /// Write a new campaign file, and a head's base package beside it
     #[arg(long, value_name = "FILE.toml")]
     pub(crate) out: Option<PathBuf>,
+    /// Do not export a Hugging Face model to ONNX; run it with transformers
+    #[arg(long, requires_all = ["model", "out"], conflicts_with = "train", hide_short_help = true)]
+    pub(crate) no_onnx: bool,
     #[command(flatten)]
     pub(crate) reading: Reading,
     #[command(flatten)]

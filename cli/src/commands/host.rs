@@ -37,16 +37,23 @@ struct Command {
     interrupted: std::cell::OnceCell<Arc<AtomicBool>>,
     /// The package of each `hf:` name, so that a command uses one commit throughout.
     imported: RefCell<BTreeMap<String, PathBuf>>,
+    exports_onnx: bool,
 }
 
 /// The host of one command.
 pub(super) fn new(global: &Global, runner: &RunnerArgs, out: &Output) -> Context {
+    exporting(global, runner, false, out)
+}
+
+/// The same for a command that may write a package to publish, for which `hf:` models are exported to ONNX.
+pub(super) fn exporting(global: &Global, runner: &RunnerArgs, exports_onnx: bool, out: &Output) -> Context {
     Rc::new(Command {
         global: global.clone(),
         runner: runner.clone(),
         out: out.clone(),
         interrupted: std::cell::OnceCell::new(),
         imported: RefCell::default(),
+        exports_onnx,
     })
 }
 
@@ -118,7 +125,8 @@ impl Host for Command {
 
     fn hub_package(&self, name: &str) -> anyhow::Result<Option<PathBuf>> {
         if fieldmark_sources::is_hub(name) && !self.imported.borrow().contains_key(name) {
-            let package = sources::package(&self.global, &self.runner, name, &self.out)?;
+            let package =
+                sources::cached_package(&self.global, &self.runner, name, self.exports_onnx, &self.out)?;
             self.imported.borrow_mut().insert(name.to_owned(), package);
         }
         Ok(self.imported.borrow().get(name).cloned())

@@ -115,13 +115,30 @@ pub(super) fn package(
     name: &str,
     out: &Output,
 ) -> anyhow::Result<PathBuf> {
+    cached_package(global, runner, name, false, out)
+}
+
+/// The same, optionally exported to ONNX as by `publish`.
+pub(super) fn cached_package(
+    global: &Global,
+    runner: &RunnerArgs,
+    name: &str,
+    exports_onnx: bool,
+    out: &Output,
+) -> anyhow::Result<PathBuf> {
     let config = super::packages::import_config(global, runner)?;
-    let (bars, cache) = (Bars::new(out), super::user_cache()?.join("imported"));
+    let (bars, mut cache) = (Bars::new(out), super::user_cache()?.join("imported"));
+    cache.extend(exports_onnx.then_some("onnx"));
+    let converter = exports_onnx
+        .then(|| super::packages::builder(global, runner, ProgressBar::hidden()))
+        .transpose()?;
     let inspect = |start: &Start| {
         let python = Some(runner.python.clone());
         bars.inspect(
             &Start {
                 python,
+                exports_onnx,
+                converter: converter.clone(),
                 ..start.clone()
             },
             Some(&config),

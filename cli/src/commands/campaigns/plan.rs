@@ -34,7 +34,8 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
 
 /// Writes both the base package and the campaign file, or neither.
 fn plan_head(global: &Global, args: &Args, out: &Output) -> anyhow::Result<()> {
-    let (host, request) = (host::new(global, &args.runner, out), request(args)?);
+    let host = host::exporting(global, &args.runner, args.out.is_some() && !args.no_onnx, out);
+    let request = request(args)?;
     let directory = |file: &Path| file::package_directory(args, file, &request.draft.name);
     let package = args.out.as_deref().map(directory).transpose()?;
     let home = (package.as_ref()).and_then(|_| Home::open(&data_dir(global).ok()?).ok());

@@ -32,6 +32,7 @@ use fieldmark_protocol::release::{TensorSpec, Threshold};
 use fieldmark_protocol::runtime::{PYTHON_ENTRY, Runtime};
 use fieldmark_supervisor::{Limits, Runner, RunnerSpec, SupervisorConfig};
 
+pub use exported::NOT_EXPORTED;
 pub use files::fit as model_name;
 pub use generator::is_text_generator;
 pub use omitted::other_files;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_package::PackageError;
 use fieldmark_package::origin::{ORIGIN_FILE, Origin, is_weights};
 use fieldmark_package::place::{self, STAGING};
-use fieldmark_package::starter::{Start, Started, with_task};
+use fieldmark_package::starter::{NOT_EXPORTED, Start, Started, with_task};
 use fieldmark_protocol::card::UNSTATED;
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
 
@@ -89,7 +89,9 @@ impl Model {
             let started = self.import(&options, starter, progress)?;
             started.notes.iter().for_each(|note| progress.note(note));
             // The labels of timm models are missing until timm is installed, so such a package is created again next time.
-            let is_incomplete = started.open.iter().any(|line| line.starts_with(MANIFEST_FILE));
+            // So is one whose export failed, which may also have lacked a library.
+            let is_incomplete = started.open.iter().any(|line| line.starts_with(MANIFEST_FILE))
+                || started.notes.iter().any(|note| note.starts_with(NOT_EXPORTED));
             if is_incomplete && paths.iter().any(|path| path.ends_with(".safetensors")) {
                 fs::create_dir(directory.join(STAGING)).map_err(Error::io(&directory))?;
             }

@@ -16,6 +16,8 @@ use crate::transformers::{EXPORTED_ENTRY, Task};
 const TOKENIZER_FILE: &str = "exported/tokenizer.json";
 const EXPORTED: &str = "exported to ONNX with the same outputs, so companies can evaluate it faster on private data; the original \
                         weights are also included (--no-onnx skips the export)";
+/// The start of the note on a failed export.
+pub const NOT_EXPORTED: &str = "not exported to ONNX";
 const COST: &str = "the package runs with transformers instead. It is just as private, but a company that evaluates it on private \
                     data starts a new process for each record, which takes several times longer and cannot use a GPU";
 
@@ -43,7 +45,7 @@ impl Draft {
             Err(error) => error.to_string(),
         };
         self.notes
-            .extend([format!("not exported to ONNX: {cause}"), COST.to_owned()]);
+            .extend([format!("{NOT_EXPORTED}: {cause}"), COST.to_owned()]);
         None
     }
 
