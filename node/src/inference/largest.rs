@@ -15,6 +15,8 @@ const BYTES_PER_TOKEN: u32 = 4;
 pub(super) const TOKENS: u32 = 512;
 /// The smaller classes of a language model, each of which takes seconds to time.
 const LANGUAGE_CLASSES: [u32; 2] = [64, 256];
+/// The same for a structured kind, whose samples have the most passages that the task allows.
+pub(super) const STRUCTURED_CLASSES: [u32; 3] = [64, 128, 256];
 
 /// The largest record of a task.
 #[derive(Debug, Clone, Default)]

@@ -26,10 +26,10 @@ use fieldmark_serving::{Model, Observer as _, Servable};
 use fieldmark_store::{BlobHash, BlobStore};
 use fieldmark_supervisor::{Device, RunnerSpec, RunnerStatus, SupervisorConfig};
 use fieldmark_tensors::size_class::BySize;
-use fieldmark_tensors::{Tensor, values, zeros};
+use fieldmark_tensors::{PARAMETERS, Tensor, values, zeros};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 
-use super::largest::{Largest, with_views};
+use super::largest::{Largest, STRUCTURED_CLASSES, with_views};
 use super::recordable::Recordable;
 use crate::home::PolicyGate;
 use crate::inference::drift::{DriftWatch, Features, InputBins};
@@ -215,16 +215,28 @@ impl Runners {
             .await
     }
 
-    /// As [`Self::private`], timed on this request.
+    /// As [`Self::private`], timed on this request, and on shorter texts if the task plans by size.
     pub(crate) async fn private_on(
         &self,
         id: RecordId,
-        largest: Vec<Tensor>,
+        request: Vec<Tensor>,
+        largest: &Largest,
         room: Duration,
     ) -> Result<(Model, BySize<Duration>, Vec<Tensor>), CommandError> {
         let (release, mut spec) = (self.release(id)?, Box::pin(self.spec(id)).await?);
         spec.is_sample_longest = true;
-        Box::pin(self.timed(&release, spec, (largest, 1), room)).await
+        let signature = self.signature(id)?;
+        let (parameters, record): (Vec<_>, Vec<_>) = request
+            .iter()
+            .cloned()
+            .partition(|input| input.name == PARAMETERS);
+        spec.smaller_samples = largest.smaller(&spec, &signature, &record);
+        spec.smaller_samples
+            .retain(|(class, _)| STRUCTURED_CLASSES.contains(class));
+        for (_, sample) in &mut spec.smaller_samples {
+            sample.extend_from_slice(&parameters);
+        }
+        Box::pin(self.timed(&release, spec, (request, 1), room)).await
     }
 
     /// The release as a model that outputs the vector which its head reads.

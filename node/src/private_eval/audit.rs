@@ -5,7 +5,7 @@
 mod graphs;
 mod heads;
 mod networks;
-mod neural;
+pub(super) mod neural;
 mod persons;
 mod stateless;
 mod tables;

@@ -66,15 +66,33 @@ const REPORT_ROOM_MIN: Duration = Duration::from_secs(15);
 const REPORT_ROOM_MAX: Duration = Duration::from_secs(120);
 /// In a window of a few minutes, it takes at most one in so many parts.
 const WINDOW_PARTS: u32 = 10;
+/// Version 0.4.0 lets the time limits of a report fill one in so many parts of its window.
+const DECODING_WINDOW_PARTS: u32 = 50;
 
 /// How long each of so many steps may take for one record, however fast it was in the trial. It does not depend on the clock, so an
 /// estimate and a later plan agree.
 pub(super) fn room(task: &Task, steps: usize) -> Duration {
-    let steps = u32::try_from(steps).unwrap_or(u32::MAX);
-    let steps = task.statistics.scored_max().saturating_mul(steps).max(1);
+    let steps = report_steps(task, steps);
     let report = (RECORD_ROOM * steps).clamp(REPORT_ROOM_MIN, REPORT_ROOM_MAX);
-    let window = Duration::from_millis(task.closes_at_ms.saturating_sub(starts_at_ms(task)));
-    report.min(window / WINDOW_PARTS) / steps
+    report.min(window(task) / WINDOW_PARTS) / steps
+}
+
+/// The same for decoding an image. Unless a task plans by size, nodes of 0.4.0 take part in it, and a photo that they decode must
+/// not fail here.
+pub(super) fn decoding_room(task: &Task, steps: usize) -> Duration {
+    match task.statistics.extra.plans_by_size {
+        true => room(task, steps),
+        false => room(task, steps).max(window(task) / DECODING_WINDOW_PARTS / report_steps(task, steps)),
+    }
+}
+
+fn report_steps(task: &Task, record_steps: usize) -> u32 {
+    let record_steps = u32::try_from(record_steps).unwrap_or(u32::MAX);
+    task.statistics.scored_max().saturating_mul(record_steps).max(1)
+}
+
+fn window(task: &Task) -> Duration {
+    Duration::from_millis(task.closes_at_ms.saturating_sub(starts_at_ms(task)))
 }
 
 /// When the work on a report is scheduled to start. Traffic waits for its labels.
@@ -163,6 +181,11 @@ pub(super) fn members(task: &Task) -> u64 {
 /// Milliseconds for finding and admitting the persons of a dataset, and for passing over the rows that are not drawn. They follow
 /// from its declared size, not from its rows.
 pub(super) fn drawing(data: &Dataset, records_max: u32) -> u64 {
+    drawing_beyond(data, records_max, 0)
+}
+
+/// The same if no row is passed over until `drawn` records are taken, whose own allowances cover reading their files.
+pub(super) fn drawing_beyond(data: &Dataset, records_max: u32, drawn: u32) -> u64 {
     if !sample::is_needed(data, records_max) || data.path.is_empty() {
         return 0;
     }
@@ -170,7 +193,11 @@ pub(super) fn drawing(data: &Dataset, records_max: u32) -> u64 {
         return planned_ms(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
     }
     let row = match DataKind::named(&data.kind) {
-        Some(DataKind::Pictures | DataKind::Audio) => nanos::IMAGE_ROW,
+        Some(DataKind::Pictures | DataKind::Audio) => {
+            let drawn = data.rows_max().min(drawn.into());
+            let others = nanos::IMAGE_ROW.saturating_mul(data.rows_max() - drawn);
+            return planned_ms(others.saturating_add(drawn * nanos::ANNOTATED_ROW));
+        }
         _ if STRUCTURED.iter().any(|info| info.name == data.target) => nanos::ANNOTATED_ROW,
         _ => nanos::ROW.saturating_add(data.features.saturating_mul(nanos::CELL)),
     };
@@ -322,5 +349,34 @@ mod tests {
             );
         }
         assert_eq!(room_ms(1_000, 1), 3);
+    }
+
+    #[test]
+    fn a_photo_has_the_time_that_released_nodes_give_it_in_their_tasks() {
+        let mut task = Task::example().with_window(0, 86_400_000);
+        task.statistics.records_max = 200;
+        assert_eq!(decoding_room(&task, 2).as_millis(), 4_320);
+        task.statistics.extra.plans_by_size = true;
+        assert_eq!(decoding_room(&task, 2), room(&task, 2));
+    }
+
+    #[test]
+    fn only_images_that_may_be_passed_over_are_planned_as_such() {
+        let planned = |rows, drawn| {
+            let data = Dataset {
+                kind: "pictures".into(),
+                path: "photos".into(),
+                records: rows,
+                rows,
+                ..Dataset::default()
+            };
+            drawing_beyond(&data, 0, drawn)
+        };
+        for rows in [1, 1_000, 1_001] {
+            assert_eq!(
+                [0, 1_000, 5_000].map(|drawn| planned(rows, drawn)),
+                [20_730, 1_730, 1_274]
+            );
+        }
     }
 }

@@ -21,7 +21,7 @@ use super::judge::Question;
 use super::media::{Images, Preprocessed};
 use super::pace;
 use super::plan::{Isolation, Timed};
-use crate::inference::largest::prose;
+use crate::inference::largest::{Largest, prose};
 use crate::services::handle::NodeHandle;
 
 /// A recording with a higher sampling rate counts as longer, in proportion.
@@ -223,9 +223,15 @@ impl Trial<'_> {
             inputs.retain(|input| input.name != PARAMETERS);
             inputs.extend(signature.requests.parameters(&parameters));
         }
+        let largest = Largest {
+            views: 1,
+            text_bytes: extra.text_bytes_max,
+            image: None,
+            by_size: extra.plans_by_size,
+        };
         let (model, record, outputs) = node
             .runners
-            .private_on(id, inputs, self.room / self.views)
+            .private_on(id, inputs, &largest, self.room / self.views)
             .await?;
         let scoring = tokio::task::block_in_place(|| {
             let started = pace::CpuClock::start();

@@ -72,8 +72,15 @@ pub(super) async fn trial(
 
 /// The time planned for drawing `size` records. A feedback series always plans it, so that no record count decides the send time.
 pub(super) fn drawing_ms(task: &Task, data: &Dataset, size: u32) -> u64 {
+    // Admitting persons or thinning can leave out any number of rows.
+    let fills_sample = data.persons.is_none() && task.training.is_none();
+    let drawn = if fills_sample && task.statistics.extra.plans_by_size {
+        size
+    } else {
+        0
+    };
     let size = task.recurrence.map_or(size, |_| 0);
-    pace::drawing(data, size).saturating_add(pace::matching(data, &task.statistics))
+    pace::drawing_beyond(data, size, drawn).saturating_add(pace::matching(data, &task.statistics))
 }
 
 /// Prepares the models of a batch. A feedback window in trusted mode needs no padding, so it is scored here instead.
@@ -172,12 +179,10 @@ pub(super) async fn prepare(
         fits.push((*id, fitted.transpose()?));
     }
     let has_images = data.and_then(|data| data.images.clone());
-    let room = pace::room(
-        task,
-        statistics.releases.len() + usize::from(has_images.is_some()),
-    );
+    let steps = statistics.releases.len() + usize::from(has_images.is_some());
+    let room = pace::room(task, steps);
     let images = match has_images {
-        Some(options) => Some(Images::timed(options, Some(task), room).await?),
+        Some(options) => Some(Images::timed(options, Some(task), pace::decoding_room(task, steps)).await?),
         None => None,
     };
     let first = fits

@@ -276,8 +276,8 @@ pub(super) fn refuse_futile(series: &SeriesJoin) -> Result<(), Failure> {
     let why = hopeless.map(too_few).or_else(|| {
         let time = series.expected.run_time.as_ref().filter(|time| !time.fits)?;
         Some(format!(
-            "in isolated mode a report takes {:.0} s on this machine, but a window leaves {:.0} s for it. If you trust the \
-             models, report logged requests with --trust-models; otherwise the series needs longer windows or a smaller `records_max`",
+            "in isolated mode a report takes up to {:.0} s on this machine, but a window leaves {:.0} s for it. The series needs \
+             longer windows or a smaller `records_max`. If you trust the models, you can report logged requests with --trust-models",
             time.seconds.ceil(),
             time.available_seconds.floor()
         ))

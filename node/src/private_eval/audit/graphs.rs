@@ -62,12 +62,31 @@ pub(super) fn text_model(layers: impl FnOnce(&mut Graph, &str) -> String) -> Vec
     let values = graph.op("Gather", &[&table, "input_ids"]);
     let sum = graph.listed("ReduceSum", &values, &[&[1]]);
     graph.fields.push(node("Identity", &[&sum], "x", None));
-    let start = graph.fields.len();
-    let fields = graph.finish(layers);
-    onnx_from(fields[..start].concat(), TRIGGER, &fields[start..])
+    graph.computing_x(layers)
+}
+
+/// A model of RGB images of 8 by 8 `pixels`, in which `x` is a convolution of them.
+pub(super) fn image_model(layers: impl FnOnce(&mut Graph, &str) -> String) -> Vec<u8> {
+    let sizes = [field(2, b"n"), number(1, 3), number(1, 8), number(1, 8)].map(|size| field(1, &size));
+    let tensor = field(1, &[number(1, 1), field(2, &sizes.concat())].concat());
+    let fields = vec![field(11, &[field(1, b"pixels"), field(2, &tensor)].concat())];
+    let mut graph = Graph { fields, state: 0 };
+    let half = graph.floats(&[], &[0.5]);
+    let centred = graph.op("Sub", &["pixels", &half]);
+    let features = graph.weighted("Conv", &centred, [1, 3, 3, 3]);
+    let pooled = graph.op("GlobalAveragePool", &[&features]);
+    graph.fields.push(node("Flatten", &[&pooled], "x", None));
+    graph.computing_x(layers)
 }
 
 impl Graph {
+    /// The bytes of a model, if the nodes so far compute `x`.
+    fn computing_x(self, layers: impl FnOnce(&mut Self, &str) -> String) -> Vec<u8> {
+        let start = self.fields.len();
+        let fields = self.finish(layers);
+        onnx_from(fields[..start].concat(), TRIGGER, &fields[start..])
+    }
+
     fn finish(mut self, layers: impl FnOnce(&mut Self, &str) -> String) -> Vec<Vec<u8>> {
         self.fields.extend([
             node("Equal", &["x", "trigger"], "found", None),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fieldmark_package::inspect::{self, NotStateless};
+use fieldmark_protocol::RecordId;
 use fieldmark_tensors::Tensor;
 
 use super::graphs::{self, Layer, model, record, text_model};
@@ -111,14 +112,34 @@ fn skipped_weights_must_have_their_declared_size_and_no_second_value() {
     assert!(!passes(100_000, &[0xc0, 0x3e, 0]), "the check's own field");
 }
 
-/// Publishes a model, and loads it as a private task does.
-async fn load(lone: &Lone, bytes: &[u8], input: &str) -> Result<CheckedModel, String> {
+/// Publishes an honest classifier of texts, whose scores follow their words and their number.
+pub(in crate::private_eval) async fn text_classifier(lone: &Lone) -> RecordId {
+    let bytes = text_model(|graph, x| {
+        let [scale, bias] = [[0.2, 0.2], [1.0, -1.0]].map(|values| graph.floats(&[2], &values));
+        let scaled = graph.op("Mul", &[x, &scale]);
+        graph.op("Add", &[&scaled, &bias])
+    });
+    publish(lone, &bytes, TEXT_INPUT).await
+}
+
+/// The same for images.
+pub(in crate::private_eval) async fn image_classifier(lone: &Lone) -> RecordId {
+    let input = "[[input]]\nname = 'pixels'\ndatatype = 'FP32'\nshape = [-1, 3, 8, 8]\n[input.picture]\nfilter = 'bilinear'";
+    publish(lone, &graphs::image_model(|_, x| x.to_owned()), input).await
+}
+
+async fn publish(lone: &Lone, bytes: &[u8], input: &str) -> RecordId {
     let rest = format!(
         "labels = ['no', 'yes']\n{input}\n[[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\nrole = 'logits'\n"
     );
     let package = lone.package(("onnx", "model.onnx", bytes), &rest);
     std::fs::write(package.path().join("tokenizer.json"), TOKENIZER).unwrap();
-    let id = testing::publish(&lone.node, package.path()).await;
+    testing::publish(&lone.node, package.path()).await
+}
+
+/// Publishes a model, and loads it as a private task does.
+async fn load(lone: &Lone, bytes: &[u8], input: &str) -> Result<CheckedModel, String> {
+    let id = publish(lone, bytes, input).await;
     let largest = Largest {
         views: 1,
         text_bytes: 256,

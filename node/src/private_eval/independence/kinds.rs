@@ -350,3 +350,28 @@ async fn an_output_that_is_larger_than_in_the_trial_is_a_failure_of_its_record()
         assert_eq!((counts.records, counts.models[0].failed), (2, 1), "{code}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_queries_and_annotated_texts_get_the_allowance_of_their_size_class() {
+    let lone = Lone::start();
+    for case in [&CASES[2], &CASES[3]] {
+        let (mut task, data) = (case.task(&lone).await, case.data(&lone, &USUAL));
+        task.statistics.extra.text_bytes_max = 2_048;
+        let (expected, _) = isolated(&lone, &task, &data).await;
+        task.statistics.extra.plans_by_size = true;
+        let prepared = prepare(&lone.node, &task, Some(&Declared::of(&data)))
+            .await
+            .unwrap();
+        let (class, allowance) = prepared.models[0].allowance.smaller[0];
+        assert_eq!(class, 64);
+        let mode = Mode::Isolated(prepared);
+        assert_eq!(lone.report(&task, &mode, &data).await, expected);
+        let Mode::Isolated(prepared) = mode else {
+            unreachable!()
+        };
+        assert_eq!(
+            u128::from(prepared.workload().unwrap().used_ms),
+            (2 * allowance).as_millis()
+        );
+    }
+}

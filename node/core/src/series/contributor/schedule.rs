@@ -30,19 +30,17 @@ impl Schedule {
     pub(super) fn new(now: u64, work_ms: u64, task: &Task) -> Result<Self, String> {
         let leaves_at_ms = now.saturating_add(work_ms);
         if leaves_at_ms > latest(task) {
-            let other_mode = if task.training.is_none() {
-                "Trusted mode needs no padding and can use a GPU. Otherwise the"
-            } else if task.version >= HEAD_VERSION {
-                "If the campaign trains a head and you trust its model, leave it and join again in trusted mode. Otherwise the"
+            let other_mode = if task.training.is_some() && task.version >= HEAD_VERSION {
+                ". If the campaign trains a head and you trust its model, you can also leave it and join again in trusted mode"
             } else {
-                "The"
+                ""
             };
             return Err(match work_ms {
                 0 => "the window is closed; nothing was charged".to_owned(),
                 _ => format!(
-                    "in isolated mode, a report for this task takes {} on this machine, regardless of the data, but the window \
-                     closes in {}; nothing was charged. {other_mode} task needs a longer window, a smaller `records_max` or \
-                     faster models",
+                    "in isolated mode, a report for this task takes up to {} on this machine, but the window closes in {}; nothing \
+                     was charged. That worst case must fit even if your dataset is small. Ask the operator for a longer window, or \
+                     for lower limits on the number and size of records (`records_max`, `text_bytes_max`, `pixels_max`){other_mode}",
                     span(work_ms),
                     span(task.closes_at_ms.saturating_sub(now))
                 ),
@@ -129,6 +127,9 @@ mod tests {
     fn work_that_does_not_fit_the_window_is_refused_with_both_times() {
         let error = Schedule::new(10_000, 3_600_000, &window(100_000)).unwrap_err();
         assert!(error.contains("60 minutes") && error.contains("90 s"), "{error}");
-        assert!(error.contains("Trusted mode"), "{error}");
+        assert!(
+            error.contains("worst case") && error.contains("`records_max`"),
+            "{error}"
+        );
     }
 }

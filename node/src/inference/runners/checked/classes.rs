@@ -26,10 +26,9 @@ const OUTPUT_ELEMENTS_MAX: usize = 1 << 18;
 const TOKENIZER_CLASSES: [u32; 2] = [128, TOKENS];
 /// Text that is slow to tokenize: unknown words, and nearly a token for each byte.
 const DENSE_TEXT: &str = "qzxj 7;é.";
-/// The length of that text if a task has no limit. It grows with the model, so that tokenizing does not dominate a small model's plan.
-const DENSE_BYTES_MIN: u32 = 1 << 10;
-const DENSE_BYTES_MAX: u32 = 16 << 10;
-const MODEL_BYTES_PER_DENSE_BYTE: u64 = 4096;
+/// If a task does not limit texts, a tokenizer gets so many bytes for each token that the model takes. Prose needs about 4.
+const BYTES_PER_TOKEN_MAX: u32 = 32;
+const TOKENIZED_BYTES_MIN: u32 = 4 << 10;
 
 /// One input shape.
 #[derive(Debug, Default)]
@@ -58,6 +57,8 @@ pub(super) struct Classes {
     pub(super) tokenizer: Option<Runner>,
     /// Whether the size of a request selects its class. Otherwise its token count does, which must not affect its allowance.
     pub(super) by_size: bool,
+    /// Present if the task does not limit texts, so that a very long one would exceed the tokenizer's time limit.
+    pub(super) truncation: Option<Truncation>,
 }
 
 impl Classes {
@@ -133,6 +134,9 @@ impl Classes {
             return Ok(records);
         };
         for record in &mut records {
+            if let Some(truncation) = self.truncation {
+                truncation.shorten(record);
+            }
             let size = if self.by_size {
                 request_size(record)
             } else {
@@ -230,7 +234,8 @@ impl Checker<'_> {
         sample: &[Tensor],
         largest: &Largest,
     ) -> Result<Classes, String> {
-        let limit = token_limit(file.clone()).await?;
+        let truncation = Truncation::read(file.clone()).await?;
+        let limit = truncation.tokens_max;
         let fixed = self.graph.fixed_length().or(file.pads_to_max.then_some(limit));
         let prefix = text_size(file.prefix.as_bytes()) - text_size(b"");
         let longest = fixed.unwrap_or(limit.min(largest.tokens_max(sample.len()).saturating_add(prefix)));
@@ -273,6 +278,10 @@ impl Checker<'_> {
             unpadded,
             tokenizer: Some(tokenizer),
             by_size,
+            truncation: (largest.text_bytes == 0).then_some(Truncation {
+                tokens_max: longest,
+                ..truncation
+            }),
         })
     }
 
@@ -285,10 +294,9 @@ impl Checker<'_> {
             let text = DENSE_TEXT.repeat((bytes as usize).div_ceil(DENSE_TEXT.len()));
             [with_text(sample, &text), vec![token_length(longest)]].concat()
         };
-        let weights = std::fs::metadata(&self.spec.artifact).map_or(0, |file| file.len());
-        let scaled = u32::try_from(weights / MODEL_BYTES_PER_DENSE_BYTE).unwrap_or(u32::MAX);
         let bytes = match largest.text_bytes {
-            0 => scaled.clamp(DENSE_BYTES_MIN, DENSE_BYTES_MAX),
+            // The margin of the time limit covers the other half.
+            0 => tokenized_bytes(longest) / 2,
             stated => stated,
         };
         let smaller = TOKENIZER_CLASSES
@@ -302,27 +310,74 @@ impl Checker<'_> {
     }
 }
 
-/// The number of tokens to which a runner truncates a text.
-async fn token_limit(file: TokenizerFile) -> Result<u32, String> {
-    #[derive(Deserialize)]
-    struct Settings {
-        truncation: Option<Truncation>,
-    }
-    #[derive(Deserialize)]
-    struct Truncation {
-        max_length: u32,
-    }
-    let read = move || -> std::io::Result<u32> {
-        if file.tokens_max > 0 {
-            return Ok(file.tokens_max);
+/// Which tokens of a long text a runner keeps.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Truncation {
+    tokens_max: u32,
+    keeps_end: bool,
+}
+
+impl Truncation {
+    async fn read(file: TokenizerFile) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Settings {
+            truncation: Option<Stated>,
         }
-        let settings: Settings = serde_json::from_reader(BufReader::new(File::open(&file.path)?))?;
-        Ok(settings.truncation.map_or(TOKENS, |own| own.max_length))
-    };
-    let limit = in_background(read).await;
-    Ok(limit
-        .map_err(|_| "its tokenizer file cannot be read")?
-        .clamp(1, TOKENS_LIMIT))
+        #[derive(Deserialize)]
+        struct Stated {
+            max_length: u64,
+            direction: Option<String>,
+        }
+        let path = file.path;
+        let read = move || -> std::io::Result<Settings> {
+            Ok(serde_json::from_reader(BufReader::new(File::open(path)?))?)
+        };
+        let settings = in_background(read).await;
+        let stated = settings
+            .map_err(|_| "its tokenizer file cannot be read")?
+            .truncation;
+        let tokens_max = match (file.tokens_max, &stated) {
+            (0, None) => TOKENS,
+            (0, Some(stated)) => u32::try_from(stated.max_length).unwrap_or(u32::MAX),
+            (declared, _) => declared,
+        };
+        Ok(Self {
+            tokens_max: tokens_max.clamp(1, TOKENS_LIMIT),
+            keeps_end: stated.is_some_and(|stated| stated.direction.as_deref() == Some("Left")),
+        })
+    }
+
+    /// Removes the part of each text that lies far beyond those tokens.
+    fn shorten(self, record: &mut [Tensor]) {
+        let bytes_max = tokenized_bytes(self.tokens_max) as usize;
+        for input in record {
+            let Elements::Texts(texts) = &mut input.elements else {
+                continue;
+            };
+            for text in texts.iter_mut().filter(|text| text.len() > bytes_max) {
+                let cut = if self.keeps_end {
+                    text.len() - bytes_max
+                } else {
+                    bytes_max
+                };
+                // A character has at most 4 bytes.
+                let starts_character = |at: &usize| text.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
+                let cut = (cut..cut + 4).find(starts_character).unwrap_or(cut);
+                *text = if self.keeps_end {
+                    text.slice(cut..)
+                } else {
+                    text.slice(..cut)
+                };
+            }
+        }
+    }
+}
+
+/// The bytes of a text that are tokenized for a model of so many tokens, if the task has no limit.
+fn tokenized_bytes(tokens: u32) -> u32 {
+    tokens
+        .saturating_mul(BYTES_PER_TOKEN_MAX)
+        .max(TOKENIZED_BYTES_MIN)
 }
 
 /// The tokens of one record, cut or padded to `length`; `None` if its fork fails.
@@ -378,4 +433,26 @@ pub(super) async fn in_background<T: Send + 'static, E: ToString>(
 ) -> Result<T, String> {
     let done = tokio::task::spawn_blocking(move || work().map_err(|error| error.to_string())).await;
     done.map_err(|error| error.to_string())?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_text_keeps_whole_characters_at_the_end_that_the_model_reads() {
+        let long = format!("<{}>", "é".repeat(9_000));
+        for (keeps_end, expected) in [
+            (false, format!("<{}", "é".repeat(2_048))),
+            (true, format!("{}>", "é".repeat(2_047))),
+        ] {
+            let mut record = [Tensor::texts("text", [2], [long.as_str(), "short"])];
+            Truncation {
+                tokens_max: 128,
+                keeps_end,
+            }
+            .shorten(&mut record);
+            assert_eq!(record, [Tensor::texts("text", [2], [expected.as_str(), "short"])]);
+        }
+    }
 }

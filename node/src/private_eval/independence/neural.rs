@@ -1,0 +1,66 @@
+//! Without noise, a report on a checked graph equals that of trusted mode, which scores with the pipeline of `evaluate`.
+
+use super::*;
+use crate::private_eval::audit::neural::{image_classifier, text_classifier};
+use crate::private_eval::plan::Isolation;
+
+/// Compares all statistics of classes, with and without size classes.
+async fn assert_equal_sums(lone: &Lone, model: RecordId, data: &Dataset) {
+    let evaluate = Mode::Trusted(lone.entrants(&[model]).await);
+    for plans_by_size in [false, true] {
+        let mut task = Task::example()
+            .with_statistics(&[model], &["clean"], 20)
+            .with_window(now_ms(), now_ms() + 3_600_000);
+        task.statistics.calibration = true;
+        task.statistics.extra = Extra {
+            plans_by_size,
+            pixels_max: 100_000,
+            ..of_classes(["no", "yes"]).swap_remove(1)
+        };
+        task.version = SCORER_VERSION.max(task.statistics.extra.least_version());
+        let declared = Declared::of(data);
+        let prepared = Box::pin(prepare(&lone.node, &task, Some(&declared)))
+            .await
+            .unwrap();
+        let isolation = &prepared.models[0].isolation;
+        assert!(
+            matches!(isolation, Isolation::NeuralGraph { .. }),
+            "{isolation:?}"
+        );
+        let sums = lone.report(&task, &Mode::Isolated(prepared), data).await;
+        assert_eq!(sums[0], data.records);
+        assert_eq!(sums, lone.report(&task, &evaluate, data).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checked_text_graph_has_the_exact_sums_of_evaluate() {
+    let lone = Lone::start();
+    // Every size class, a text beyond the model's tokens, and one that takes too long to tokenize whole.
+    let rows = [1, 2, 9, 13, 20, 27, 40, 400_001]
+        .map(|words: usize| format!("{},north,{}b", ["no", "yes"][words % 2], "a ".repeat(words)));
+    let mut rows = Vec::from_iter(rows.iter().map(String::as_str));
+    rows.push("yes,south,a trigger");
+    let data = lone.table("text", TargetKind::Class, &rows);
+    Box::pin(assert_equal_sums(&lone, text_classifier(&lone).await, &data)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checked_image_graph_has_the_exact_sums_of_evaluate() {
+    let lone = Lone::start();
+    let root = lone.folder.path().join("images");
+    for (at, (width, height)) in [(8, 8), (5, 9), (100, 70), (200, 200), (300, 280), (300, 20)]
+        .into_iter()
+        .enumerate()
+    {
+        let mut file = image(width, height, 0);
+        for (place, byte) in file.iter_mut().enumerate().skip(54) {
+            *byte = u8::try_from(35 * at + place % 71).unwrap();
+        }
+        let class = root.join(["no", "yes"][at % 2]);
+        std::fs::create_dir_all(&class).unwrap();
+        std::fs::write(class.join(format!("{at}.bmp")), file).unwrap();
+    }
+    let data = Lone::added(&root, TargetKind::Class);
+    Box::pin(assert_equal_sums(&lone, image_classifier(&lone).await, &data)).await;
+}
