@@ -225,7 +225,8 @@ impl Answers {
     }
 
     /// The number of records, or the effective number of persons.
-    fn independent(&self) -> f64 {
+    #[must_use]
+    pub fn independent(&self) -> f64 {
         if self.persons.is_empty() {
             return self.records() as f64;
         }

@@ -191,7 +191,17 @@ impl Verdict {
 
     /// How to widen the interval of a metric; `None` if the labels do not identify it.
     pub fn margin(&self, metric: &Definition, positive: Option<usize>) -> Option<Margin> {
-        let predicted = match positive {
+        self.margin_of_any_model(metric, positive, positive)
+    }
+
+    /// The same for predictions that need not be those that were counted. `counted` is the `positive` class only if they are.
+    pub(crate) fn margin_of_any_model(
+        &self,
+        metric: &Definition,
+        counted: Option<usize>,
+        positive: Option<usize>,
+    ) -> Option<Margin> {
+        let predicted = match counted {
             Some(class) if *metric == PRECISION => Some(class),
             Some(class @ 0..=1) if *metric == NPV && self.total.classes.len() == 2 => Some(1 - class),
             _ => None,

@@ -25,8 +25,16 @@ impl Widening {
     }
 
     /// The same by name. A score that is not in the registry is a mean from 0 to 1, as accuracy is.
-    pub fn named(verdict: &Verdict, name: &str, positive: Option<usize>) -> Option<Self> {
-        Self::new(verdict, Definition::named(name).unwrap_or(&ACCURACY), positive)
+    /// `counted` is the `positive` class if the metric is measured on the predictions that were counted.
+    pub fn named(
+        verdict: &Verdict,
+        name: &str,
+        counted: Option<usize>,
+        positive: Option<usize>,
+    ) -> Option<Self> {
+        let metric = Definition::named(name).unwrap_or(&ACCURACY);
+        let margin = verdict.margin_of_any_model(metric, counted, positive)?;
+        Some(Self { metric, margin })
     }
 
     /// Whether it changes an interval.

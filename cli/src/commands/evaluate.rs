@@ -83,10 +83,10 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         },
         None => fieldmark_pipeline::evaluate(&host, &request)?,
     };
-    let found = outcome::write(found, &samples, options, out)?;
+    let disagreements_file = outcome::write(&found, &samples, options, out)?;
     // The command ends here; to free millions of texts one by one would take a while.
     std::mem::forget(samples);
-    report::print(&found, args.verbose, out)?;
+    report::print(&found, disagreements_file.as_deref(), args.verbose, out)?;
     failed.map_or(Ok(()), Err)
 }
 

@@ -123,7 +123,7 @@ fn confirm(client: &Client, id: ContentHash, items: &[News]) -> anyhow::Result<(
     Ok(())
 }
 
-fn news_text(item: &News) -> String {
+pub(super) fn news_text(item: &News) -> String {
     let head = format!(
         "{}  {}: {}",
         text::when(item.at_ms),

@@ -8,11 +8,14 @@ use fieldmark_api::boards::{Board, BoardWithSpeed, Disclosures, Fixed, Unvetted}
 use fieldmark_api::marketplace::LeaderboardSummary;
 use fieldmark_api::traffic::{TrafficReport, TrafficStorage};
 use fieldmark_node::http::export;
+use fieldmark_node_core::subscriptions::message;
+use fieldmark_node_core::views::news::{News, warning_text};
 use fieldmark_pages::{self as pages, Identities, Site};
 use fieldmark_results::{BoardWarning, Conclusion, Evaluated, LocalScores, Warning};
+use fieldmark_tables::{ParquetReader, Table};
 use serde_json::{Value, json};
 
-use super::{evaluate, feedback, leaderboard, models, search};
+use super::{evaluate, feedback, leaderboard, models, search, subscriptions};
 use crate::output::Output;
 
 #[expect(
@@ -36,7 +39,7 @@ fn every_warning_reaches_every_output() {
             Output::new(false, false),
             Output::new(true, false).with_progress(true),
         ] {
-            evaluate::report::print(&evaluated(Warning::fixtures()), false, &out).unwrap();
+            evaluate::report::print(&evaluated(Warning::fixtures()), None, false, &out).unwrap();
         }
         return;
     }
@@ -56,6 +59,9 @@ fn every_warning_reaches_every_output() {
     assert_shown(&warnings, &of_quoted_scores(&warnings));
     assert_shown(&warnings, &of_local_results(&warnings));
     assert_shown(&warnings, &printed_by_evaluate());
+    for warning in warnings.chunks(1) {
+        assert_shown(warning, &of_news(warning));
+    }
     check_python();
 }
 
@@ -156,7 +162,7 @@ fn assert_shown(warnings: &[Warning], outputs: &Outputs) {
     }
 }
 
-/// The outputs that derive a leaderboard's conclusion. `verify` prints the same text, and Parquet has the same table as CSV.
+/// The outputs that derive a leaderboard's conclusion. `verify` prints the same text.
 fn of_board(board: &Board) -> Outputs {
     let disclosures = Disclosures::default();
     let speeds = BTreeMap::new();
@@ -191,6 +197,43 @@ fn of_board(board: &Board) -> Outputs {
             pages::every_eval_ever(board, row).unwrap().1.to_string(),
         ),
         ("CSV", export::table(board, &speeds).unwrap().csv()),
+        ("Parquet", parquet_cells(&export::table(board, &speeds).unwrap())),
+    ]
+}
+
+fn parquet_cells(table: &Table) -> String {
+    let file = ParquetReader::open(bytes::Bytes::from(table.parquet().unwrap())).unwrap();
+    file.rows().flat_map(Result::unwrap).collect()
+}
+
+/// The outputs of a news item. Each receiver of a webhook reads another field of its body.
+fn of_news(warnings: &[Warning]) -> Outputs {
+    let item = json!({
+        "id": fieldmark_protocol::ContentHash::of(b"a"), "kind": "aggregate", "model": "a", "owner": sample::key("a"),
+        "release": sample::id("a"), "version": "1.0.0", "at_ms": 0, "title": "a", "path": "", "records": [],
+        "detail": warning_text("digits", warnings), "warnings": warnings,
+    });
+    let item: News = serde_json::from_value(item).unwrap();
+    let body = message::body(&item, "/triggers/manual/paths/invoke").unwrap();
+    let body: Value = serde_json::from_slice(&body).unwrap();
+    let feed = pages::FeedPage {
+        owner: pages::Author {
+            identity: item.owner,
+            name: None,
+        },
+        model: item.model.clone(),
+        release: item.release,
+        published_at_ms: 0,
+        base: None,
+        items: std::slice::from_ref(&item),
+    };
+    vec![
+        ("news", subscriptions::news_text(&item)),
+        ("news JSON", json!(item)["warnings"].to_string()),
+        ("Atom feed", pages::feed(&feed)),
+        ("webhook", body["warnings"].to_string()),
+        ("Slack webhook", body["text"].to_string()),
+        ("Teams webhook", body["attachments"].to_string()),
     ]
 }
 
@@ -248,6 +291,10 @@ fn of_quoted_scores(warnings: &[Warning]) -> Outputs {
         ("trend", leaderboard::trend::trend_text(&trend)),
         ("trend page", pages::challenge(Site::NODE, &with_trend).0),
         ("trend CSV", export::trend_table(&trend).unwrap().csv()),
+        (
+            "trend Parquet",
+            parquet_cells(&export::trend_table(&trend).unwrap()),
+        ),
         ("trend JSON", json!(trend).to_string()),
         ("verdict", models::show_text(&trained.overview, None, false)),
         ("verdict page", pages::model(Site::NODE, &trained).0),
@@ -277,7 +324,10 @@ fn of_local_results(warnings: &[Warning]) -> Outputs {
     });
     let check = serde_json::from_value(check).unwrap();
     vec![
-        ("evaluate HTML", pages::comparison(&found, &Default::default())),
+        (
+            "evaluate HTML",
+            pages::comparison(&found, &Default::default(), None),
+        ),
         ("evaluate JSON", json!(found).to_string()),
         ("feedback show", feedback::show::report_text(&report)),
         ("feedback check", feedback::check::check_text(&check)),

@@ -20,7 +20,7 @@
 mod delivery;
 pub mod subscription;
 
-mod message;
+pub mod message;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -82,7 +82,7 @@ pub(crate) struct Assessment<'a> {
     pub(crate) models: &'a [String],
     pub(crate) classes: &'a [String],
     pub(crate) positive: Option<&'a String>,
-    /// The mean number of labelled rows of a person.
+    /// The mean number of labelled rows of a labelled row's person.
     pub(crate) design_effect: f64,
 }
 

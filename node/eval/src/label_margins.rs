@@ -3,6 +3,7 @@
 use fieldmark_fl::normal::Z95;
 use fieldmark_fl::paired::{Difference, Estimate};
 use fieldmark_fl::rank::simultaneous_deviations;
+use fieldmark_fl::registry::RECALL;
 use fieldmark_fl::selection::Verdict;
 use fieldmark_fl::widening::Widening;
 use fieldmark_results::sites::{AcrossSites, SiteAnalysis, SiteEstimate};
@@ -20,6 +21,8 @@ pub struct LabelMargins {
     /// The positive class, if the checks counted the very predictions that are scored. Labels on a random sample of one predicted
     /// class then identify its precision.
     pub positive: Option<String>,
+    /// The positive class of the metrics. Its missing labels can only raise the precision of any model.
+    pub(crate) scored_class: Option<String>,
     /// If set, every metric but these is hidden, whatever the checks found.
     pub only: Option<Vec<&'static str>>,
 }
@@ -124,8 +127,12 @@ impl LabelMargins {
     }
 
     fn widening(&self, source: &Source, metric: &str) -> Option<Widening> {
-        let positive = (source.classes.iter()).position(|class| Some(class) == self.positive.as_ref());
-        Widening::named(&source.verdict, metric, positive)
+        let Source { verdict, classes, .. } = source;
+        let index = |name: Option<&String>| classes.iter().position(|class| Some(class) == name);
+        // Selection that leaves out only a few rows widens by all of them, whichever predictions are scored.
+        let lacks_few = verdict.cause.is_some() && verdict.identifies(&RECALL, None);
+        let counted = index(self.positive.as_ref()).filter(|_| !lacks_few);
+        Widening::named(verdict, metric, counted, index(self.scored_class.as_ref()))
     }
 
     /// Moves each bound by the mean of what the sources add to it.
@@ -148,7 +155,12 @@ impl LabelMargins {
     }
 
     fn difference(&self, metric: &str, level: f64, difference: f64, bounds: Bounds) -> Bounds {
-        self.widened(metric, bounds, |widening| {
+        // Missing labels can favour either model.
+        let two_sided = Self {
+            scored_class: None,
+            ..self.clone()
+        };
+        two_sided.widened(metric, bounds, |widening| {
             widening.difference(level, difference, bounds)
         })
     }

@@ -11,7 +11,6 @@ mod findings;
 mod label_check;
 mod label_margins;
 mod metrics;
-mod persons;
 mod plan;
 mod samples;
 mod scores;

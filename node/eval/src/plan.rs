@@ -51,8 +51,6 @@ pub struct MetricPlan {
     pub shown: Vec<&'static Definition>,
     /// Its `metrics` are still empty.
     pub summary: MetricSummary,
-    /// Whether accuracy and R² are listed with the intervals of the registry, and not with those of the overall score.
-    pub lists_registry_intervals: bool,
     pub(crate) models: Vec<Capability>,
 }
 
@@ -111,7 +109,6 @@ impl MetricPlan {
                 person_rows: options.person_rows,
             },
             shown: Vec::new(),
-            lists_registry_intervals: false,
             summary: MetricSummary {
                 ranked_by: ranking.map(|metric| metric.name.to_owned()),
                 positive: positive.and_then(|class| targets.classes.get(class).cloned()),
@@ -203,7 +200,7 @@ impl MetricPlan {
 
     /// An empty tally of the requested metric.
     pub(crate) fn tally(&self) -> Tally {
-        Tally::capped(self.setting, self.ranking, self.models.len(), self.caps)
+        Tally::capped(self.setting, self.ranking, self.models.len(), self.caps).ungrouped()
     }
 
     /// How a metric is displayed.

@@ -3,6 +3,8 @@
 //! It opens from a disk without a server and asks nobody. Records and answers are texts wherever they stand; the script that
 //! finds records (`comparison.js`) writes them as text too.
 
+use std::path::Path;
+
 use fieldmark_eval::{Samples, conclusion};
 use fieldmark_results::{Conclusion, Evaluated, LocalScores, MetricInfo};
 use maud::{Markup, html};
@@ -20,7 +22,7 @@ mod tests;
 
 /// The page as one self-contained HTML file. `samples` has the answers that `found` was made of.
 #[must_use]
-pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
+pub fn comparison(found: &Evaluated, samples: &Samples, disagreements_file: Option<&Path>) -> String {
     let models = conclusion::ranked(found);
     let metric = conclusion::headline(found, metric(found));
     let is_ranked = found.conclusion.models.iter().any(|model| model.ranks.is_some());
@@ -42,7 +44,7 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
                 p.note { "Everything below is pooled. " (metrics::POOLED_NOTE) }
             }
         } @else if is_ranked || models.len() == 1 || found.scoring.is_none() { (leaderboard::ranked(&models, &metric)) }
-        (crate::findings::of_evaluation(&models))
+        (crate::findings::of_evaluation(&models, &found.conclusion))
         (persons(found, &models, &metric))
         @if let Some(scoring) = found.scoring.as_ref().filter(|scoring| !scoring.metrics.is_empty()) {
             section aria-labelledby="metrics" {
@@ -55,7 +57,7 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
         (structured::breakdown(found))
         (structured::worst(samples))
         (answering::section(&models))
-        (records::section(found, samples))
+        (records::section(found, samples, disagreements_file))
     };
     Document::fixed(&found.dataset, PageHost::Comparison, body).into_string()
 }
@@ -63,6 +65,7 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
 fn verdict(conclusion: &Conclusion) -> Markup {
     html! {
         @for warning in &conclusion.warnings { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } bdi { (warning) } } }
+        (crate::findings::headlines(conclusion))
         @if let [first, others @ ..] = conclusion.statements.as_slice() {
             section.result aria-label="Verdict" { p.headline { bdi { (first) } } @for line in others { p { bdi { (line) } } } }
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::sites::SiteAnalysis;
-use crate::{Breakdown, Conclusion, Curves, Finding, MetricSummary, MetricValue, Sample};
+use crate::{Breakdown, Conclusion, ConditionsTested, Curves, Finding, MetricSummary, MetricValue, Sample};
 
 /// Scores of models on the same private records.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -61,7 +61,7 @@ pub struct Evaluated {
     /// Number of records on which the models disagree, if per-record predictions are available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disagreements: Option<u64>,
-    /// The file that lists these records.
+    /// The file that lists these records. Only the JSON of the command line has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub disagreements_file: Option<PathBuf>,
@@ -179,7 +179,7 @@ pub struct LocalScores {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overall: Option<Overall>,
     /// The metric of `overall` with the same weight for every person, as on a leaderboard that takes one row of each: the mean over
-    /// persons or, for a requested metric other than accuracy, its value on one random row of each person.
+    /// persons or, for a requested metric other than accuracy, its value if each person's rows share the weight of one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_person: Option<MetricValue>,
     /// Balanced accuracy: the mean of the per-class accuracies.
@@ -210,9 +210,13 @@ pub struct LocalScores {
     /// Number of conditions that had enough records for a score; absent if there were none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conditions_scored: Option<usize>,
-    /// The drop on a tenth of the records that is found with a chance of about 80%. Absent if there is no such drop.
+    /// The drop under a tested condition with a tenth of the records that is found with a chance of about 80%; for a regressor, the
+    /// rise in its error. Absent if there is no such drop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detectable_drop: Option<f64>,
+    /// What was tested, and the score under each condition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tested: Option<ConditionsTested>,
     /// Response statistics, for a language model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answering: Option<Answering>,

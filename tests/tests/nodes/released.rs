@@ -234,7 +234,7 @@ impl Release {
         let own = self.asked.iter().map(|(words, file)| (*words, file.to_string()));
         for (words, file) in common.chain(own) {
             let words: Vec<&str> = words.split(' ').collect();
-            let before = expected(root, &file)?;
+            let before = self.corrected(expected(root, &file)?, &file)?;
             still_told(&before, &company.ask(&words)?, &file)?;
             if let ["leaderboard", name] = words[..] {
                 self.proves(company, name, &before, &root.join(format!("{name}.proof")))?;
@@ -251,6 +251,20 @@ impl Release {
         let added = company.ask(&add)?;
         ensure!(added.to_string().contains(said), "{added}");
         Ok(())
+    }
+
+    /// Replaces the bounds that a release got wrong: a second interval for one accuracy, and those that depended on the order of rows.
+    fn corrected(&self, mut output: Value, file: &str) -> Result<Value> {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/released/corrected.json");
+        let all: Value = serde_json::from_slice(&fs::read(path)?)?;
+        let own = all.pointer(&format!("/{}/{file}", self.name));
+        for (pointer, value) in own.and_then(Value::as_object).into_iter().flatten() {
+            output
+                .pointer_mut(pointer)
+                .context("no such field")?
+                .clone_from(value);
+        }
+        Ok(output)
     }
 
     /// Checks that the proof of a leaderboard gives the records and rows that the released version showed.

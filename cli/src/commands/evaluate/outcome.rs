@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_node::services::traffic::dataset::PREFIX;
-use fieldmark_results::{Evaluated, LocalScores};
+use fieldmark_results::Evaluated;
 use fieldmark_tables::{Table, Values};
 
 use crate::args::language::Language;
@@ -44,37 +44,26 @@ fn exists(path: &Path) -> Failure {
     Failure::new("exists", message)
 }
 
-/// Writes the requested files. Returns the result as it is printed: with the path of the disagreements, and without the curves, whose
-/// hundreds of points would bury the scores in the JSON.
+/// Writes the requested files, and returns the path of the disagreements.
 pub(super) fn write(
-    found: Evaluated,
+    found: &Evaluated,
     samples: &Samples,
     args: &Language,
     out: &Output,
-) -> anyhow::Result<Evaluated> {
+) -> anyhow::Result<Option<PathBuf>> {
     let disagreements_file = match found.disagreements {
-        Some(1..) if !samples.records.is_empty() => disagreements(&found, samples, args, out)?,
+        Some(1..) if !samples.records.is_empty() => disagreements(found, samples, args, out)?,
         _ => None,
-    };
-    let found = Evaluated {
-        disagreements_file,
-        ..found
     };
     if let Some(path) = &args.predictions {
         out.note(&format!("wrote the predictions to {}", path.display()));
     }
     if let Some(path) = &args.html {
-        create(path, fieldmark_pages::comparison(&found, samples).as_bytes())?;
+        let page = fieldmark_pages::comparison(found, samples, disagreements_file.as_deref());
+        create(path, page.as_bytes())?;
         out.note(&format!("wrote the HTML report to {}", path.display()));
     }
-    let models = found.models.into_iter().map(|model| LocalScores {
-        curves: None,
-        ..model
-    });
-    Ok(Evaluated {
-        models: models.collect(),
-        ..found
-    })
+    Ok(disagreements_file)
 }
 
 /// A new file; nothing is overwritten.

@@ -1,5 +1,7 @@
 //! The result of `evaluate` as text: its conclusion, then the tables. Three models fit one screen unless `--verbose` is given.
 
+use std::path::Path;
+
 use fieldmark_eval::conclusion::{headline, ranked, score_title, within_sites};
 use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_pages::{metrics, ranks};
@@ -18,19 +20,41 @@ const TYPES_MAX: usize = 10;
 const BALANCED: &str = "balanced accuracy";
 
 /// Prints the notes and warnings to standard error, and then the result.
-pub(in crate::commands) fn print(found: &Evaluated, is_verbose: bool, out: &Output) -> anyhow::Result<()> {
+pub(in crate::commands) fn print(
+    found: &Evaluated,
+    disagreements_file: Option<&Path>,
+    is_verbose: bool,
+    out: &Output,
+) -> anyhow::Result<()> {
     out.caveats(&found.conclusion);
-    out.result(found, || text(found, is_verbose))
+    out.result(&json(found, disagreements_file), || {
+        text(found, disagreements_file, is_verbose)
+    })
 }
 
-fn text(found: &Evaluated, is_verbose: bool) -> String {
+/// The layout of `--json`. It names the file of disagreements, and omits the curves, whose hundreds of points would bury the scores.
+fn json(found: &Evaluated, disagreements_file: Option<&Path>) -> impl serde::Serialize {
+    let scores = |model: &LocalScores| LocalScores {
+        curves: None,
+        ..model.clone()
+    };
+    Evaluated {
+        models: found.models.iter().map(scores).collect(),
+        disagreements_file: disagreements_file.map(Path::to_owned),
+        ..found.clone()
+    }
+}
+
+fn text(found: &Evaluated, disagreements_file: Option<&Path>, is_verbose: bool) -> String {
     let metric = headline(found, score_title(found));
     let others = other_metrics(found, &metric).filter(|_| is_verbose || found.sites.is_none());
     let mut parts = vec![heading(found, others.is_some())];
+    let mut lead = found.conclusion.headlines.clone();
     // The statement on a single model would repeat its row.
     if found.models.len() > 1 || found.sites.is_some() {
-        parts.push(text::paragraph(&found.conclusion.statements));
+        lead.extend_from_slice(&found.conclusion.statements);
     }
+    parts.push(text::paragraph(&lead));
     let mut scores = table(found, &metric);
     if let Some((analysis, within)) = within_sites(found) {
         let plots = if is_verbose { forest::text } else { forest::brief };
@@ -52,7 +76,8 @@ fn text(found: &Evaluated, is_verbose: bool) -> String {
         parts.push(format!("{}\n{}", table.title, text::table(&header, &table.rows)));
     }
     let mut lines = findings(found, is_verbose);
-    lines.extend(asked::worst(found));
+    lines.extend(found.conclusion.coverage.clone());
+    lines.extend(asked::worst(found, disagreements_file));
     lines.extend(metrics::persons_note(found).filter(|_| is_verbose));
     if let Some(correlation) = found.view_correlation.filter(|_| is_verbose) {
         lines.push(format!(
@@ -119,7 +144,7 @@ fn findings(found: &Evaluated, is_verbose: bool) -> Vec<String> {
     let shown_max = match found.models.len() {
         _ if is_verbose => usize::MAX,
         ..=2 => 3,
-        3 if found.sites.is_none() => 2,
+        3 if found.sites.is_none() && found.conclusion.headlines.is_empty() => 2,
         _ => 1,
     };
     let mut lines = Vec::new();
@@ -130,7 +155,7 @@ fn findings(found: &Evaluated, is_verbose: bool) -> Vec<String> {
             last.push_str(&format!(" (and {more} more)"));
         }
         if let Some(scored) = model.conditions_scored.filter(|_| model.findings.is_empty()) {
-            let absence = Finding::describe_absence(scored, model.detectable_drop, "records");
+            let absence = Finding::describe_absence(scored, model.detectable_drop, model.tested.as_ref(), "records");
             lines.push(format!("{} {absence}", model.name));
         }
     }

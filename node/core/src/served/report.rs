@@ -86,6 +86,18 @@ fn identified(margins: &LabelMargins, accuracy: Option<TrafficEstimate>) -> Opti
     Some(TrafficEstimate { value, lo, hi })
 }
 
+/// The requested metric of a period or slice. If it is the accuracy beside it, it has the same interval.
+fn with_one_interval((name, own): (String, MetricValue), scores: &TrafficScores) -> (String, MetricValue) {
+    match scores.accuracy {
+        Some(TrafficEstimate { value, lo, hi })
+            if name == ACCURACY.name && (value - own.value).abs() < 1e-12 =>
+        {
+            (name, MetricValue { lo, hi, ..own })
+        }
+        _ => (name, own),
+    }
+}
+
 fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
     for (key, count) in more {
         *counts.entry(key).or_default() += count;
@@ -448,8 +460,10 @@ impl Report {
             .and_then(|scoring| scoring.ranked_by.clone());
         let mut values = assessment.parts.into_iter();
         let mut next_part = |counts: &Counts| {
+            let mut scores = counts.scores(&margins, BTreeMap::new());
             let metric = requested.clone().zip(values.next().flatten());
-            counts.scores(&margins, metric.into_iter().collect())
+            scores.metrics = BTreeMap::from_iter(metric.map(|metric| with_one_interval(metric, &scores)));
+            scores
         };
         let names = self.parts().slices;
         let (mut overall, mut periods) = (Counts::default(), Vec::new());

@@ -10,7 +10,10 @@ const TEAMS_PATH: &str = "/triggers/manual/paths/invoke";
 const CARD_CHARACTERS_MAX: usize = 2_000;
 
 /// An item as JSON, with the `text` that Slack's incoming webhooks require, and a card if `url` may be a Teams workflow.
-pub(super) fn body(item: &News, url: &str) -> serde_json::Result<Vec<u8>> {
+///
+/// # Errors
+/// The item cannot be serialised.
+pub fn body(item: &News, url: &str) -> serde_json::Result<Vec<u8>> {
     #[derive(serde::Serialize)]
     struct Message<'a> {
         #[serde(flatten)]

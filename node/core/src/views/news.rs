@@ -24,7 +24,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 
 use super::listing::is_author_listed;
 pub use crate::registry::news::{News, NewsKind, news_id};
-pub use results::{CHALLENGES_READ_MAX, DRIFT_PSI};
+pub use results::{CHALLENGES_READ_MAX, DRIFT_PSI, warning_text};
 
 /// Everything that happened to a model, oldest first.
 ///

@@ -40,7 +40,10 @@ impl Analysis {
     /// # Errors
     /// `invalid` if the sample has a site column, but no record has a site.
     pub fn finish(mut self, info: RunInfo) -> Result<Analysed, CommandError> {
-        let allowed = self.check_labels();
+        let mut allowed = self.check_labels();
+        for margins in [&mut allowed.pooled, &mut allowed.within_sites] {
+            margins.scored_class = (self.scope.plan.as_ref()).and_then(|plan| plan.summary.positive.clone());
+        }
         let margins = &allowed.pooled;
         let records = info.records.unwrap_or(self.scores.answers.records() as u64);
         let mean = self.scores.measure(margins);
@@ -53,10 +56,7 @@ impl Analysis {
         let conditions = self.conditions.take().filter(|_| margins.identifies(RECALL.name));
         let findings = conditions.map(|own| own.finish(margins, &mut self.sample.notes));
         let site_metric = self.sites.as_ref().map(|sites| sites.metric.name.to_owned());
-        let sites = self
-            .sites
-            .take()
-            .map(|own| own.finish(&allowed.within_sites, &mut self.sample));
+        let sites = (self.sites.take()).map(|own| own.finish(&allowed.within_sites, &mut self.sample));
         let sites = sites.transpose()?.flatten();
         let parts = Parts {
             info: &info,
@@ -137,7 +137,6 @@ impl Analysis {
             (labels, Some(check)) => {
                 self.sample.unlabelled = self.sample.unlabelled.max(check.unlabelled());
                 let answers = &self.scores.answers;
-                let independent = answers.persons() + answers.records_without_person();
                 let assessment = Assessment {
                     check,
                     models: &self.scope.models,
@@ -147,7 +146,7 @@ impl Analysis {
                         .plan
                         .as_ref()
                         .and_then(|plan| plan.summary.positive.as_ref()),
-                    design_effect: answers.records() as f64 / independent.max(1) as f64,
+                    design_effect: answers.records() as f64 / answers.independent().max(1.0),
                 };
                 match (labels, assessment.finish(&mut self.sample)) {
                     (Labels::Confined(pooled), own) if own.pooled.positive.is_none() => {

@@ -42,7 +42,7 @@ fn fixed(value: f64) -> Fixed {
     Fixed::from_f64(value)
 }
 
-fn key(name: &str) -> PublicKey {
+pub(crate) fn key(name: &str) -> PublicKey {
     PublicKey::new(*ContentHash::of(name.as_bytes()).as_bytes())
 }
 

@@ -1,6 +1,8 @@
 //! The records on which models disagree, side by side: the first ones for everybody, and all for a script that finds and turns
 //! pages, so that a browser draws few however many there are.
 
+use std::path::Path;
+
 use fieldmark_eval::{Answer, Samples, Scored};
 use fieldmark_results::Evaluated;
 use maud::{Markup, PreEscaped, html};
@@ -17,7 +19,7 @@ const BYTES_MAX: usize = 30 << 20;
 const RIGHT: f32 = 0.5;
 
 /// The section; nothing where no two models were compared, or their disagreements were not kept.
-pub(super) fn section(found: &Evaluated, samples: &Samples) -> Markup {
+pub(super) fn section(found: &Evaluated, samples: &Samples, file: Option<&Path>) -> Markup {
     let disputed: Vec<&Scored> = samples
         .records
         .iter()
@@ -33,7 +35,7 @@ pub(super) fn section(found: &Evaluated, samples: &Samples) -> Markup {
                     @else {
                         "On " (text::plural(disputed.len() as u64, "record")) ", one model is correct and another is wrong."
                     }
-                    @if held < disputed.len() { (left_out(found, held)) }
+                    @if held < disputed.len() { (left_out(file, held)) }
                 }
                 @if !disputed.is_empty() {
                     (search())
@@ -50,10 +52,10 @@ pub(super) fn section(found: &Evaluated, samples: &Samples) -> Markup {
     }
 }
 
-fn left_out(found: &Evaluated, held: usize) -> Markup {
+fn left_out(file: Option<&Path>, held: usize) -> Markup {
     html! {
         " This page includes the first " (text::count(held as u64))
-        @match &found.disagreements_file {
+        @match file {
             Some(file) => { "; the full list is in " code { (file.display()) } "." },
             None => { ", to keep it small enough for a browser." },
         }

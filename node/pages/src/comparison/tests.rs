@@ -79,7 +79,7 @@ fn every_warning_is_above_the_verdict() {
     for warning in Warning::fixtures() {
         let mut found = found("a");
         found.conclusion = conclusion::conclude(&found, Vec::new(), vec![warning.clone()]);
-        let page = comparison(&found, &Samples::default());
+        let page = comparison(&found, &Samples::default(), None);
         let (above, _) = page.split_once("aria-label=\"Verdict\"").unwrap();
         assert!(above.contains(&html! { (warning) }.0), "{}", warning.code);
     }
@@ -87,7 +87,7 @@ fn every_warning_is_above_the_verdict() {
 
 #[test]
 fn verdicts_are_in_words_and_opinions_are_called_so() {
-    let page = comparison(&found("llama"), &samples(3, "llama"));
+    let page = comparison(&found("llama"), &samples(3, "llama"), None);
     let words = "llama is significantly better than other, by 30.0 points [20.0, 40.0]";
     assert!(page.contains(words), "{page}");
     assert!(page.contains("LLM-judge score") && page.contains("0.2 s"));
@@ -96,20 +96,20 @@ fn verdicts_are_in_words_and_opinions_are_called_so() {
 
 #[test]
 fn texts_stay_texts() {
-    let page = comparison(&found(HOSTILE), &samples(3, HOSTILE));
+    let page = comparison(&found(HOSTILE), &samples(3, HOSTILE), None);
     assert!(!page.contains("<img") && !page.contains("<b>"), "{page}");
     // The data and the script, and nothing that a text opened or closed.
     assert_eq!(
         (page.matches("<script").count(), page.matches("</script").count()),
         (2, 2)
     );
-    let turned = comparison(&found("a"), &samples(1, "\u{202e}txt.exe עברית"));
+    let turned = comparison(&found("a"), &samples(1, "\u{202e}txt.exe עברית"), None);
     assert!(turned.contains("txt.exe עברית") && !turned.contains('\u{202e}'));
 }
 
 #[test]
 fn the_page_loads_nothing_and_runs_its_own_script_alone() {
-    let page = comparison(&found("a"), &samples(3, "a"));
+    let page = comparison(&found("a"), &samples(3, "a"), None);
     assert!(page.contains("default-src 'none'") && page.contains("script-src 'sha256-"));
     assert!(!page.contains("src=\"") && !page.contains("connect-src"));
 }
@@ -117,16 +117,15 @@ fn the_page_loads_nothing_and_runs_its_own_script_alone() {
 #[test]
 #[ignore = "slow: many runs or records"]
 fn few_records_are_drawn_and_a_bounded_number_is_held() {
-    let mut found = found("a");
-    found.disagreements_file = Some("a.disagree.csv".into());
-    let page = comparison(&found, &samples(20_100, "a"));
+    let found = found("a");
+    let page = comparison(&found, &samples(20_100, "a"), Some(Path::new("a.disagree.csv")));
     assert_eq!(page.matches("<article").count(), 50);
     assert!(
         page.contains(
             "This page includes the first 20,000; the full list is in <code>a.disagree.csv</code>."
         )
     );
-    let long = comparison(&found, &samples(2_000, &"long ".repeat(1_000)));
+    let long = comparison(&found, &samples(2_000, &"long ".repeat(1_000)), None);
     assert!(
         long.len() < 34 << 20 && long.contains("This page includes the first"),
         "{}",
@@ -140,6 +139,6 @@ fn a_single_model_is_told_without_records() {
     alone.models.truncate(1);
     alone.comparisons.clear();
     alone.conclusion = conclusion::conclude(&alone, Vec::new(), Vec::new());
-    let page = comparison(&alone, &Samples::default());
+    let page = comparison(&alone, &Samples::default(), None);
     assert!(page.contains("other scores 50.0%") && !page.contains("Disagreements"));
 }

@@ -106,10 +106,6 @@ impl LabelCounts {
         let is_free_text = targets.kind == Kind::Class && classes.is_empty();
         let plan = MetricPlan::new(&options, (!is_free_text).then_some(&targets), vec![capability])?;
         scorer.plan = plan.filter(|_| self.has_labels);
-        if let Some(plan) = &mut scorer.plan {
-            // These bounds are part of the released JSON of a report. Its conclusion has those of every other route.
-            plan.lists_registry_intervals = true;
-        }
         if let Some((plan, threshold)) = scorer.plan.as_ref().zip(options.threshold) {
             let applied = (scorer.model.decoder).set_threshold(plan.summary.positive.as_deref(), threshold);
             applied.map_err(|error| CommandError::usage(error.to_string()))?;

@@ -10,8 +10,8 @@ use super::metrics::Workspace;
 use super::{number, text};
 use crate::modes::at;
 
-const ROWS: usize = 600;
-const METRIC: &str = "--metric auroc --positive fraud";
+/// More than the 1,024 groups of a jackknife.
+const ROWS: usize = 1_200;
 /// Routes store probabilities with different precision.
 const TOLERANCE: f64 = 1e-6;
 
@@ -20,22 +20,41 @@ enum Labels {
     Complete,
     Imbalanced,
     Random,
+    /// Random labels, of which fewer than 100 are `fraud`.
+    Rare,
     Selective,
     Persons,
+    /// Random labels of persons.
+    SomePersons,
+    Numbers,
 }
 
 impl Labels {
     /// The label of a row, whose prediction is wrong in a few of the `legit` rows and many of the others.
     fn of(self, row: usize) -> &'static str {
         let is_fraud = match self {
-            Self::Imbalanced => row.is_multiple_of(30) || row % 30 == 7,
+            Self::Imbalanced | Self::Rare => row.is_multiple_of(30) || row % 30 == 7,
             _ => matches!(row % 30, 1..=12),
         };
         match self {
-            Self::Random if row % 7 < 2 => "",
+            Self::Numbers => match (is_flagged(row), row % 11 < 4) {
+                (true, true) => "5",
+                (true, false) => "7.5",
+                (false, true) => "-2",
+                (false, false) => "-4.5",
+            },
+            Self::Random | Self::Rare | Self::SomePersons if row % 7 < 2 => "",
             Self::Selective if !is_flagged(row) && row % 7 > 1 => "",
             _ if is_fraud => "fraud",
             _ => "legit",
+        }
+    }
+
+    /// The model, and the options of every command that runs it.
+    fn model(self) -> [&'static str; 2] {
+        match self {
+            Self::Numbers => ["./line.onnx", ""],
+            _ => ["./finder.onnx", "--positive fraud"],
         }
     }
 }
@@ -49,41 +68,67 @@ fn inputs(row: usize) -> String {
     format!("{}.{},0", if is_flagged(row) { 2 } else { -1 }, row % 9)
 }
 
-fn write(here: &Workspace, file: &str, header: &str, row: impl Fn(usize) -> String) -> Result<()> {
-    let rows = Vec::from_iter((0..ROWS).map(row)).join("\n");
+/// Writes the rows in an order that depends on `step`, which is coprime to their number.
+fn write(
+    here: &Workspace,
+    file: &str,
+    header: &str,
+    step: usize,
+    row: impl Fn(usize) -> String,
+) -> Result<()> {
+    let rows = Vec::from_iter((0..ROWS).map(|at| row(at * step % ROWS))).join("\n");
     Ok(fs::write(
         here.folder.path().join(file),
         format!("{header}\n{rows}\n"),
     )?)
 }
 
-/// The predicted class and the probability of `fraud` for each row, as cells.
-fn predictions(here: &Workspace) -> Result<Vec<String>> {
-    write(here, "all.csv", "label,x0,x1", |row| {
-        format!("{},{}", Labels::Complete.of(row), inputs(row))
+/// The predicted number, or the class and the probability of `fraud`, for each row, as cells.
+fn predictions(here: &Workspace, labels: Labels) -> Result<Vec<String>> {
+    let complete = if labels == Labels::Numbers {
+        labels
+    } else {
+        Labels::Complete
+    };
+    write(here, "all.csv", "label,x0,x1", 1, |row| {
+        format!("{},{}", complete.of(row), inputs(row))
     })?;
-    here.ask("evaluate ./finder.onnx --dataset all.csv --positive fraud --predictions all.jsonl")?;
+    let [model, options] = labels.model();
+    here.ask(&format!(
+        "evaluate {model} --dataset all.csv {options} --predictions all.jsonl"
+    ))?;
     let cells = |line: &str| {
         let row: Value = serde_json::from_str(line)?;
-        Ok(format!(
-            "{},{}",
-            text(&row, "/prediction")?,
-            number(&row, "/positive_probability")?
-        ))
+        Ok(match labels {
+            Labels::Numbers => at(&row, "/prediction")?.to_string(),
+            _ => format!(
+                "{},{}",
+                text(&row, "/prediction")?,
+                number(&row, "/positive_probability")?
+            ),
+        })
     };
     here.read("all.jsonl")?.lines().map(cells).collect()
 }
 
-/// Writes, registers and logs the rows, and returns the command of each route.
-fn routes(here: &Workspace, labels: Labels, predictions: &[String]) -> Result<[String; 6]> {
-    let name = format!("{labels:?}").to_lowercase();
-    let person = if labels == Labels::Persons {
-        "--person customer"
-    } else {
-        ""
+/// Writes, registers and logs the rows, each time in another order, and returns the command of each route.
+fn routes(here: &Workspace, labels: Labels) -> Result<[String; 6]> {
+    let predictions = predictions(here, labels)?;
+    let [model, _] = labels.model();
+    let (person, population) = match labels {
+        Labels::Persons | Labels::SomePersons => ("--person customer", "--population customers"),
+        _ => ("", ""),
     };
-    // Findings draw one row of each person, in an order that depends on the route. So a person's rows differ only in their probability.
-    let record = |row| format!("{name}{row},c{},{}", row % 150, labels.of(row));
+    let (columns, target, classes) = match labels {
+        Labels::Numbers => ("prediction", "--target value", ""),
+        _ => (
+            "prediction,p_fraud",
+            "",
+            "--probabilities p_fraud --classes fraud,legit --positive fraud",
+        ),
+    };
+    // Persons have 2 to 6 rows, with different labels and outcomes.
+    let record = |row: usize| format!("r{row},c{},{}", row % 401 % 293, labels.of(row));
     let predicted = |row| {
         format!(
             "{},{}",
@@ -91,40 +136,29 @@ fn routes(here: &Workspace, labels: Labels, predictions: &[String]) -> Result<[S
             predictions.get(row).map_or("", String::as_str)
         )
     };
-    write(here, &format!("{name}.csv"), "id,customer,label,x0,x1", |row| {
-        format!("{},{}", record(row), inputs(row))
+    for (file, step) in [("rows.csv", 1), ("registered.csv", 7)] {
+        write(here, file, "id,customer,label,x0,x1", step, |row| {
+            format!("{},{}", record(row), inputs(row))
+        })?;
+    }
+    let header = format!("id,customer,label,{columns}");
+    write(here, "table.csv", &header, 491, predicted)?;
+    write(here, "log.csv", &format!("{header},x0,x1,t"), 77, |row| {
+        format!("{},{},2025-03-01", predicted(row), inputs(row))
     })?;
-    write(
-        here,
-        "table.csv",
-        "id,customer,label,prediction,p_fraud",
-        predicted,
-    )?;
-    write(
-        here,
-        "log.csv",
-        "id,customer,label,prediction,p_fraud,x0,x1,t",
-        |row| format!("{},{},2025-03-01", predicted(row), inputs(row)),
-    )?;
-    let population = if person.is_empty() {
-        ""
-    } else {
-        "--population customers"
-    };
     here.ask(&format!(
-        "data add {name}.csv --name {name} {person} {population}"
+        "data add registered.csv --name rows {target} {person} {population}"
     ))?;
     here.ask(&format!(
-        "feedback log {name} log.csv --id id --time t --prediction prediction --probabilities p_fraud --classes fraud,legit \
-         --positive fraud --label label --inputs x0,x1 {person}"
+        "feedback log live log.csv --id id --time t --prediction prediction --label label --inputs x0,x1 {target} {classes} {person}"
     ))?;
     Ok([
-        format!("evaluate ./finder.onnx --dataset {name}.csv --predictions {name}.parquet {person}"),
-        format!("evaluate ./finder.onnx --dataset {name}"),
-        format!("evaluate --scores {name}.parquet"),
-        format!("evaluate --scores table.csv {person}"),
-        format!("feedback show {name}"),
-        format!("evaluate ./finder.onnx --dataset feedback:{name}"),
+        format!("evaluate {model} --dataset rows.csv --predictions saved.parquet {person}"),
+        format!("evaluate {model} --dataset rows"),
+        "evaluate --scores saved.parquet".to_owned(),
+        format!("evaluate --scores table.csv {target} {person}"),
+        "feedback show live".to_owned(),
+        format!("evaluate {model} --dataset feedback:live"),
     ])
 }
 
@@ -141,7 +175,21 @@ fn conclusion(result: &Value) -> Result<Value> {
     let of_classes = list("/models/0/findings")?
         .iter()
         .filter(|finding| finding.to_string().contains("class"));
+    let model = at(result, "/models/0")?;
+    let per_person = ["/per_person", "/persons/metric", "/persons/accuracy"]
+        .into_iter()
+        .find_map(|pointer| model.pointer(pointer).filter(|own| !own.is_null()));
+    // A report on traffic has the accuracy in further places.
+    let accuracy = |pointer| {
+        model
+            .pointer(pointer)
+            .filter(|own| !own.is_null())
+            .or(model.pointer("/metrics/accuracy"))
+    };
     Ok(json!({
+        "metrics": at(model, "/metrics")?,
+        "accuracy": [accuracy("/accuracy"), accuracy("/periods/0/metrics/accuracy")],
+        "per_person": per_person,
         "metric": at(conclusion, "/metric")?,
         "score": at(conclusion, "/models/0/score")?,
         "warnings": codes,
@@ -172,53 +220,75 @@ fn differences(place: &str, one: &Value, other: &Value) -> Vec<String> {
     }
 }
 
-#[test]
-fn every_local_route_reaches_the_same_conclusion() -> Result<()> {
+/// Compares the routes for each of the `metrics`, where "" is the default, and returns what they share for the first.
+fn shared_conclusion(labels: Labels, metrics: &[&str]) -> Result<Value> {
     let here = Workspace::new()?;
     let (node, _) = Node::started(&here.user, here.folder.path(), &NodeOptions::default())?;
-    let predictions = predictions(&here)?;
-    let mut found = Vec::new();
-    for labels in [
-        Labels::Complete,
-        Labels::Imbalanced,
-        Labels::Random,
-        Labels::Selective,
-        Labels::Persons,
-    ] {
-        // Selection by the predicted class leaves its precision identified.
-        let metric = if labels == Labels::Selective {
-            "--metric precision --positive fraud"
-        } else {
-            METRIC
-        };
-        let ask = |route: &str| -> Result<Value> {
-            let result = here.ask(&format!("{route} {metric}"))?;
-            let route = route.replace("--predictions ", "--predictions again-") + " --positive fraud";
-            let by_default = (labels != Labels::Selective)
-                .then(|| here.ask(&route))
-                .transpose()?;
-            Ok(json!({
-                "metrics": at(&result, "/models/0/metrics")?,
-                "requested": conclusion(&result)?,
-                "default": by_default.as_ref().map(conclusion).transpose()?,
-            }))
-        };
-        let [file, others @ ..] = routes(&here, labels, &predictions)?;
+    let [file, others @ ..] = routes(&here, labels)?;
+    let [_, options] = labels.model();
+    let (mut first, mut found) = (None, Vec::new());
+    for metric in metrics {
+        let flag = if metric.is_empty() { "" } else { "--metric" };
+        let ask = |route: &str| conclusion(&here.ask(&format!("{route} {options} {flag} {metric}"))?);
         let expected = ask(&file)?;
-        let has = |pointer| expected.pointer(pointer).is_some();
-        ensure!(
-            match labels {
-                Labels::Selective => has("/requested/warnings/0") && !has("/metrics/recall"),
-                Labels::Imbalanced => has("/metrics/auroc"),
-                _ => has("/metrics/auroc") && has("/default/findings/0"),
-            },
-            "{labels:?}: {expected}"
-        );
-        for route in others {
-            let other = ask(&route).unwrap_or_else(|error| format!("{error:#}").into());
-            found.extend(differences(&format!("{labels:?}, {route}: "), &expected, &other));
+        for route in &others {
+            let other = ask(route).unwrap_or_else(|error| format!("{error:#}").into());
+            found.extend(differences(
+                &format!("{route} {flag} {metric}: "),
+                &expected,
+                &other,
+            ));
         }
+        fs::remove_file(here.folder.path().join("saved.parquet"))?;
+        first.get_or_insert(expected);
     }
-    ensure!(found.is_empty(), "{}", found.join("\n"));
-    node.stop()
+    ensure!(found.is_empty(), "{labels:?}:\n{}", found.join("\n"));
+    node.stop()?;
+    first.context("no metrics")
+}
+
+#[test]
+fn routes_agree_on_complete_and_random_labels() -> Result<()> {
+    for labels in [Labels::Complete, Labels::Random] {
+        let shared = shared_conclusion(labels, &["", "accuracy", "auroc", "brier"])?;
+        at(&shared, "/findings/0")?;
+        at(&shared, "/metrics/log-loss")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn routes_agree_on_a_rare_class() -> Result<()> {
+    for labels in [Labels::Imbalanced, Labels::Rare] {
+        at(&shared_conclusion(labels, &["", "precision"])?, "/metrics/auroc")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn routes_agree_on_selective_labels() -> Result<()> {
+    // Selection by the predicted class leaves its precision identified.
+    let shared = shared_conclusion(Labels::Selective, &["precision"])?;
+    at(&shared, "/warnings/0")?;
+    ensure!(shared.pointer("/metrics/recall").is_none(), "{shared}");
+    Ok(())
+}
+
+#[test]
+fn routes_agree_on_persons() -> Result<()> {
+    for labels in [Labels::Persons, Labels::SomePersons] {
+        let shared = shared_conclusion(labels, &["", "auroc", "log-loss"])?;
+        at(&shared, "/findings/0")?;
+        at(&shared, "/per_person/value")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn routes_agree_on_regression() -> Result<()> {
+    at(
+        &shared_conclusion(Labels::Numbers, &["", "r2", "rmse"])?,
+        "/metrics/r2",
+    )
+    .map(drop)
 }

@@ -1,5 +1,7 @@
 //! What is told of language models alone: who was asked, how fast they answer, and where they are wrong.
 
+use std::path::Path;
+
 use fieldmark_pages::quantity;
 use fieldmark_results::{Answering, Evaluated, LocalScores};
 
@@ -32,7 +34,7 @@ pub(super) fn about(found: &Evaluated) -> String {
 }
 
 /// Where all models are worst, and the records that tell them apart.
-pub(super) fn worst(found: &Evaluated) -> Option<String> {
+pub(super) fn worst(found: &Evaluated, disagreements_file: Option<&Path>) -> Option<String> {
     let class = found.worst_class.as_ref().map(|class| {
         let whom = match found.models.len() {
             1 => "hardest class",
@@ -41,10 +43,7 @@ pub(super) fn worst(found: &Evaluated) -> Option<String> {
         format!("{whom}: \"{}\"", text::plain(class))
     });
     let disputed = found.disagreements.filter(|count| *count > 0).map(|count| {
-        let file = found
-            .disagreements_file
-            .as_ref()
-            .map(|file| format!(": {}", file.display()));
+        let file = disagreements_file.map(|file| format!(": {}", file.display()));
         let cutoff = if found.classes.is_empty() {
             " (scores 0.5 or more apart)"
         } else {

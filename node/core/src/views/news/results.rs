@@ -28,6 +28,16 @@ pub const CHALLENGES_READ_MAX: usize = 64;
 /// band of a moderate shift (0.1 to 0.25).
 pub const DRIFT_PSI: f64 = 0.1;
 
+/// The warnings of a challenge, to follow a sentence that lacks its full stop; empty without any.
+#[must_use]
+pub fn warning_text(challenge: &str, warnings: &[Warning]) -> String {
+    let messages = Vec::from_iter(warnings.iter().map(Warning::to_string)).join(" ");
+    match messages.trim_end_matches('.') {
+        "" => String::new(),
+        messages => format!(". Warning for {challenge}: {messages}"),
+    }
+}
+
 /// A released challenge.
 pub(super) struct Measured {
     pub(super) inputs: BoardInputs,
@@ -66,13 +76,8 @@ impl Measured {
         self.inputs.task.task.is_per_site()
     }
 
-    /// The warnings, to follow a sentence that lacks its full stop; empty without any.
     pub(super) fn warning(&self) -> String {
-        let messages = Vec::from_iter(self.warnings.iter().map(Warning::to_string)).join(" ");
-        match messages.trim_end_matches('.') {
-            "" => String::new(),
-            messages => format!(". Warning for {}: {messages}", self.name()),
-        }
+        warning_text(self.name(), &self.warnings)
     }
 
     /// Shares that the result is the sum of.
