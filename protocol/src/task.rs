@@ -24,8 +24,8 @@ mod structure;
 mod training;
 
 pub use conditions::{
-    CENTROID_VALUES_MAX, ConditionFamily, ConditionInputs, Conditions, FAMILIES_MAX, Feature, LEVELS_MAX,
-    LevelSet, Measure, TOPICS_MAX, Topics,
+    CATEGORIES_MAX, CENTROID_VALUES_MAX, ColumnLevels, ConditionFamily, ConditionInputs, Conditions,
+    FAMILIES_MAX, Feature, LEVELS_MAX, LevelSet, LossEncoding, Measure, TOPICS_MAX, Topics,
 };
 pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn, EDGES_MAX};
 pub use kinds::{ScoreKind, Statistic};
@@ -47,6 +47,8 @@ pub const PROTOCOL_VERSION: u32 = 1;
 pub const TASK_VERSION_MAX: u32 = 12;
 /// Version of tasks with [`Extra::plans_by_size`].
 pub const SIZE_VERSION: u32 = 12;
+/// Version of tasks whose conditions have another loss than [`LossEncoding::Released`], which a family for each column needs.
+pub const COLUMNS_VERSION: u32 = 12;
 /// Version of tasks with paired sums, results for each site, a limit on the positives, expected class shares, a label check, a default label or
 /// conditions.
 pub const PAIRED_VERSION: u32 = 11;

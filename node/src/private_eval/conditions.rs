@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use fieldmark_fl::schema::RecordOutcome;
 use fieldmark_node_data::{DataKind, ReadOptions, Source};
+use fieldmark_pipeline::SignedPrompt;
 use fieldmark_prediction::conditions::{DatasetConditions, reads_images};
 use fieldmark_prediction::{DatasetSchema, IS_OPTIMISED, Preparation, Record, Signature};
-use fieldmark_protocol::task::{ConditionFamily, Feature, LevelSet, Measure, Statistics};
+use fieldmark_protocol::task::{ConditionFamily, Feature, LevelSet, LossEncoding, Measure, Statistics};
 
 use super::contained::contained;
 use super::judge::Question;
@@ -21,12 +22,16 @@ mod micros {
     pub(super) const IMAGE: u64 = 1_000;
     /// Detecting a language, or hashing words and comparing them with the centroids.
     pub(super) const TEXT: u64 = 1_000;
+    /// Detecting a language in up to three passes.
+    pub(super) const LANGUAGE: u64 = 2_000;
     /// Counting characters or samples.
     pub(super) const COUNT: u64 = 100;
     /// Reading samples from all over a recording, each of which may miss the cache.
     pub(super) const LOUDNESS: u64 = 2_000;
     /// Finding and reading one column.
     pub(super) const COLUMN: u64 = 3;
+    /// The same, and matching its value with the column's levels.
+    pub(super) const VALUE: u64 = 8;
     /// Comparing a label that is spelled differently with one class.
     pub(super) const CLASS: u64 = 3;
 }
@@ -53,7 +58,14 @@ impl SourceConditions {
         let conditions = &question.extra.conditions;
         let reader = (!conditions.is_empty()).then(|| {
             let first = first.map(|signature| signature.under(question.extra));
+            let prompt = question
+                .extra
+                .prompt
+                .as_ref()
+                .filter(|_| conditions.loss != LossEncoding::Released);
+            let shown = prompt.and_then(|prompt| Some(SignedPrompt::parse(prompt).ok()?.shown_columns()));
             DatasetConditions::new(conditions, schema, first.as_ref())
+                .prompted_with(shown.unwrap_or_default())
                 .within(pixels_max.unwrap_or(usize::MAX))
         });
         let mut slices = question.slices.to_vec();
@@ -84,7 +96,10 @@ impl Question<'_> {
                 .class(label?, &groups.concat())
                 .cloned()
                 .map(Feature::Class),
-            ConditionFamily::TrueClass(_) => class.cloned().map(Feature::Class),
+            ConditionFamily::Classes(classes) if self.extra.classes.is_empty() => {
+                self.rules().class(label?, classes).cloned().map(Feature::Class)
+            }
+            ConditionFamily::TrueClass(_) | ConditionFamily::Classes(_) => class.cloned().map(Feature::Class),
             _ => None,
         })
     }
@@ -117,6 +132,9 @@ pub(super) fn planned_ms(
     let family = |family: &ConditionFamily| match family {
         ConditionFamily::TrueClass(groups) => groups.iter().flatten().count() as u64 * micros::CLASS,
         ConditionFamily::Language(_) | ConditionFamily::Topics(_) => micros::TEXT,
+        ConditionFamily::Classes(classes) => classes.len() as u64 * micros::CLASS,
+        ConditionFamily::LanguageOrUnknown(_) => micros::LANGUAGE,
+        ConditionFamily::Column(_) => micros::VALUE,
         ConditionFamily::Missing(columns) => columns.len() as u64 * micros::COLUMN,
         ConditionFamily::Range {
             measure: Measure::Column(_),

@@ -8,23 +8,35 @@ use super::statistics::distinct;
 use super::{Extra, ScoreKind, TaskError, range};
 use crate::{text, wire};
 
+mod columns;
 mod defaults;
+mod loss;
 mod names;
 #[cfg(test)]
 mod tests;
 
+pub use columns::{CATEGORIES_MAX, ColumnLevels};
 pub use defaults::ConditionInputs;
+pub use loss::LossEncoding;
 
 /// Most families in a task.
-pub const FAMILIES_MAX: usize = 8;
-/// Most levels of a family.
-pub const LEVELS_MAX: usize = 32;
+pub const FAMILIES_MAX: usize = 64;
+/// Most levels of a family. Only classes reach it.
+pub const LEVELS_MAX: usize = 1000;
+/// Most families in a task of version 11.
+const RELEASED_FAMILIES_MAX: usize = 8;
+/// Most levels of the kinds of family that version 11 has, and so the most that a record can have at once.
+const RELEASED_LEVELS_MAX: usize = 32;
+/// Most untested columns that a task names.
+const UNTESTED_MAX: usize = 64;
 /// Most topics.
 pub const TOPICS_MAX: usize = 15;
 /// Most numbers in all centroids together.
 pub const CENTROID_VALUES_MAX: usize = 12 * 1024;
 /// Maximum size of the encoded families. The record that contains them holds 31 KiB.
-const CONDITIONS_BYTES_MAX: usize = 20 * 1024;
+const CONDITIONS_BYTES_MAX: usize = 26 * 1024;
+/// The same in a task of version 11.
+const RELEASED_BYTES_MAX: usize = 20 * 1024;
 /// Maximum size of the name of a class, column or topic.
 const NAME_BYTES_MAX: usize = 256;
 
@@ -33,6 +45,11 @@ const NAME_BYTES_MAX: usize = 256;
 pub struct Conditions {
     /// In the order of the report's tables.
     pub families: Vec<ConditionFamily>,
+    pub loss: LossEncoding,
+    /// Up to 64 of the input columns whose values are not tested, the most important first.
+    pub untested: Vec<String>,
+    /// The number of all such columns.
+    pub untested_count: u32,
 }
 
 /// One way of sorting records into levels.
@@ -48,6 +65,12 @@ pub enum ConditionFamily {
     Missing(Vec<String>),
     /// A level for each topic, and a last one for records that are near none.
     Topics(Topics),
+    /// A level for each range, or for each category and one for all others; then one for missing values.
+    Column(ColumnLevels),
+    /// A level for each class. A name may repeat, as ImageNet's `crane` does; its records then have the first of its levels.
+    Classes(Vec<String>),
+    /// A level for each ISO 639-3 code, one for all other languages, and one for texts whose language is not detected.
+    LanguageOrUnknown(Vec<String>),
 }
 
 /// A number that describes a record.
@@ -94,24 +117,44 @@ pub enum Feature {
     Missing(Vec<bool>),
     /// Its vector in the topics' feature space.
     Vector(Vec<f32>),
+    /// A string in a column, spelled as the family lists it.
+    Category(String),
+    /// Its value is missing, or its language is not detected.
+    Absent,
 }
 
 /// The levels of a record in one family; empty if its feature is unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LevelSet(u32);
+pub struct LevelSet {
+    lowest: u16,
+    /// Bit i stands for the level `lowest + i`.
+    bits: u32,
+}
 
 impl LevelSet {
     /// The levels, ascending.
     pub fn iter(self) -> impl Iterator<Item = usize> + Clone {
-        let end = (u32::BITS - self.0.leading_zeros()) as usize;
-        (self.0.trailing_zeros() as usize..end).filter(move |level| self.0 >> level & 1 == 1)
+        let end = (u32::BITS - self.bits.leading_zeros()) as usize;
+        let offsets = (0..end).filter(move |offset| self.bits >> offset & 1 == 1);
+        offsets.map(move |offset| usize::from(self.lowest) + offset)
     }
 }
 
 impl FromIterator<usize> for LevelSet {
+    /// Keeps the levels that are less than 32 above the lowest.
     fn from_iter<I: IntoIterator<Item = usize>>(levels: I) -> Self {
-        let levels = levels.into_iter().filter(|level| *level < LEVELS_MAX);
-        Self(levels.fold(0, |set, level| set | 1 << level))
+        let levels = levels.into_iter().filter_map(|level| u16::try_from(level).ok());
+        let union = levels
+            .map(|lowest| Self { lowest, bits: 1 })
+            .reduce(|one, other| {
+                let lowest = one.lowest.min(other.lowest);
+                let shifted = |set: Self| set.bits.unbounded_shl((set.lowest - lowest).into());
+                Self {
+                    lowest,
+                    bits: shifted(one) | shifted(other),
+                }
+            });
+        union.unwrap_or_default()
     }
 }
 
@@ -134,31 +177,79 @@ impl Conditions {
     /// # Errors
     /// [`TaskError`] naming the field.
     pub fn check(&self) -> Result<(), TaskError> {
-        let families = self.families.len() as u64;
+        let is_released = self.loss == LossEncoding::Released;
+        if is_released && (self.untested_count > 0 || !self.families.iter().all(ConditionFamily::is_released))
+        {
+            return Err(TaskError::Conditions(
+                "conditions of version 12 must state their loss",
+            ));
+        }
+        self.check_loss()?;
+        let named_max = u64::from(self.untested_count).min(UNTESTED_MAX as u64);
         range(
-            "the number of condition families",
+            "the number of untested columns",
             0,
-            FAMILIES_MAX as u64,
-            families,
+            named_max,
+            self.untested.len() as u64,
         )?;
-        self.families.iter().try_for_each(ConditionFamily::check)?;
+        self.untested.iter().try_for_each(|name| check_name(name))?;
+        let most = if is_released {
+            RELEASED_FAMILIES_MAX
+        } else {
+            FAMILIES_MAX
+        };
+        let families = self.families.len() as u64;
+        range("the number of condition families", 0, most as u64, families)?;
+        self.families.iter().try_for_each(|family| match family {
+            // From version 12, grouped classes have the limits of single ones.
+            ConditionFamily::TrueClass(groups)
+                if !is_released && groups.len() > 1 && !groups.iter().any(Vec::is_empty) =>
+            {
+                ConditionFamily::Classes(groups.concat()).check()
+            }
+            family => family.check(),
+        })?;
         let names = Vec::from_iter(self.families.iter().map(ConditionFamily::name));
         distinct("the condition families", &names)?;
-        let bytes: usize = self
+        let most = if is_released {
+            RELEASED_BYTES_MAX
+        } else {
+            CONDITIONS_BYTES_MAX
+        };
+        range(
+            "the size of the conditions in bytes",
+            0,
+            most as u64,
+            self.encoded_len() as u64,
+        )
+    }
+
+    /// Their size in a task, in bytes, without the few that frame each family.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        let families: usize = self
             .to_wire()
             .iter()
             .map(wire::ConditionFamily::encoded_len)
             .sum();
-        let most = CONDITIONS_BYTES_MAX as u64;
-        range("the size of the conditions in bytes", 0, most, bytes as u64)
+        families + self.options_to_wire().map_or(0, |options| options.encoded_len())
     }
 
-    pub(super) fn from_wire(wire: &[wire::ConditionFamily]) -> Result<Self, TaskError> {
+    pub(super) fn from_wire(
+        wire: &[wire::ConditionFamily],
+        options: Option<&wire::ConditionOptions>,
+    ) -> Result<Self, TaskError> {
         let families = wire.iter().map(ConditionFamily::from_wire);
-        let conditions = Self {
+        let mut conditions = Self {
             families: families.collect::<Result<_, _>>()?,
+            ..Self::default()
         };
-        if conditions.to_wire() != wire {
+        if let Some(options) = options {
+            conditions.loss = LossEncoding::from_wire(options)?;
+            conditions.untested.clone_from(&options.untested);
+            conditions.untested_count = options.untested_count;
+        }
+        if conditions.to_wire() != wire || conditions.options_to_wire().as_ref() != options {
             return Err(TaskError::Conditions(
                 "a family has a field that its kind does not use",
             ));
@@ -187,6 +278,47 @@ impl ConditionFamily {
             Self::Range { edges_micro, .. } => edges_micro.len() + 1,
             Self::Language(names) | Self::Missing(names) => names.len() + 1,
             Self::Topics(topics) => topics.names.len() + 1,
+            Self::Column(column) => column.missing_level() + 1,
+            Self::Classes(classes) => classes.len(),
+            Self::LanguageOrUnknown(codes) => codes.len() + 2,
+        }
+    }
+
+    /// The column whose values it divides.
+    #[must_use]
+    pub fn column(&self) -> Option<&str> {
+        match self {
+            Self::Column(ColumnLevels { name, .. })
+            | Self::Range {
+                measure: Measure::Column(name),
+                ..
+            } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Whether its levels are true classes.
+    #[must_use]
+    pub const fn is_class(&self) -> bool {
+        matches!(self, Self::TrueClass(_) | Self::Classes(_))
+    }
+
+    /// How many of its first levels are ascending ranges.
+    #[must_use]
+    pub const fn range_count(&self) -> usize {
+        match self {
+            Self::Range { .. } => self.level_count(),
+            Self::Column(column) if column.categories.is_empty() => column.missing_level(),
+            _ => 0,
+        }
+    }
+
+    /// The level of texts whose language is not detected.
+    #[must_use]
+    pub const fn undetected_level(&self) -> Option<usize> {
+        match self {
+            Self::LanguageOrUnknown(codes) => Some(codes.len() + 1),
+            _ => None,
         }
     }
 
@@ -204,9 +336,14 @@ impl ConditionFamily {
                 groups.iter().position(|group| group.contains(class))
             }
             (Self::Range { edges_micro, .. }, Feature::Number(value)) if !value.is_nan() => {
-                Some(edges_micro.partition_point(|edge| from_micro(*edge) <= *value))
+                Some(range_of(edges_micro, *value))
             }
-            (Self::Language(codes), Feature::Language(code)) => Some(
+            (Self::Column(column), _) => column.level_of(feature),
+            (Self::Classes(classes), Feature::Class(class)) => {
+                classes.iter().position(|listed| listed == class)
+            }
+            (Self::LanguageOrUnknown(_), Feature::Absent) => self.undetected_level(),
+            (Self::Language(codes) | Self::LanguageOrUnknown(codes), Feature::Language(code)) => Some(
                 codes
                     .iter()
                     .position(|listed| listed == code)
@@ -225,12 +362,25 @@ impl ConditionFamily {
         level.into_iter().collect()
     }
 
+    /// Whether version 11 has this kind.
+    const fn is_released(&self) -> bool {
+        !matches!(
+            self,
+            Self::Column(_) | Self::Classes(_) | Self::LanguageOrUnknown(_)
+        )
+    }
+
     fn check(&self) -> Result<(), TaskError> {
+        let most = match self {
+            Self::Classes(_) => LEVELS_MAX,
+            Self::Column(_) => CATEGORIES_MAX + 2,
+            _ => RELEASED_LEVELS_MAX,
+        };
         let levels = self.level_count() as u64;
         range(
             "the number of levels of a condition family",
             2,
-            LEVELS_MAX as u64,
+            most as u64,
             levels,
         )?;
         let names: Vec<&String> = match self {
@@ -238,7 +388,9 @@ impl ConditionFamily {
                 return Err(TaskError::Conditions("a group of classes is empty"));
             }
             Self::TrueClass(groups) => groups.iter().flatten().collect(),
-            Self::Range { edges_micro, .. } if !edges_micro.is_sorted_by(|low, high| low < high) => {
+            Self::Range { edges_micro, .. } | Self::Column(ColumnLevels { edges_micro, .. })
+                if !edges_micro.is_sorted_by(|low, high| low < high) =>
+            {
                 return Err(TaskError::Conditions("the edges of a range must ascend"));
             }
             Self::Range {
@@ -246,25 +398,23 @@ impl ConditionFamily {
                 ..
             } => vec![name],
             Self::Range { .. } => Vec::new(),
-            Self::Language(names) | Self::Missing(names) => names.iter().collect(),
+            Self::Column(column) if column.categories.is_empty() == column.edges_micro.is_empty() => {
+                return Err(TaskError::Conditions("a column needs either categories or edges"));
+            }
+            Self::Column(column) => {
+                check_name(&column.name)?;
+                column.categories.iter().collect()
+            }
+            Self::Classes(classes) => return classes.iter().try_for_each(|class| check_name(class)),
+            Self::Language(names) | Self::LanguageOrUnknown(names) | Self::Missing(names) => {
+                names.iter().collect()
+            }
             Self::Topics(topics) => {
                 topics.check()?;
                 topics.names.iter().collect()
             }
         };
-        for name in &names {
-            text::free("a name in a condition", name, NAME_BYTES_MAX)?;
-            if name.contains(text::is_obeyed) {
-                return Err(TaskError::Conditions(
-                    "a name contains a control character, such as a line break or tab",
-                ));
-            }
-            if name.trim().is_empty() {
-                return Err(TaskError::Conditions(
-                    "a class, column, language or topic has no name",
-                ));
-            }
-        }
+        names.iter().try_for_each(|name| check_name(name))?;
         distinct("the names in a condition family", &names)
     }
 
@@ -275,6 +425,16 @@ impl ConditionFamily {
                 return Ok(Self::TrueClass(
                     wire.groups.iter().map(|group| group.classes.clone()).collect(),
                 ));
+            }
+            "classes" => return Ok(Self::Classes(names)),
+            "language-or-unknown" => return Ok(Self::LanguageOrUnknown(names)),
+            "values" => {
+                let mut names = names.into_iter();
+                return Ok(Self::Column(ColumnLevels {
+                    name: names.next().unwrap_or_default(),
+                    categories: names.collect(),
+                    edges_micro: wire.edges_micro.clone(),
+                }));
             }
             "language" => return Ok(Self::Language(names)),
             "missing" => return Ok(Self::Missing(names)),
@@ -319,6 +479,20 @@ impl ConditionFamily {
             Self::Language(codes) => {
                 wire.names.clone_from(codes);
                 "language"
+            }
+            Self::LanguageOrUnknown(codes) => {
+                wire.names.clone_from(codes);
+                "language-or-unknown"
+            }
+            Self::Classes(classes) => {
+                wire.names.clone_from(classes);
+                "classes"
+            }
+            Self::Column(column) => {
+                wire.names.push(column.name.clone());
+                wire.names.extend_from_slice(&column.categories);
+                wire.edges_micro.clone_from(&column.edges_micro);
+                "values"
             }
             Self::Missing(columns) => {
                 wire.names.clone_from(columns);
@@ -438,8 +612,33 @@ impl Extra {
                 needs: "a score for each record and model, such as accuracy",
             });
         }
+        if matches!(self.conditions.loss, LossEncoding::Residual { .. }) && self.target_range.is_none() {
+            return Err(TaskError::Needs {
+                what: "conditions on residuals",
+                needs: "a target range",
+            });
+        }
         self.conditions.check()
     }
+}
+
+fn check_name(name: &str) -> Result<(), TaskError> {
+    text::free("a name in a condition", name, NAME_BYTES_MAX)?;
+    if name.contains(text::is_obeyed) {
+        return Err(TaskError::Conditions(
+            "a name contains a control character, such as a line break or tab",
+        ));
+    }
+    if name.trim().is_empty() {
+        return Err(TaskError::Conditions(
+            "a class, column, language or topic has no name",
+        ));
+    }
+    Ok(())
+}
+
+fn range_of(edges_micro: &[i64], value: f64) -> usize {
+    edges_micro.partition_point(|edge| from_micro(*edge) <= value)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "every node rounds an edge alike")]

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use super::conditions::Conditions;
+use super::conditions::{Conditions, LossEncoding};
 use super::contract::Contract;
 use super::kinds::{ScoreKind, Statistic};
 use super::ranking::{Pairing, PersonRows, Ranking};
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
 use super::{
-    METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SIZE_VERSION,
-    SLICES_MAX, TaskError, WINDOWS_MAX, range,
+    COLUMNS_VERSION, METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX,
+    SCORER_VERSION, SIZE_VERSION, SLICES_MAX, TaskError, WINDOWS_MAX, range,
 };
 use crate::text;
 use crate::{RecordId, wire};
@@ -182,6 +182,12 @@ impl Statistics {
         self.extra.check()
     }
 
+    /// The bytes that it takes in a task's record.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        prost::Message::encoded_len(&self.to_wire())
+    }
+
     /// The most records that a report scores, whatever their labels. A label check also scores a sample of unlabelled requests.
     #[must_use]
     pub fn scored_max(&self) -> u32 {
@@ -254,6 +260,7 @@ impl Statistics {
             starts_with_history: extra.starts_with_history,
             default_label: extra.default_label.clone().unwrap_or_default(),
             conditions: extra.conditions.to_wire(),
+            condition_options: extra.conditions.options_to_wire(),
         }
     }
 }
@@ -304,6 +311,9 @@ impl Extra {
     pub fn least_version(&self) -> u32 {
         if self.plans_by_size {
             return SIZE_VERSION;
+        }
+        if self.conditions.loss != LossEncoding::Released {
+            return COLUMNS_VERSION;
         }
         if self.proves_totals() {
             return PAIRED_VERSION;
@@ -565,7 +575,7 @@ impl Extra {
             checks_labels: wire.checks_labels,
             starts_with_history: wire.starts_with_history,
             default_label: Some(wire.default_label.clone()).filter(|label| !label.is_empty()),
-            conditions: Conditions::from_wire(&wire.conditions)?,
+            conditions: Conditions::from_wire(&wire.conditions, wire.condition_options.as_ref())?,
         })
     }
 }

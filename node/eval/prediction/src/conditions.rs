@@ -8,17 +8,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_data::{Audio, Picture, View, alike, cell_number, is_gap, plain_name};
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
-use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions, Feature, LevelSet, Measure};
+use fieldmark_protocol::task::{
+    ColumnLevels, ConditionFamily, ConditionInputs, Conditions, Feature, LevelSet, Measure,
+};
 use fieldmark_tensors::{Datatype, PARAMETERS, Tensor, numbers};
 
 use self::image::{ImageInput, Thumbnail};
+use self::values::ValueMatcher;
 use crate::{DatasetSchema, Preparation, Record, Signature};
 
 mod image;
+mod language;
 #[cfg(test)]
 mod tests;
 mod text;
 pub mod topics;
+mod values;
 
 /// Most samples of a recording from which its loudness is computed.
 const AUDIO_SAMPLES_MAX: usize = 16_384;
@@ -32,15 +37,18 @@ pub struct DatasetConditions {
     /// `None` without a model that takes images.
     image: Option<ImageInput>,
     text_column: String,
+    /// The columns that a prompt shows, which replace that one.
+    prompt_columns: Vec<String>,
     /// By the task's name for a column.
     columns: BTreeMap<String, ColumnPlace>,
+    matchers: BTreeMap<String, ValueMatcher>,
     pixels_max: usize,
 }
 
 /// Where a dataset's record has a column.
 #[derive(Debug, Clone)]
 enum ColumnPlace {
-    Number(usize),
+    Number { name: String, at: usize },
     Word(String),
 }
 
@@ -49,7 +57,10 @@ impl DatasetConditions {
     #[must_use]
     pub fn new(conditions: &Conditions, schema: &DatasetSchema, model: Option<&Signature>) -> Self {
         let place = |name: &String| {
-            let number = position(&schema.columns, name).map(ColumnPlace::Number);
+            let number = position(&schema.columns, name).and_then(|at| {
+                let name = schema.columns.get(at)?.clone();
+                Some(ColumnPlace::Number { name, at })
+            });
             let word = || schema.words.get(position(&schema.words, name)?).cloned();
             Some((name.clone(), number.or_else(|| word().map(ColumnPlace::Word))?))
         };
@@ -60,6 +71,8 @@ impl DatasetConditions {
             image: model.and_then(|model| ImageInput::of(model, schema.image)),
             text_column: text_column.unwrap_or_else(|| TEXT.to_owned()),
             columns: column_names(conditions).filter_map(place).collect(),
+            matchers: ValueMatcher::all(conditions, model),
+            prompt_columns: Vec::new(),
             pixels_max: usize::MAX,
         }
     }
@@ -68,6 +81,13 @@ impl DatasetConditions {
     #[must_use]
     pub const fn within(mut self, pixels_max: usize) -> Self {
         self.pixels_max = pixels_max;
+        self
+    }
+
+    /// Takes a record's text from the longest of these columns of a prompt.
+    #[must_use]
+    pub fn prompted_with(mut self, columns: Vec<String>) -> Self {
+        self.prompt_columns = columns;
         self
     }
 
@@ -89,8 +109,20 @@ impl DatasetConditions {
                 content.image = image.and_then(|image| image.of_values(values));
             }
         }
-        content.levels(&self.conditions, |name| match self.columns.get(name)? {
-            ColumnPlace::Number(at) => Some(Cell::of_number(*record.view.numbers()?.get(*at)?)),
+        let shown = self.prompt_columns.iter().filter_map(|name| match record.view {
+            View::Text(text) if name == TEXT => Some(text),
+            _ => record.words.get(name),
+        });
+        if let Some(text) = shown.max_by_key(|text| text.len()) {
+            content.text = Some(text.as_str().into());
+        }
+        let value = |name: &str| {
+            self.matchers
+                .get(name)?
+                .of_record(record, self.columns.get(name)?)
+        };
+        content.levels(&self.conditions, value, |name| match self.columns.get(name)? {
+            ColumnPlace::Number { at, .. } => Some(Cell::of_number(*record.view.numbers()?.get(*at)?)),
             ColumnPlace::Word(own) => Some(Cell::of_text(record.words.get(own).map_or("", String::as_str))),
         })
     }
@@ -110,6 +142,7 @@ pub struct RequestConditions {
     image: Option<ImageInput>,
     /// By the task's name for a column: the name of its input, and its index there.
     columns: BTreeMap<String, (String, usize)>,
+    matchers: BTreeMap<String, ValueMatcher>,
     /// The task's names for columns, by their spelling without case, spaces, `-` and `_`.
     spellings: BTreeMap<String, BTreeSet<String>>,
 }
@@ -119,11 +152,8 @@ impl RequestConditions {
     #[must_use]
     pub fn new(conditions: &Conditions, model: Option<&Signature>) -> Self {
         let place = |name: &String| {
-            let model = model?;
-            let mut inputs = model.inputs.iter();
-            let place = inputs
-                .find_map(|input| Some((input.name.clone(), position(model.column_names(input), name)?)));
-            Some((name.clone(), place?))
+            let (input, at) = input_of(model?, name)?;
+            Some((name.clone(), (input.name.clone(), at)))
         };
         let model_of_images = model.filter(|_| reads_images(conditions));
         let mut spellings: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -135,6 +165,7 @@ impl RequestConditions {
         }
         Self {
             spellings,
+            matchers: ValueMatcher::all(conditions, model),
             conditions: conditions.clone(),
             image: model_of_images.and_then(|model| ImageInput::of(model, None)),
             columns: column_names(conditions).filter_map(place).collect(),
@@ -160,7 +191,7 @@ impl RequestConditions {
     /// The levels of a request that is a text, a query or a recording.
     #[must_use]
     pub fn levels_of_view(&self, view: &View) -> Vec<LevelSet> {
-        Content::of_view(view).levels(&self.conditions, |_| None)
+        Content::of_view(view).levels(&self.conditions, |_| None, |_| None)
     }
 
     /// The levels of one request in each family, from the model's `inputs` and the names and cells of the `logged` columns. Either
@@ -178,10 +209,21 @@ impl RequestConditions {
             image: self.image.as_ref().and_then(|image| image.of_tensors(inputs)),
             audio: None,
         };
-        content.levels(&self.conditions, |name| {
+        let element = |name: &str| {
+            let (input, at) = self.columns.get(name)?;
+            Some((inputs.iter().find(|tensor| tensor.name == *input)?, *at))
+        };
+        let value = |name: &str| {
+            let matcher = self.matchers.get(name)?;
+            match logged_cell(name) {
+                Some(cell) => Some(matcher.of_cell(cell, cell)),
+                None => element(name).and_then(|(tensor, at)| matcher.of_tensor(tensor, at)),
+            }
+        };
+        content.levels(&self.conditions, value, |name| {
             logged_cell(name).map(Cell::of_text).or_else(|| {
-                let (input, at) = self.columns.get(name)?;
-                Cell::of_tensor(inputs.iter().find(|tensor| tensor.name == *input)?, *at)
+                let (tensor, at) = element(name)?;
+                Cell::of_tensor(tensor, at)
             })
         })
     }
@@ -235,10 +277,19 @@ impl<'a> Content<'a> {
         content
     }
 
-    /// `cell` returns `None` for a column that the data does not have.
-    fn levels(&self, conditions: &Conditions, cell: impl Fn(&str) -> Option<Cell>) -> Vec<LevelSet> {
+    /// `value` reads a column for its family of values, and `cell` for the others. Both return `None` if the data lacks it.
+    fn levels(
+        &self,
+        conditions: &Conditions,
+        value: impl Fn(&str) -> Option<Feature>,
+        cell: impl Fn(&str) -> Option<Cell>,
+    ) -> Vec<LevelSet> {
         conditions.levels(|family| match family {
-            ConditionFamily::TrueClass(_) => None,
+            ConditionFamily::TrueClass(_) | ConditionFamily::Classes(_) => None,
+            ConditionFamily::Column(column) => value(&column.name),
+            ConditionFamily::LanguageOrUnknown(_) => {
+                Some(text::likely_language(self.text.as_deref()?).map_or(Feature::Absent, Feature::Language))
+            }
             ConditionFamily::Range { measure, .. } => self.measure(measure, &cell).map(Feature::Number),
             ConditionFamily::Language(_) => text::language(self.text.as_deref()?).map(Feature::Language),
             ConditionFamily::Missing(columns) => {
@@ -334,7 +385,7 @@ pub fn reads_texts(conditions: &Conditions) -> bool {
     conditions.families.iter().any(|family| match family {
         ConditionFamily::Range { measure, .. } => *measure == Measure::TextLength,
         ConditionFamily::Topics(topics) => topics.features == topics::TEXT_FEATURES,
-        ConditionFamily::Language(_) => true,
+        ConditionFamily::Language(_) | ConditionFamily::LanguageOrUnknown(_) => true,
         _ => false,
     })
 }
@@ -346,9 +397,16 @@ pub fn column_names(conditions: &Conditions) -> impl Iterator<Item = &String> {
         ConditionFamily::Range {
             measure: Measure::Column(name),
             ..
-        } => std::slice::from_ref(name),
+        }
+        | ConditionFamily::Column(ColumnLevels { name, .. }) => std::slice::from_ref(name),
         _ => &[],
     })
+}
+
+/// The input of a model that takes a column, and the column's index there.
+fn input_of<'m>(model: &'m Signature, name: &str) -> Option<(&'m Input, usize)> {
+    let mut inputs = model.inputs.iter();
+    inputs.find_map(|input| Some((input, position(model.column_names(input), name)?)))
 }
 
 /// The column of this name, or else the first that differs in case, spaces, `-` and `_` alone.

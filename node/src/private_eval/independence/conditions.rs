@@ -2,7 +2,7 @@
 //! [`super::kinds`] checks it for the structured kinds.
 
 use fieldmark_prediction::conditions::topics::{TextExample, of_texts};
-use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions};
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, ConditionInputs, Conditions, LossEncoding};
 
 use super::*;
 
@@ -60,6 +60,71 @@ async fn a_row_adds_only_its_own_term_to_the_conditions() {
     check_distinguished(&lone, constant(&lone, &input(1)).await, &extra, [&low, &high]).await;
 }
 
+/// The ranges of `x0`, and the categories of `plan`, which no model here reads.
+pub(super) fn of_columns(classes: &[String]) -> Conditions {
+    let columns = [
+        ColumnLevels {
+            name: "x0".into(),
+            edges_micro: vec![0, 1_000_000],
+            ..ColumnLevels::default()
+        },
+        ColumnLevels {
+            name: "plan".into(),
+            categories: strings(["monthly", "None"]),
+            ..ColumnLevels::default()
+        },
+    ];
+    Conditions::for_model(ConditionInputs::Other, classes, &columns)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_adds_only_its_own_term_to_each_column_and_class() {
+    let lone = Lone::start();
+    let model = lone.python("[-x, x]", LABELS, SCORES).await;
+    let mut many = Vec::from_iter((0..298).map(|class| format!("c{class}")));
+    many.extend(strings(["no", "yes"]));
+    let extras = [strings(["no", "yes"]), many].map(|classes| with(of_columns(&classes)));
+    let neighbours = lone.neighbours(
+        ("plan,x0", TargetKind::Class),
+        &["yes,north,monthly,1.5", "no,south,None,0.25", "yes,north,,-0.5"],
+        &[
+            "rare,north,yearly,1",
+            "YES,east,Monthly,-2",
+            "yes,north,None,7",
+            "no,north,monthly,9",
+        ],
+    );
+    lone.check(&[model], &extras, &neighbours, true).await;
+    let [one, other] = ["yes,north,monthly,1", "yes,north,None,1"]
+        .map(|row| lone.table("plan,x0", TargetKind::Class, &[row]));
+    check_distinguished(&lone, model, &extras[0], [&one, &other]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_adds_only_its_own_residual_to_each_column() {
+    let lone = Lone::start();
+    let model = lone
+        .python("[x]", "", "datatype = 'FP64'\nshape = [-1, 1]\nrole = 'value'")
+        .await;
+    let mut extra = with(of_columns(&[]));
+    extra.score = ScoreKind::Closeness;
+    extra.target_range = Some(TargetRange {
+        low_micro: 0,
+        high_micro: 10_000_000,
+    });
+    extra.conditions.loss = LossEncoding::Residual { scale_micro: 300_000 };
+    let neighbours = lone.neighbours(
+        ("plan,x0", TargetKind::Value),
+        &["1.5,north,monthly,2.5", "2.5,south,None,0.25"],
+        &[
+            "1000.5,north,yearly,1",
+            "0.5,north,None,1000",
+            "1.5,north,monthly,9",
+        ],
+    );
+    lone.check(&[model], &[extra], &neighbours, true).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_text_that_isolated_mode_truncates_keeps_its_length() {
     let lone = Lone::start();
@@ -75,7 +140,11 @@ async fn a_text_that_isolated_mode_truncates_keeps_its_length() {
     );
     let usual = ["yes,north,Where is my parcel?", "no,south,Wo ist mein Paket?"];
     let neighbours = lone.neighbours(("text", TargetKind::Class), &usual, &[&long, "rare,east,€ € €"]);
-    lone.check(&[model], &[extra], &neighbours, true).await;
+    let current = Extra {
+        conditions: Conditions::for_model(ConditionInputs::Text, &strings(["no", "yes"]), &[]),
+        ..extra.clone()
+    };
+    lone.check(&[model], &[extra, current], &neighbours, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -35,7 +35,9 @@ impl Lone {
             .folder
             .path()
             .join(format!("{}.csv", blake3::hash(rows.as_bytes())));
-        std::fs::write(&path, format!("patient,label,x0\n{rows}")).unwrap();
+        let has_plan = rows.lines().any(|row| row.split(',').count() == 4);
+        let plan = if has_plan { ",plan" } else { "" };
+        std::fs::write(&path, format!("patient,label,x0{plan}\n{rows}")).unwrap();
         let options = ReadOptions {
             person: Some("patient".into()),
             by_row: true,
@@ -111,5 +113,42 @@ async fn a_person_adds_only_their_own_rows_within_the_sensitivity() {
                 assert!((cells.iter().sum::<f64>() * f64::from(most) - f64::from(*counted)).abs() < 1e-9);
             }
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_person_with_rows_in_every_level_adds_to_one_level_of_each_family() {
+    let lone = Lone::start();
+    let models = [lone
+        .python("[-x, x]", LABELS, &format!("{SCORES}\nrole = 'logits'"))
+        .await];
+    let mut task = task(&registry::AUROC, &models);
+    let conditions = conditions::of_columns(&strings(["no", "yes"]));
+    task.statistics.extra.conditions = conditions.clone();
+    task.version = task.statistics.extra.least_version();
+    let others = OTHERS.replace('\n', ",monthly\n");
+    let rows = "eve,yes,-1,monthly\neve,no,0.5,None\neve,no,2,yearly\neve,yes,-3,\n";
+    let prepared = prepare(&lone.node, &task, Some(&Declared::of(&lone.visits(&others)))).await;
+    let modes = [
+        Mode::Isolated(prepared.unwrap()),
+        Mode::Trusted(lone.entrants(&models).await),
+    ];
+    let own = lone.of_persons(&task, &modes[0], rows).await;
+    for mode in &modes {
+        let without = lone.of_persons(&task, mode, &others).await;
+        let with = lone.of_persons(&task, mode, &format!("{rows}{others}")).await;
+        assert_eq!(Vec::from_iter(with.iter().zip(&without).map(|(a, b)| a - b)), own);
+    }
+    let schema = Schema::new(&schema_params(&task)).unwrap();
+    assert!(own.iter().map(|value| value * value).sum::<i128>() <= schema.l2_sensitivity_squared().into());
+    for (index, levels) in (0..=u8::MAX).zip(conditions.families.iter().map(|family| family.level_count())) {
+        let cells = schema.entries().iter().zip(&own);
+        let cells = Vec::from_iter(cells.filter(
+            |(entry, _)| matches!(entry.kind, EntryKind::Condition { family, .. } if family == index),
+        ));
+        let used = cells
+            .chunks(cells.len() / levels)
+            .filter(|level| level.iter().any(|(_, value)| **value != 0));
+        assert_eq!(used.count(), 1);
     }
 }

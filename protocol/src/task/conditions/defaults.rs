@@ -1,6 +1,9 @@
 //! The default families for each kind of input.
 
-use super::{ConditionFamily, Conditions, LEVELS_MAX, Measure};
+use super::{
+    CONDITIONS_BYTES_MAX, ColumnLevels, ConditionFamily, Conditions, FAMILIES_MAX, LossEncoding, Measure,
+    RELEASED_LEVELS_MAX,
+};
 use crate::task::{ColumnKind, ContractColumn};
 
 /// The languages that get a level of their own: ISO 639-3 code and name.
@@ -17,7 +20,7 @@ pub(super) const LANGUAGES: [(&str, &str); 11] = [
     ("cmn", "Chinese"),
     ("jpn", "Japanese"),
 ];
-/// More classes than this are grouped.
+/// So many classes are never grouped.
 const CLASS_LEVELS_MAX: usize = 16;
 /// Classes whose names are longer than this in all get no family, because the task must list them.
 const CLASS_NAMES_BYTES_MAX: usize = 4096;
@@ -52,7 +55,73 @@ impl ConditionInputs {
 }
 
 impl Conditions {
-    /// The default families, at most four, for models with these inputs and classes.
+    /// The default families for a model with these inputs and classes, and these `columns`, the most important first. The
+    /// categories and edges that a table's contract states replace theirs. The result passes [`Self::check`].
+    #[must_use]
+    pub fn for_model(inputs: ConditionInputs, classes: &[String], columns: &[ColumnLevels]) -> Self {
+        let each = Some(ConditionFamily::Classes(classes.to_vec())).filter(|family| family.check().is_ok());
+        let mut conditions = Self {
+            loss: match each.is_some() && classes.len() == 2 {
+                true => LossEncoding::Binary { positive: 1 },
+                false => LossEncoding::Plain,
+            },
+            families: Vec::from_iter(each),
+            ..Self::default()
+        };
+        if let ConditionInputs::Table(contract) = &inputs {
+            conditions.add_columns(columns, contract);
+        } else {
+            let families = Self::for_inputs(inputs, &[]).families.into_iter();
+            conditions.families.extend(families.map(|family| match family {
+                ConditionFamily::Language(codes) => ConditionFamily::LanguageOrUnknown(codes),
+                family => family,
+            }));
+            conditions.add_columns(columns, &[]);
+        }
+        let others = conditions
+            .families
+            .iter()
+            .filter(|family| family.column().is_none())
+            .count();
+        conditions.keep_columns(FAMILIES_MAX - others);
+        while conditions.encoded_len() > CONDITIONS_BYTES_MAX && conditions.shrink() {}
+        if conditions.is_empty() {
+            Self::default()
+        } else {
+            conditions
+        }
+    }
+
+    /// Takes one step towards a smaller task and report, and returns whether there was one. It groups classes that have more levels
+    /// than all other families, or else drops classes with long names, the last column, or the name of an untested one.
+    pub fn shrink(&mut self) -> bool {
+        let others: usize = self
+            .families
+            .iter()
+            .skip(1)
+            .map(ConditionFamily::level_count)
+            .sum();
+        let columns = self.families.iter().filter_map(ConditionFamily::column).count();
+        let levels = self.families.first().map_or(0, ConditionFamily::level_count);
+        let classes = match self.families.first() {
+            Some(ConditionFamily::Classes(classes)) => classes.clone(),
+            Some(ConditionFamily::TrueClass(groups)) => groups.concat(),
+            _ => Vec::new(),
+        };
+        if !classes.is_empty() && levels > others.max(CLASS_LEVELS_MAX) {
+            self.families
+                .splice(..1, [grouped(&classes, levels - levels / CLASS_LEVELS_MAX)]);
+        } else if classes.iter().map(String::len).sum::<usize>() > CLASS_NAMES_BYTES_MAX {
+            self.families.remove(0);
+        } else if columns > 0 {
+            self.keep_columns(columns - 1);
+        } else {
+            return self.untested.pop().is_some();
+        }
+        true
+    }
+
+    /// The default families of version 11, at most four, for models with these inputs and classes.
     #[must_use]
     pub fn for_inputs(inputs: ConditionInputs, classes: &[String]) -> Self {
         let range = |measure, edges: &[i64]| ConditionFamily::Range {
@@ -77,8 +146,18 @@ impl Conditions {
             ConditionInputs::Table(columns) => table(&columns),
             ConditionInputs::Other => Vec::new(),
         });
-        Self { families }
+        Self {
+            families,
+            ..Self::default()
+        }
     }
+}
+
+/// Neighbouring classes in so many groups of nearly the same size, the smaller ones first.
+fn grouped(classes: &[String], levels: usize) -> ConditionFamily {
+    let mut rest = classes.iter().cloned();
+    let groups = (0..levels).map(|level| rest.by_ref().take((classes.len() + level) / levels).collect());
+    ConditionFamily::TrueClass(groups.collect())
 }
 
 /// Many classes are grouped with their neighbours in the list.
@@ -96,7 +175,7 @@ fn table(columns: &[ContractColumn]) -> Vec<ConditionFamily> {
         .map(|column| column.name.clone())
         // One name that a task cannot hold must not cost the other columns their levels.
         .filter(|name| ConditionFamily::Missing(vec![name.clone()]).check().is_ok())
-        .take(LEVELS_MAX - 1);
+        .take(RELEASED_LEVELS_MAX - 1);
     let (stated, bounded): (Vec<&ContractColumn>, Vec<&ContractColumn>) =
         columns.iter().partition(|column| !column.edges_micro.is_empty());
     let ranges = (stated.into_iter().chain(bounded))
@@ -111,7 +190,7 @@ fn table(columns: &[ContractColumn]) -> Vec<ConditionFamily> {
 }
 
 /// Evenly spaced ones of its stated edges, or else the quarters between its bounds.
-fn edges(column: &ContractColumn) -> Vec<i64> {
+pub(super) fn edges(column: &ContractColumn) -> Vec<i64> {
     let stated = &column.edges_micro;
     if stated.len() > COLUMN_EDGES_MAX {
         let places =

@@ -1,14 +1,21 @@
 //! The names of families and levels. They follow from the edges, so a task cannot misname a range.
 
 use super::defaults::LANGUAGES;
-use super::{ConditionFamily, Conditions, Measure, from_micro};
+use super::{ColumnLevels, ConditionFamily, Conditions, Measure, from_micro};
 
 impl Conditions {
     /// The name of a level, such as "dark images".
     #[must_use]
-    pub fn level_name(&self, family: u8, level: u8) -> Option<String> {
-        let names = self.families.get(usize::from(family))?.level_names();
-        names.into_iter().nth(level.into())
+    pub fn level_name(&self, family: u8, level: u16) -> Option<String> {
+        self.run_name(family, level, level)
+    }
+
+    /// See [`ConditionFamily::run_name`].
+    #[must_use]
+    pub fn run_name(&self, family: u8, first: u16, last: u16) -> Option<String> {
+        self.families
+            .get(usize::from(family))?
+            .run_name(first.into(), last.into())
     }
 }
 
@@ -17,13 +24,14 @@ impl ConditionFamily {
     #[must_use]
     pub fn name(&self) -> String {
         match self {
-            Self::TrueClass(_) => "true class".to_owned(),
+            Self::TrueClass(_) | Self::Classes(_) => "true class".to_owned(),
             Self::Range {
                 measure: Measure::Column(name),
                 ..
-            } => format!("column {name}"),
+            }
+            | Self::Column(ColumnLevels { name, .. }) => format!("column {name}"),
             Self::Range { measure, .. } => measure.kind().to_owned(),
-            Self::Language(_) => "language".to_owned(),
+            Self::Language(_) | Self::LanguageOrUnknown(_) => "language".to_owned(),
             Self::Missing(_) => "missing values".to_owned(),
             Self::Topics(_) => "topic".to_owned(),
         }
@@ -32,42 +40,62 @@ impl ConditionFamily {
     /// The name of each level, worded to follow "fails on".
     #[must_use]
     pub fn level_names(&self) -> Vec<String> {
-        let with_last = |names: &[String], name: fn(&str) -> String, last: &str| -> Vec<String> {
-            let names = names.iter().map(String::as_str).map(name);
-            names.chain([last.to_owned()]).collect()
+        (0..self.level_count())
+            .filter_map(|level| self.run_name(level, level))
+            .collect()
+    }
+
+    /// The name of one level, or of the neighbouring ranges from `first` to `last`. `None` for any other levels.
+    #[must_use]
+    pub fn run_name(&self, first: usize, last: usize) -> Option<String> {
+        let is_range = first <= last && last < self.range_count();
+        if !is_range && (first != last || last >= self.level_count()) {
+            return None;
+        }
+        let listed = |names: &[String], name: fn(&str) -> String, other: &str| {
+            names.get(first).map_or_else(|| other.to_owned(), |own| name(own))
         };
-        match self {
-            Self::TrueClass(groups) => groups.iter().map(Vec::as_slice).map(classes).collect(),
-            Self::Range { measure, edges_micro } => {
-                let edges = edges_micro.iter().map(|edge| Some(from_micro(*edge)));
-                let lows = [None].into_iter().chain(edges.clone());
-                let ranges = lows.zip(edges.chain([None]));
-                ranges
-                    .map(|(low, high)| measure.range_name(low, high, edges_micro.len()))
-                    .collect()
+        Some(match self {
+            Self::TrueClass(groups) => classes(groups.get(first)?),
+            Self::Classes(names) => classes(names.get(first..=last)?),
+            Self::Range { measure, edges_micro } => measure.range_name(edges_micro, first, last),
+            Self::Column(column) if is_range => {
+                Measure::Column(column.name.clone()).range_name(&column.edges_micro, first, last)
             }
-            Self::Language(codes) => with_last(codes, language, "texts in other languages"),
-            Self::Missing(columns) => with_last(
-                columns,
-                |column| format!("rows without '{column}'"),
-                "complete rows",
-            ),
-            Self::Topics(topics) => with_last(
+            Self::Column(column) if first == column.missing_level() => missing(&column.name),
+            Self::Column(ColumnLevels { name, categories, .. }) => match categories.get(first) {
+                Some(code) if code.parse().is_ok_and(f64::is_finite) => {
+                    format!("rows with '{name}' = {code}")
+                }
+                Some(category) => format!("rows with '{name}' = '{category}'"),
+                None => format!("rows with another value of '{name}'"),
+            },
+            Self::LanguageOrUnknown(codes) if first > codes.len() => {
+                "texts in an undetected language".to_owned()
+            }
+            Self::Language(codes) | Self::LanguageOrUnknown(codes) => {
+                listed(codes, language, "texts in other languages")
+            }
+            Self::Missing(columns) => listed(columns, missing, "complete rows"),
+            Self::Topics(topics) => listed(
                 &topics.names,
                 |name| format!("topic '{name}'"),
                 "none of these topics",
             ),
-        }
+        })
     }
 }
 
 impl Measure {
-    /// The name of the range from `low` to below `high`, in a family with this many edges.
-    fn range_name(&self, low: Option<f64>, high: Option<f64>, edges: usize) -> String {
+    /// The name of the ranges from `first` to `last`.
+    fn range_name(&self, edges_micro: &[i64], first: usize, last: usize) -> String {
+        let edge = |at: usize| edges_micro.get(at).copied().map(from_micro);
+        let (low, high) = (first.checked_sub(1).and_then(edge), edge(last));
         let bounds = |unit: &str| match (low, high) {
             (Some(low), Some(high)) => format!("{low} to under {high}{unit}"),
             (Some(low), None) => format!("{low}{unit} or more"),
-            (None, _) => format!("under {}{unit}", high.unwrap_or(f64::INFINITY)),
+            (None, Some(high)) => format!("under {high}{unit}"),
+            (None, None) => "of any value".to_owned(),
         };
         let (records, unit, [lowest, highest]) = match self {
             Self::Column(name) => return format!("rows with '{name}' {}", bounds("")),
@@ -79,10 +107,11 @@ impl Measure {
             Self::Loudness => ("recordings", "", ["quiet", "loud"]),
         };
         match (low, high) {
-            (None, _) => format!("{lowest} {records}"),
-            (_, None) => format!("{highest} {records}"),
+            (None, None) => format!("all {records}"),
+            (None, _) if first == last => format!("{lowest} {records}"),
+            (_, None) if first == last => format!("{highest} {records}"),
             _ if !unit.is_empty() => format!("{records} of {}", bounds(unit)),
-            _ if edges == 2 => format!("{records} of medium {}", self.kind()),
+            _ if edges_micro.len() == 2 && first == last => format!("{records} of medium {}", self.kind()),
             _ => format!("{records} of {} {}", self.kind(), bounds("")),
         }
     }
@@ -99,6 +128,10 @@ fn classes(group: &[String]) -> String {
         }
         _ => format!("true class '{}'", group.concat()),
     }
+}
+
+fn missing(column: &str) -> String {
+    format!("rows without '{column}'")
 }
 
 fn language(code: &str) -> String {

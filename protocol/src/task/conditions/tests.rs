@@ -18,7 +18,10 @@ fn topics() -> Topics {
 
 fn task(families: Vec<ConditionFamily>) -> Task {
     let mut task = Task::example();
-    task.statistics.extra.conditions = Conditions { families };
+    task.statistics.extra.conditions = Conditions {
+        families,
+        ..Conditions::default()
+    };
     task.version = task.statistics.extra.least_version();
     task
 }
@@ -165,12 +168,151 @@ fn malformed_families_are_refused() {
     }
     let mut wire = column(&[1]).to_wire();
     wire.features = "stray".into();
-    assert!(Conditions::from_wire(std::slice::from_ref(&wire)).is_err());
+    assert!(Conditions::from_wire(std::slice::from_ref(&wire), None).is_err());
     wire.kind = "confidence".into();
     assert!(
-        Conditions::from_wire(&[wire])
+        Conditions::from_wire(&[wire], None)
             .unwrap_err()
             .to_string()
             .contains("unknown kind")
     );
+}
+
+fn levels(name: &str, categories: &[&str], edges: &[i64]) -> ColumnLevels {
+    ColumnLevels {
+        name: name.to_owned(),
+        categories: strings(categories),
+        edges_micro: edges.iter().map(|edge| edge * 1_000_000).collect(),
+    }
+}
+
+fn churn() -> Conditions {
+    let columns = [
+        levels("plan", &[" monthly", "None", "", "monthly", "a\nb"], &[]),
+        levels("age", &[], &[65, 30, 50, 30]),
+        levels("senior", &["0", "1"], &[]),
+        levels("note", &[], &[]),
+        levels("a\nb", &[], &[1]),
+    ];
+    Conditions::for_model(
+        ConditionInputs::Table(Vec::new()),
+        &strings(&["left", "stayed"]),
+        &columns,
+    )
+}
+
+fn task_with(conditions: Conditions) -> Task {
+    let mut task = Task::example();
+    task.statistics.extra.conditions = conditions;
+    task.version = task.statistics.extra.least_version();
+    task
+}
+
+#[test]
+fn a_value_has_exactly_one_level_in_its_column() {
+    let conditions = churn();
+    let category = |text: &str| Feature::Category(text.into());
+    for (family, feature, name) in [
+        (1, category("monthly"), "rows with 'plan' = 'monthly'"),
+        (1, category("None"), "rows with 'plan' = 'None'"),
+        (1, category("yearly"), "rows with another value of 'plan'"),
+        (1, Feature::Absent, "rows without 'plan'"),
+        (2, Feature::Number(30.0), "rows with 'age' 30 to under 50"),
+        (2, Feature::Number(f64::NAN), "rows without 'age'"),
+        (2, category("old"), "rows without 'age'"),
+        (3, Feature::Number(1.0), "rows with 'senior' = 1"),
+    ] {
+        assert_eq!(names(&conditions.families[family], &feature), [name]);
+    }
+    assert_eq!(conditions.run_name(2, 0, 1).unwrap(), "rows with 'age' under 50");
+    assert_eq!(conditions.run_name(2, 3, 4), None);
+    assert_eq!(conditions.run_name(1, 0, 1), None);
+}
+
+#[test]
+fn columns_without_a_family_are_named() {
+    let mut conditions = churn();
+    assert!(conditions.shrink());
+    conditions.keep_columns(1);
+    assert_eq!(conditions.untested, ["age", "senior", "note"]);
+    assert_eq!(conditions.untested_count, 4);
+    for width in [1, 250] {
+        let columns = Vec::from_iter((0..784).map(|at| levels(&format!("{at:0width$}"), &[], &[1])));
+        let wide = Conditions::for_model(ConditionInputs::Other, &[], &columns);
+        wide.check().unwrap();
+        assert_eq!(wide.families.len() + wide.untested_count as usize, 784);
+    }
+}
+
+#[test]
+fn a_contracts_edges_replace_a_models_but_its_bounds_do_not() {
+    let stated = |name: &str, edges_micro| ContractColumn {
+        name: name.to_owned(),
+        min_micro: Some(0),
+        max_micro: Some(4_000_000),
+        edges_micro,
+        ..ContractColumn::default()
+    };
+    let contract = vec![
+        stated("c", vec![]),
+        stated("b", vec![]),
+        stated("a", vec![2_000_000]),
+    ];
+    let ranked = [levels("a", &[], &[1]), levels("b", &[], &[1])];
+    assert_eq!(
+        Conditions::for_model(ConditionInputs::Table(contract), &[], &ranked).families,
+        [
+            levels("a", &[], &[2]),
+            levels("b", &[], &[1]),
+            levels("c", &[], &[1, 2, 3])
+        ]
+        .map(ConditionFamily::Column)
+    );
+}
+
+#[test]
+fn the_new_kinds_survive_encoding_and_need_version_12() {
+    // ImageNet's names have 21 bytes on average.
+    let classes = Vec::from_iter((0..1000).map(|class| format!("{class:021}")));
+    let many = Conditions::for_model(ConditionInputs::Text, &classes, &[]);
+    let last = many.families[0].levels_of(&Feature::Class(classes[999].clone()));
+    assert_eq!(Vec::from_iter(last.iter()), [999]);
+    let mut binary = churn();
+    binary.set_positive("left");
+    assert_eq!(binary.binary_classes(), Some(["stayed", "left"]));
+    for conditions in [many, binary] {
+        let mut task = task_with(conditions);
+        assert_eq!(Task::decode(&task.encode()).unwrap(), task);
+        task.version = 11;
+        assert!(matches!(task.check(), Err(TaskError::Range { min: 12, .. })));
+    }
+}
+
+#[test]
+fn classes_that_do_not_fit_are_grouped_a_few_at_a_time() {
+    let mut classes = Vec::from_iter((0..998).map(|class| format!("{class:021}")));
+    classes.extend(strings(&["crane", "crane"]));
+    let mut conditions = Conditions::for_model(ConditionInputs::Image, &classes, &[]);
+    assert!(conditions.shrink());
+    let ConditionFamily::TrueClass(groups) = &conditions.families[0] else {
+        panic!("not grouped")
+    };
+    assert_eq!(groups.concat(), classes);
+    assert_eq!(groups.iter().filter(|group| group.len() == 1).count(), 876);
+    while conditions.shrink() {
+        conditions.check().unwrap();
+    }
+    assert_eq!(conditions.families.len(), 3);
+}
+
+#[test]
+fn a_loss_that_does_not_fit_the_task_is_refused() {
+    for (loss, message) in [
+        (LossEncoding::Released, "state their loss"),
+        (LossEncoding::Binary { positive: 2 }, "two classes"),
+        (LossEncoding::Residual { scale_micro: 1 }, "a target range"),
+    ] {
+        let error = Task::decode(&task_with(Conditions { loss, ..churn() }).encode()).unwrap_err();
+        assert!(error.to_string().contains(message), "{error}");
+    }
 }

@@ -113,6 +113,12 @@ impl SignedPrompt {
         }))
     }
 
+    /// The columns that the prompt shows as they are.
+    #[must_use]
+    pub fn shown_columns(&self) -> Vec<String> {
+        self.0.shown_columns().map(str::to_owned).collect()
+    }
+
     /// The column with the expected responses, if one column has them.
     #[must_use]
     pub fn answer_column(&self) -> Option<&str> {

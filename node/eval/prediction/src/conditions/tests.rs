@@ -190,6 +190,7 @@ fn a_row_has_the_same_levels_as_numbers_as_tensors_and_as_logged_cells() {
             ConditionFamily::Missing(vec!["age".to_owned(), "ratio".to_owned(), "absent".to_owned()]),
             ConditionFamily::of_column("ratio", vec![700_000]),
         ],
+        ..Conditions::default()
     };
     let model = model("datatype = 'FP32'\nshape = [-1, 2]\ncolumns = ['ratio', 'age']");
     let schema = schema(DataKind::Table, &["Age", "ratio"], &[]);
@@ -219,6 +220,7 @@ fn a_row_has_the_same_levels_as_numbers_as_tensors_and_as_logged_cells() {
 fn a_logged_column_with_the_exact_name_is_preferred_to_the_first_similar_one() {
     let conditions = Conditions {
         families: vec![ConditionFamily::of_column("age", vec![50_000_000])],
+        ..Conditions::default()
     };
     let level = |row: [(&str, &str); 2]| {
         let logged = row.map(|(name, cell)| (name.to_owned(), cell.to_owned()));
@@ -297,4 +299,113 @@ fn a_recording_has_the_same_levels_in_a_dataset_and_as_a_request() {
         RequestConditions::new(&conditions, None).levels_of_view(&view),
         levels
     );
+}
+
+#[test]
+fn a_short_text_has_a_language_or_counts_as_undetected() {
+    let conditions = Conditions::for_model(ConditionInputs::Text, &[], &[]);
+    let reader = RequestConditions::new(&conditions, None);
+    for (text, language) in [
+        ("How do I locate my card?", "English"),
+        ("No sé por qué mi tarjeta está bloqueada.", "Spanish"),
+        ("Wo ist mein Paket?", "German"),
+        ("Dlaczego moja karta została zablokowana?", "other languages"),
+        ("42", "an undetected language"),
+    ] {
+        let levels = reader.levels_of_view(&View::Text(text.to_owned()));
+        assert_eq!(names(&conditions, &levels)[1], format!("texts in {language}"));
+    }
+}
+
+#[test]
+fn a_prompted_record_is_described_by_the_longest_column_that_is_shown() {
+    let conditions = Conditions::for_model(ConditionInputs::Text, &[], &[]);
+    let reader = DatasetConditions::new(&conditions, &schema(DataKind::Texts, &[], &[]), None)
+        .prompted_with(vec!["topic".into(), "question".into()]);
+    let cells = [
+        ("topic", "post"),
+        ("question", "Wo ist mein Paket?"),
+        ("note", "This is not in the prompt at all."),
+    ];
+    let words = &BTreeMap::from(cells.map(|(name, cell)| (name.to_owned(), cell.to_owned())));
+    let levels = reader.levels(Record {
+        view: &View::Text(String::new()),
+        words,
+    });
+    assert_eq!(names(&conditions, &levels), ["short texts", "texts in German"]);
+}
+
+/// The level of a cell of the column `c`, after checking that it is the same in a dataset, a request and a log.
+fn level_of_cell(model: &Signature, categories: &[&str], cell: &str) -> String {
+    let column = ColumnLevels {
+        name: "c".into(),
+        categories: categories.iter().map(ToString::to_string).collect(),
+        edges_micro: vec![700_000],
+    };
+    let conditions = Conditions::for_model(ConditionInputs::Other, &[], &[column]);
+    let logged = [("C".to_owned(), cell.to_owned())];
+    let (view, words) = (&View::Numbers(Vec::new()), &BTreeMap::from(logged.clone()));
+    let found = both_ways(
+        &conditions,
+        model,
+        &schema(DataKind::Table, &[], &["C"]),
+        Record { view, words },
+    );
+    let levels = RequestConditions::new(&conditions, Some(model)).levels(&[], &logged);
+    assert_eq!(names(&conditions, &levels), found);
+    if let Ok(number) = cell.parse() {
+        let (view, words) = (&View::Numbers(vec![number]), &BTreeMap::new());
+        assert_eq!(
+            both_ways(
+                &conditions,
+                model,
+                &schema(DataKind::Table, &["C"], &[]),
+                Record { view, words }
+            ),
+            found
+        );
+    }
+    found.concat()
+}
+
+#[test]
+fn a_category_is_matched_as_the_model_gets_it() {
+    for datatype in ["BYTES", "FP32"] {
+        let mut model = model(&format!(
+            "datatype = '{datatype}'\nshape = [-1, 1]\ncolumns = ['c']"
+        ));
+        let known = ["rare", " Private", "None", "NA", "1067"].map(str::to_owned);
+        model.inputs[0].categories.insert("c".into(), known.into());
+        model.strings.as_written = true;
+        for (cell, expected) in [
+            ("Private", "rows with 'c' = 'Private'"),
+            ("None", "rows with 'c' = 'None'"),
+            ("NA", "rows with 'c' = 'NA'"),
+            ("01067", "rows with 'c' = 1067"),
+            ("rare", "rows with another value of 'c'"),
+            ("", "rows without 'c'"),
+            ("NaN", "rows without 'c'"),
+        ] {
+            assert_eq!(
+                level_of_cell(&model, &[" Private", "None", "NA", "1067"], cell),
+                expected
+            );
+        }
+    }
+}
+
+#[test]
+fn a_number_is_matched_at_the_models_precision() {
+    let model = model("datatype = 'FP32'\nshape = [-1, 1]\ncolumns = ['c']");
+    for (categories, cell, expected) in [
+        (&[][..], "0.699999988", "rows with 'c' 0.7 or more"),
+        (&[], "0.6999", "rows with 'c' under 0.7"),
+        (&[], "NaN", "rows without 'c'"),
+        (&["0", "1"], "1.0", "rows with 'c' = 1"),
+        (&["0", "1"], "No", "rows with 'c' = 0"),
+        (&["False", "True"], "1", "rows with 'c' = 'True'"),
+        (&["0", "1"], "2", "rows with another value of 'c'"),
+    ] {
+        assert_eq!(level_of_cell(&model, categories, cell), expected);
+    }
 }

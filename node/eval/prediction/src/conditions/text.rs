@@ -27,6 +27,11 @@ pub(super) fn language(text: &str) -> Option<String> {
     detected.is_reliable().then(|| detected.lang().code().to_owned())
 }
 
+/// The same from task version 12 on, which also detects most short texts.
+pub(super) fn likely_language(text: &str) -> Option<String> {
+    super::language::detect(prefix(text, LANGUAGE_BYTES_MAX)).map(|language| language.code().to_owned())
+}
+
 /// The distinct words, in lower case. In Chinese and Japanese, which have no spaces, each character is a word.
 pub(super) fn words(text: &str) -> BTreeSet<String> {
     let is_unspaced = |letter: char| matches!(letter, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}');

@@ -1,7 +1,7 @@
 //! What one served prediction can change in what the windows release.
 
 use fieldmark_fl::schema::{Details, LabelTable, Measurement, RecordOutcome, Schema, ViewOutcome};
-use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions, Feature, PAIRED_VERSION};
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, ConditionInputs, Conditions, Feature};
 use proptest::prelude::*;
 
 use super::*;
@@ -33,6 +33,8 @@ struct Terms {
     unlabelled: Unlabelled,
     /// Present if the series starts with history: the step in which the owner asks for its report, which may be too late.
     report_step: Option<u64>,
+    /// Whether its conditions are those of task version 12.
+    tests_columns: bool,
 }
 
 impl From<Unlabelled> for Terms {
@@ -40,12 +42,21 @@ impl From<Unlabelled> for Terms {
         Self {
             unlabelled,
             report_step: None,
+            tests_columns: false,
         }
     }
 }
 
-/// One family whose levels exclude each other, and one whose levels overlap.
-fn conditions() -> Conditions {
+/// Families whose levels exclude each other, and one whose levels overlap.
+fn conditions(tests_columns: bool) -> Conditions {
+    if tests_columns {
+        let mut columns = ["x", "a", "b", "c"].map(|name| ColumnLevels {
+            name: name.to_owned(),
+            ..ColumnLevels::default()
+        });
+        columns[0].edges_micro = vec![300_000, 600_000];
+        return Conditions::for_model(ConditionInputs::Other, &["cat".into(), "dog".into()], &columns);
+    }
     let mut conditions = Conditions::for_inputs(ConditionInputs::Other, &["cat".into(), "dog".into()]);
     let columns = ["a", "b", "c"].map(str::to_owned);
     conditions.families.push(ConditionFamily::Missing(columns.into()));
@@ -57,23 +68,24 @@ fn after(stream: &[Option<Said>], records_max: u32, terms: impl Into<Terms>) -> 
     let Terms {
         unlabelled,
         report_step,
+        tests_columns,
     } = terms.into();
     let mut node = enrolled_in(|task| {
         task.statistics.records_max = records_max;
         task.recurrence.as_mut().unwrap().rate_ppm = 1_000_000;
         if unlabelled != Unlabelled::Counted {
-            task.version = PAIRED_VERSION;
             task.recurrence.as_mut().unwrap().label_delay_ms = 10_000;
             let extra = &mut task.statistics.extra;
             extra.classes = vec!["cat".into(), "dog".into()];
             extra.checks_labels = unlabelled == Unlabelled::Compared;
             extra.default_label = (unlabelled == Unlabelled::AreDogs).then(|| "dog".into());
-            extra.conditions = conditions();
+            extra.conditions = conditions(tests_columns);
         }
         if report_step.is_some() {
             history::with_history(task);
             task.recurrence.as_mut().unwrap().label_delay_ms = 0;
         }
+        task.version = task.version.max(task.statistics.extra.least_version());
     });
     for step in 1..=report_step.map_or(60, |_| 85) {
         for (place, said) in (0..).zip(stream) {
@@ -102,7 +114,7 @@ fn after(stream: &[Option<Said>], records_max: u32, terms: impl Into<Terms>) -> 
 /// What each window of a series would release of a stream, before noise, and the layout.
 fn released(stream: &[Option<Said>], records_max: u32, terms: impl Into<Terms>) -> (Schema, Vec<Vec<i128>>) {
     let terms: Terms = terms.into();
-    let (node, unlabelled) = (after(stream, records_max, terms), terms.unlabelled);
+    let node = after(stream, records_max, terms);
     let mut all = tasks::tasks(node.store()).unwrap();
     all.sort_by_key(|view| view.task.window);
     let schema = Schema::new(&params::schema_params(&all[0].task)).unwrap();
@@ -114,7 +126,7 @@ fn released(stream: &[Option<Said>], records_max: u32, terms: impl Into<Terms>) 
             schema.add_prediction(table, &view, view.answer, sums);
         };
         for id in &entered(&node, view.task.window) {
-            let outcome = outcome(&node, id, unlabelled);
+            let outcome = outcome(&node, id, terms);
             schema.add(0, &outcome, &mut sums).unwrap();
             if let Some(class) = outcome.details.unwrap().class {
                 predict(LabelTable::Labelled, id, &mut sums);
@@ -130,20 +142,22 @@ fn released(stream: &[Option<Said>], records_max: u32, terms: impl Into<Terms>) 
     (schema, windows)
 }
 
-fn outcome(node: &Node, id: &ServedId, unlabelled: Unlabelled) -> RecordOutcome {
+fn outcome(node: &Node, id: &ServedId, terms: Terms) -> RecordOutcome {
     let kept = served::prediction(node.store(), id).unwrap().unwrap();
     let class = kept.reported_truth().map(|truth| u16::from(truth.label == "dog"));
-    let class = class.or((unlabelled == Unlabelled::AreDogs).then_some(1));
+    let class = class.or((terms.unlabelled == Unlabelled::AreDogs).then_some(1));
     let view = class.and_then(|class| ViewOutcome::of_logits(&kept.probabilities, Some(class), None));
     // The request's random score stands for its inputs.
     let is_missing = |bit: u32| kept.probabilities[0].to_bits() >> bit & 1 == 1;
     let feature = |family: &ConditionFamily| match family {
         ConditionFamily::TrueClass(groups) => Some(Feature::Class(groups[usize::from(class?)].concat())),
+        ConditionFamily::Classes(classes) => Some(Feature::Class(classes[usize::from(class?)].clone())),
+        ConditionFamily::Column(_) => Some(Feature::Number(kept.probabilities[0].into())),
         _ => Some(Feature::Missing([20, 21, 22].map(is_missing).into())),
     };
     RecordOutcome::detailed(Details {
         class,
-        conditions: conditions().levels(feature),
+        conditions: conditions(terms.tests_columns).levels(feature),
         views: vec![vec![view]],
         ..Details::default()
     })
@@ -207,9 +221,10 @@ proptest! {
         records_max in 1u32..5,
         unlabelled in prop::sample::select(vec![Unlabelled::Counted, Unlabelled::Compared, Unlabelled::AreDogs]),
         report_step in prop::option::of(3u64..45),
+        tests_columns in any::<bool>(),
     ) {
         // A default label needs a label delay, which excludes history.
-        let terms = Terms { unlabelled, report_step: report_step.filter(|_| unlabelled != Unlabelled::AreDogs) };
+        let terms = Terms { unlabelled, tests_columns, report_step: report_step.filter(|_| unlabelled != Unlabelled::AreDogs) };
         let said = |&(at_s, draw, cat, truth): &(u64, u64, f32, Option<bool>)| Some(Said { at_s: at_s.max(1), draw, cat, truth });
         let mut stream: Vec<Option<Said>> = stream.iter().map(said).collect();
         stream.sort_by_key(|said| said.map(|said| said.at_s));

@@ -35,6 +35,7 @@ fn topic(topics: &Topics, vector: Vec<f32>) -> String {
     let name = family.level_names().swap_remove(level);
     Conditions {
         families: vec![family],
+        ..Conditions::default()
     }
     .check()
     .unwrap();
