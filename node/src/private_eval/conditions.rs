@@ -31,7 +31,7 @@ mod micros {
     /// Finding and reading one column.
     pub(super) const COLUMN: u64 = 3;
     /// The same, and matching its value with the column's levels.
-    pub(super) const VALUE: u64 = 8;
+    pub(super) const VALUE: u64 = 20;
     /// Comparing a label that is spelled differently with one class.
     pub(super) const CLASS: u64 = 3;
 }
