@@ -109,10 +109,12 @@ pub struct Row<'r> {
     pub predictions: &'r [RowPrediction],
     /// By repetition and model, in the classes of the plan; empty without a plan.
     pub observations: &'r [Observation],
-    /// Its levels in each family of the conditions; may be empty if the true class is the only one.
+    /// Its levels in each of [`ConditionPlan::families`].
     pub levels: &'r [LevelSet],
     /// The numbers to which [`ConditionPlan::columns`] refer.
     pub numbers: &'r [f64],
+    /// The cells to which they refer. A missing value is empty.
+    pub cells: &'r [&'r str],
 }
 
 /// What a result states besides the analysis of its rows. The fields are those of [`Evaluated`].
@@ -180,7 +182,6 @@ pub struct Analysis {
     sites: Option<SiteTallies>,
     conditions: Option<ByCondition>,
     check: Option<LabelCheck>,
-    person: Option<PersonId>,
     /// Whether the current record has no row of the file yet. Findings and the label check take one row of each record.
     starts_record: bool,
 }
@@ -195,7 +196,7 @@ impl Analysis {
         let is_weighted = sample.weight_column.is_some();
         let plan = scope.plan.as_ref();
         let sites = (sample.site_column.as_deref()).map(|column| SiteTallies::new(plan, column));
-        let conditions = scope.conditions.take().filter(|_| !is_weighted);
+        let conditions = scope.conditions.take();
         let scores = MeanScores::new(&scope, is_weighted);
         let is_comparable = match plan {
             Some(plan) => matches!(plan.setting.kind, Kind::Class | Kind::Value),
@@ -207,10 +208,9 @@ impl Analysis {
             scores,
             metrics: plan.map(|plan| Metrics::new(plan.clone(), &scope.slices)),
             sites: sites.transpose()?,
-            conditions: conditions.map(|plan| ByCondition::new(plan, &scope.classes, models)),
+            conditions: conditions.map(|plan| ByCondition::new(plan, &scope)),
             check: (is_comparable && matches!(scope.labels, Labels::Partial | Labels::Confined(_)))
                 .then(|| LabelCheck::new(models)),
-            person: None,
             starts_record: false,
             scope,
             sample,
@@ -245,7 +245,7 @@ impl Analysis {
     /// # Errors
     /// `invalid` for too many sites.
     pub fn begin(&mut self, record: RecordInfo<'_>) -> Result<(), CommandError> {
-        self.person = record.person;
+        self.conditions.iter_mut().for_each(|own| own.begin(record));
         self.starts_record = true;
         self.scores.begin(record);
         self.metrics.iter_mut().for_each(|metrics| metrics.begin(record));
@@ -268,7 +268,7 @@ impl Analysis {
             return;
         }
         if let Some(conditions) = &mut self.conditions {
-            conditions.add(self.person, row);
+            conditions.add(row);
         }
         if let Some(check) = &mut self.check {
             check.add(Some(row.label), row.predictions);

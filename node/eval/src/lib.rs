@@ -11,6 +11,7 @@ mod findings;
 mod label_check;
 mod label_margins;
 mod metrics;
+mod persons;
 mod plan;
 mod samples;
 mod scores;
@@ -19,7 +20,9 @@ pub mod sites;
 pub use analysis::{
     Analysed, Analysis, Label, Labels, ModelInfo, RecordInfo, Row, RowPrediction, RunInfo, Scope, Slice,
 };
-pub use findings::{ConditionPlan, RangeColumn, named_findings};
+pub use findings::{
+    ColumnSource, ConditionPlan, TestedColumn, conditions_tested, error_cap, named_findings, named_score,
+};
 pub use label_margins::LabelMargins;
 pub use plan::{Capability, MetricPlan, Targets, ranking_metric};
 pub use samples::{Answer, Probabilities, Samples, Scored, WorstRecord};

@@ -16,6 +16,8 @@ pub struct Samples {
     pub metric: String,
     /// Names of conditions that some records fulfil.
     pub slices: Vec<String>,
+    /// The names of [`Scored::cells`]; `None` for a column that turned out not to describe the records.
+    pub columns: Vec<Option<String>>,
     pub records: Vec<Scored>,
     /// The records without a ground truth, for the label check. Their scores mean nothing.
     pub unlabelled: Vec<Scored>,
@@ -50,6 +52,8 @@ pub struct Scored {
     pub site: Option<Box<str>>,
     /// What the models read, where it is known.
     pub text: Option<Box<str>>,
+    /// Its cells in the other columns of a table of scores, each ended by a line break.
+    pub cells: Box<str>,
     /// The right answer, where there is one.
     pub truth: Option<Box<str>>,
     /// The slice of this row, if a record has several rows.

@@ -146,9 +146,36 @@ fn errors_that_depend_on_no_condition_give_no_finding() -> Result<()> {
     let printed = String::from_utf8(evaluate(home.path(), "")?.stdout)?;
     assert!(
         printed.contains("has no significant weakness under")
-            && printed.contains("points on a tenth of the records would probably have been found"),
+            && printed.contains("covers a tenth of the records would probably have been found"),
         "{printed}"
     );
+    Ok(())
+}
+
+#[test]
+fn a_table_of_scores_is_searched_by_the_columns_that_describe_its_records() -> Result<()> {
+    let home = tempfile::tempdir()?;
+    let row = |at: usize| {
+        let (region, period) = if at < 100 { ("south", 2) } else { ("north", 20) };
+        let is_wrong = at.is_multiple_of(period);
+        let result = if is_wrong { "0,900,bad" } else { "1,200,good" };
+        format!("{at},{region},{},{result}\n", 1 + at % 3)
+    };
+    let rows = String::from_iter((0..400).map(row));
+    fs::write(
+        home.path().join("scores.csv"),
+        format!("id,region,weight,correct,latency,status\n{rows}"),
+    )?;
+    for options in ["", "--weight weight"] {
+        let arguments = format!("evaluate --scores scores.csv --json {options}");
+        let done = fieldmark(home.path())?
+            .args(arguments.split_whitespace())
+            .output()?;
+        ensure!(done.status.success(), "{done:?}");
+        let model = &serde_json::from_slice::<Value>(&done.stdout)?["models"][0];
+        assert_eq!(model["tested"]["families"], json!(["column region"]));
+        assert_eq!(model["findings"][0]["condition"], "rows with 'region' = 'south'");
+    }
     Ok(())
 }
 

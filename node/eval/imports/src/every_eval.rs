@@ -203,6 +203,7 @@ impl Sample<'_> {
             person: None,
             weight: None,
             site: None,
+            cells: Box::default(),
             print: Some(print(&*self.input.raw.0)),
             text: kept(&self.input.raw.0),
             truth: kept(&truth.join(" or ")),

@@ -20,7 +20,10 @@ pub(crate) fn join(mut runs: Vec<Run>) -> Result<Samples, ScoresError> {
     let tasks: BTreeSet<&str> = runs.iter().map(|run| run.task.as_str()).collect();
     let several_tasks = tasks.len() > 1;
     let names: BTreeSet<&str> = runs.iter().map(|run| run.model.as_str()).collect();
+    let columns = runs.iter().map(|run| &run.columns).max_by_key(|own| own.len());
+    let columns = columns.cloned().unwrap_or_default();
     let mut joined = Joined {
+        columns: columns.iter().cloned().map(Some).collect(),
         models_max: names.len(),
         ..Joined::default()
     };
@@ -29,6 +32,11 @@ pub(crate) fn join(mut runs: Vec<Run>) -> Result<Samples, ScoresError> {
     let about: Vec<About> = runs.iter().map(About::of).collect();
     for mut run in runs {
         sample.merge(take(&mut run.sample));
+        if run.columns != columns {
+            run.answers
+                .iter_mut()
+                .for_each(|found| found.cells = Box::default());
+        }
         if run.failed > 0 {
             sample.notes.push(format!(
                 "{} of {} responses from {} are missing because of errors and count as incorrect.",
@@ -42,10 +50,15 @@ pub(crate) fn join(mut runs: Vec<Run>) -> Result<Samples, ScoresError> {
     }
     let unlabelled = unlabelled.without(&joined);
     sample.unlabelled = sample.unlabelled.max(unlabelled.len() as u64);
+    let mut columns = take(&mut joined.columns);
     let (models, records) = joined.common(&about, &mut sample.notes)?;
+    if records.iter().any(|record| record.cells.is_empty()) {
+        columns.clear();
+    }
     Ok(Samples {
         models,
         metric,
+        columns,
         records,
         unlabelled,
         sample,
@@ -159,6 +172,8 @@ struct Joined {
     models: Vec<String>,
     /// How many there will be.
     models_max: usize,
+    /// See [`Samples::columns`].
+    columns: Vec<Option<String>>,
     records: Vec<Scored>,
     /// What tells that an id means the same record, and the file that says so.
     prints: Vec<Option<(u64, usize)>>,
@@ -266,6 +281,14 @@ impl Joined {
         record.person = record.person.or(found.person);
         record.weight = record.weight.or(found.weight);
         record.site = record.site.take().or(found.site);
+        // A column that differs between the rows of a record describes a response.
+        let cells = record.cells.lines().zip(found.cells.lines());
+        for (column, (known, own)) in self.columns.iter_mut().zip(cells) {
+            column.take_if(|_| known != own);
+        }
+        if record.cells.is_empty() {
+            record.cells = found.cells;
+        }
         if let Some(answers) = record.answers.get_mut(model) {
             // Most records have one answer: room for more would be most of the memory.
             answers.reserve_exact(1);

@@ -124,6 +124,7 @@ impl Reading<'_> {
             person: None,
             weight: None,
             site: None,
+            cells: Box::default(),
             print: (!line.hash.is_empty()).then(|| print(&*line.hash)),
             text: self.texts.then(|| kept(&line.asked.text())).flatten(),
             truth: self.texts.then(|| kept(&read.truth)).flatten(),

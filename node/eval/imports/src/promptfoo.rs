@@ -435,6 +435,7 @@ impl Tested<'_> {
             person: None,
             weight: None,
             site: None,
+            cells: Box::default(),
             print: Some(record.print),
             text: kept(&self.text()),
             truth: self.truth().and_then(kept),

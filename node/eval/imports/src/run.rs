@@ -31,6 +31,8 @@ pub(crate) struct Run {
     pub(crate) unlabelled: Vec<Found>,
     /// The description of its file's rows, without the notes.
     pub(crate) sample: Sample,
+    /// The names of [`Found::cells`].
+    pub(crate) columns: Vec<String>,
 }
 
 /// One answer and what it is about. Several answers to a record have the same id.
@@ -54,6 +56,8 @@ pub(crate) struct Found {
     pub(crate) weight: Option<f64>,
     /// From the column that `--site` names.
     pub(crate) site: Option<Box<str>>,
+    /// See `Scored::cells`.
+    pub(crate) cells: Box<str>,
 }
 
 /// One of several rows of a record.

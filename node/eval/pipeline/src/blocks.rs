@@ -98,7 +98,7 @@ impl Blocks {
         }
         let filler = Filler {
             matrices,
-            ranged_width: scoring.ranged_width,
+            ranged_width: scoring.conditions.width,
             chunk_rows: CHUNK_BYTES.div_ceil(row_bytes.max(1)).min(CHUNK),
             selection: scoring.run.selection.clone(),
             secret: scoring.run.secret,
@@ -232,7 +232,7 @@ impl Block {
                 .iter()
                 .map(|model| vec![None; model.fit.decoder.classes().len()]),
         );
-        let mut ranged = self.ranged.chunks(scoring.ranged_width.max(1));
+        let mut ranged = self.ranged.chunks(scoring.conditions.width.max(1));
         for (at, (class, person)) in self.classes.iter().zip(&self.persons).enumerate() {
             let mut label = Label::Class(*class);
             let outcomes = self.outcomes.iter().filter_map(|outcomes| outcomes.get(at));

@@ -274,6 +274,7 @@ fn plan(
         .iter()
         .for_each(|server| server.describe(&mut info, &mut sample));
     Ok(Run {
+        facts: models.table_facts(),
         sample,
         info,
         labels: request.labels.clone(),

@@ -1,21 +1,47 @@
-//! The conditions that `evaluate` tests on a dataset: those of a leaderboard, and the ranges of numeric columns.
+//! The conditions that `evaluate` tests, and where its rows have them: those of a leaderboard, and every input column.
 
-use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use fieldmark_eval::{ConditionPlan, RangeColumn};
-use fieldmark_node_data::{DataKind, DatasetFile, TargetKind, alike};
+use fieldmark_eval::{ColumnSource, ConditionPlan, Samples, TestedColumn};
+use fieldmark_node_data::{DataKind, DatasetFile, TargetKind, as_written, cell_number, plain_name};
+use fieldmark_package::inspect::TableFacts;
 use fieldmark_prediction::conditions::topics::{IMAGE_FEATURES, TEXT_FEATURES};
 use fieldmark_prediction::conditions::{DatasetConditions, inputs_of};
 use fieldmark_prediction::{DatasetSchema, Decoder, Signature};
-use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions, ContractColumn, Topics};
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, ConditionInputs, Conditions, Topics};
 use fieldmark_results::CommandError;
 
 use crate::packaged::Run;
 
-/// This many columns that a model does not name are taken for pixels or an embedding.
-const VECTOR_COLUMNS_MIN: usize = 64;
+/// Most texts of result files whose language is detected, which takes far longer than reading them.
+const DETECTED_TEXTS_MAX: usize = 20_000;
 
-/// `None` if the records have weights, or no score from 0 to 1. `decoder` is that of the first model.
+/// What the findings read of a dataset's records.
+#[derive(Default)]
+pub(crate) struct RecordReader {
+    /// The levels of texts, images and recordings.
+    pub(crate) levels: Option<DatasetConditions>,
+    /// How many of the first features.
+    pub(crate) width: usize,
+    /// The attributes that are a row's cells.
+    pub(crate) attributes: Vec<ColumnLevels>,
+}
+
+impl RecordReader {
+    pub(crate) fn cells<'r>(&self, attributes: &'r BTreeMap<String, String>) -> Vec<&'r str> {
+        let cell = |column: &ColumnLevels| {
+            let parsed = attributes.get(&column.name).map_or("", String::as_str);
+            // A model's category may be spelled like a missing value, as `NA` is.
+            match as_written(attributes, &column.name, parsed) {
+                written if written != parsed && column.categories.iter().any(|own| own == written) => written,
+                _ => parsed,
+            }
+        };
+        self.attributes.iter().map(cell).collect()
+    }
+}
+
+/// `None` if the records have no score. `decoder` is that of the first model.
 ///
 /// # Errors
 /// `usage` for topics that cannot be applied.
@@ -24,10 +50,9 @@ pub(crate) fn plan(
     decoder: &Decoder,
     file: &DatasetFile,
     run: &Run,
-) -> Result<Option<ConditionPlan>, CommandError> {
-    let is_scored = run.weight.is_none() && !matches!(decoder, Decoder::Value(_) | Decoder::Vector(_));
-    let Some(first) = models.first().filter(|_| is_scored) else {
-        let message = "--topics does not apply to regression, embeddings or weighted records; remove it";
+) -> Result<Option<(ConditionPlan, RecordReader)>, CommandError> {
+    let Some(&first) = models.first().filter(|_| !matches!(decoder, Decoder::Vector(_))) else {
+        let message = "--topics does not apply to embeddings; remove it";
         return (run.topics.as_ref()).map_or(Ok(None), |_| Err(CommandError::usage(message)));
     };
     let labels = match (file.summary().target, decoder) {
@@ -38,33 +63,67 @@ pub(crate) fn plan(
     run.topics
         .iter()
         .try_for_each(|topics| check_topics(topics, &inputs))?;
-    let columns = match inputs {
-        ConditionInputs::Table(_) => columns(&file.summary().columns, models.iter().copied()),
-        _ => Vec::new(),
-    };
     let kind = decoder.structured().and_then(|model| model.kind().structured());
-    let mut conditions = Conditions::for_inputs(inputs, labels);
+    let mut plan = ConditionPlan::of_classes(
+        labels,
+        kind.map_or(decoder.score_name(), |info| info.record_score),
+    );
+    let schema = DatasetSchema::of(file);
+    if matches!(inputs, ConditionInputs::Table(_)) {
+        let reader = add_columns(&mut plan, &schema, models, &run.facts);
+        return Ok(Some((plan, reader)));
+    }
+    let mut conditions = Conditions::for_model(inputs, &[], &[]);
     conditions
         .families
         .extend(run.topics.clone().map(ConditionFamily::Topics));
-    Ok(Some(ConditionPlan {
-        conditions,
-        columns,
-        score: kind
-            .map_or(decoder.score_name(), |info| info.record_score)
-            .to_owned(),
-    }))
+    let reader = RecordReader {
+        levels: Some(DatasetConditions::new(&conditions, &schema, Some(first))),
+        ..RecordReader::default()
+    };
+    plan.families = conditions.families;
+    Ok(Some((plan, reader)))
 }
 
-/// Reads the levels of records; `None` if the true class is the only family, as for most tables.
-pub(crate) fn reader(
-    conditions: &Conditions,
-    file: &DatasetFile,
-    model: Option<&Signature>,
-) -> Option<DatasetConditions> {
-    let is_class = |family: &ConditionFamily| matches!(family, ConditionFamily::TrueClass(_));
-    (!conditions.families.iter().all(is_class))
-        .then(|| DatasetConditions::new(conditions, &DatasetSchema::of(file), model))
+/// The length and language of stored records' texts, if they have any.
+pub(crate) fn of_texts(samples: &Samples, is_prompted: bool) -> Conditions {
+    if samples.records.iter().all(|record| record.text.is_none()) {
+        return Conditions::default();
+    }
+    let mut conditions = Conditions::for_model(ConditionInputs::Text, &[], &[]);
+    if !is_prompted && samples.records.len() > DETECTED_TEXTS_MAX {
+        conditions
+            .families
+            .retain(|family| family.undetected_level().is_none());
+    }
+    conditions
+}
+
+/// The other columns of a table of scores.
+pub(crate) fn stored_columns(samples: &Samples) -> Vec<TestedColumn> {
+    let mut sources = Vec::from_iter((0..samples.columns.len()).map(ColumnSource::NumericCell));
+    for record in &samples.records {
+        for (source, cell) in sources.iter_mut().zip(record.cells.lines()) {
+            if let ColumnSource::NumericCell(at) = *source
+                && !cell.is_empty()
+                && cell.parse::<f64>().is_err()
+            {
+                *source = ColumnSource::Category(at);
+            }
+        }
+    }
+    let column = |(name, source): (&Option<String>, ColumnSource)| {
+        let levels = ColumnLevels {
+            name: name.clone()?,
+            ..ColumnLevels::default()
+        };
+        Some(TestedColumn {
+            levels,
+            values: Vec::new(),
+            source,
+        })
+    };
+    samples.columns.iter().zip(sources).filter_map(column).collect()
 }
 
 /// The note on a file whose missing values were replaced by a number, so that they belong to no condition.
@@ -75,43 +134,95 @@ pub(crate) fn filled_note(file: &DatasetFile) -> Option<String> {
     is_filled.then(|| note.to_owned())
 }
 
-/// Those of a dataset's `numeric` columns that any of the models takes. One that names none takes all.
-fn columns<'m>(numeric: &[String], models: impl Iterator<Item = &'m Signature>) -> Vec<RangeColumn> {
-    let mut is_taken = vec![false; numeric.len()];
-    for model in models {
-        let mut names = model.columns();
-        names.extend(model.inputs.iter().map(|input| input.name.clone()));
-        let is_named = |name: &String| names.iter().any(|own| alike(own, name));
-        let takes_all = numeric.len() < VECTOR_COLUMNS_MIN && !numeric.iter().any(is_named);
-        for (is_taken, name) in is_taken.iter_mut().zip(numeric) {
-            *is_taken = *is_taken || takes_all || is_named(name);
+/// Adds the columns that any of the models takes, with the rank and levels that the first such model gives them. A model that names
+/// none takes all numbers.
+fn add_columns(
+    plan: &mut ConditionPlan,
+    schema: &DatasetSchema,
+    models: &[&Signature],
+    facts: &[TableFacts],
+) -> RecordReader {
+    let names = Vec::from_iter(schema.columns.iter().chain(&schema.words));
+    let spelling = |name: &str| String::from_iter(plain_name(name));
+    let exact = BTreeMap::from_iter(names.iter().copied().zip(0_usize..));
+    let similar = BTreeMap::from_iter(names.iter().map(|name| spelling(name)).zip(0_usize..));
+    let place = |name: &String| exact.get(name).or_else(|| similar.get(&spelling(name))).copied();
+    let is_vector = schema.image.is_some() || schema.columns.len() > ConditionPlan::COLUMNS_MAX;
+    let unknown = ColumnLevels::default();
+    let mut taken: Vec<(usize, &ColumnLevels)> = Vec::new();
+    for own in facts {
+        for levels in own.columns.iter().chain(&own.positional) {
+            let at = match own.positional.is_empty() {
+                true => place(&levels.name),
+                false => {
+                    (levels.name.parse::<usize>().ok()).filter(|at| !is_vector && *at < schema.columns.len())
+                }
+            };
+            // The data's deciles are better than orders of magnitude.
+            let stated = Some(levels).filter(|_| at.is_some() && !own.guessed.contains(&levels.name));
+            taken.extend(at.map(|at| (at, stated.unwrap_or(&unknown))));
         }
     }
-    let taken = numeric.iter().enumerate().zip(is_taken);
-    let taken = taken.filter_map(|(column, is_taken)| is_taken.then_some(column));
-    let column = |(index, name): (usize, &String)| RangeColumn {
-        name: name.clone(),
-        index,
-    };
-    taken.map(column).collect()
+    for model in models {
+        let named = model
+            .inputs
+            .iter()
+            .flat_map(|input| input.columns.iter().chain([&input.name]));
+        let mut places = Vec::from_iter(named.filter_map(place));
+        match (places.is_empty(), is_vector) {
+            // Pixels and the dimensions of an embedding mean nothing on their own.
+            (true, true) => plan.untested.clone_from(&schema.columns),
+            (true, false) => places.extend(0..schema.columns.len()),
+            (false, _) => {}
+        }
+        taken.extend(places.into_iter().map(|at| (at, &unknown)));
+    }
+    let mut reader = RecordReader::default();
+    let mut unused = Vec::from_iter(names.into_iter().map(Some));
+    for (at, levels) in taken {
+        let Some(name) = unused.get_mut(at).and_then(Option::take) else {
+            continue;
+        };
+        let levels = ColumnLevels {
+            name: name.clone(),
+            ..levels.clone()
+        };
+        let source = if at < schema.columns.len() {
+            reader.width = reader.width.max(at + 1);
+            ColumnSource::Number(at)
+        } else {
+            reader.attributes.push(levels.clone());
+            match levels.edges_micro.is_empty() {
+                true => ColumnSource::Category(reader.attributes.len() - 1),
+                false => ColumnSource::NumericCell(reader.attributes.len() - 1),
+            }
+        };
+        let values = levels.categories.iter().map(|own| number(own)).collect();
+        plan.columns.push(TestedColumn {
+            levels,
+            values,
+            source,
+        });
+    }
+    reader
 }
 
-/// What the model gets of the records. Of a table, only the columns with missing values need a level, the emptiest first.
+/// The number that a reader makes of a category.
+fn number(category: &str) -> Option<f64> {
+    match category.to_lowercase().as_str() {
+        "yes" | "true" => Some(1.0),
+        "no" | "false" => Some(0.0),
+        other => cell_number(other),
+    }
+}
+
+/// What the model gets of the records.
 fn inputs(file: &DatasetFile, model: &Signature) -> ConditionInputs {
     match file.summary().kind {
         DataKind::Pictures => ConditionInputs::Image,
         DataKind::Audio => ConditionInputs::Audio,
         DataKind::Texts | DataKind::Queries => ConditionInputs::Text,
-        DataKind::Table => inputs_of(model).unwrap_or_else(|| {
-            let columns = file.profile().features.iter().chain(&file.profile().attributes);
-            let mut incomplete = Vec::from_iter(columns.filter(|column| column.missing > 0));
-            incomplete.sort_by_key(|column| Reverse(column.missing));
-            let incomplete = incomplete.into_iter().map(|column| ContractColumn {
-                name: column.name.clone(),
-                ..ContractColumn::default()
-            });
-            ConditionInputs::Table(incomplete.collect())
-        }),
+        DataKind::Table => inputs_of(model).unwrap_or(ConditionInputs::Table(Vec::new())),
     }
 }
 
@@ -133,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_columns_of_every_model_get_ranges() {
+    fn the_columns_of_every_model_are_tested() {
         let model = |column: &str| {
             let manifest = format!(
                 "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n[[input]]\nname = '{column}'\n\
@@ -141,10 +252,31 @@ mod tests {
             );
             Signature::of(&Manifest::parse(&manifest).unwrap())
         };
-        let found = columns(
-            &["x", "y", "z"].map(String::from),
-            [model("z"), model("x")].iter(),
+        let schema = DatasetSchema {
+            kind: DataKind::Table,
+            columns: ["x", "y", "z"].map(String::from).into(),
+            words: ["unused", "Region"].map(String::from).into(),
+            prose: None,
+            pair: None,
+            image: None,
+            range: None,
+        };
+        let mut plan = ConditionPlan::default();
+        let reader = add_columns(
+            &mut plan,
+            &schema,
+            &["z", "region", "x", "z"].map(model).each_ref(),
+            &[],
         );
-        assert_eq!(Vec::from_iter(found.iter().map(|column| column.index)), [0, 2]);
+        assert_eq!(
+            Vec::from_iter(plan.columns.iter().map(|column| column.source)),
+            [
+                ColumnSource::Number(2),
+                ColumnSource::Category(0),
+                ColumnSource::Number(0)
+            ]
+        );
+        assert_eq!(reader.width, 3);
+        assert_eq!(reader.attributes[0].name, "Region");
     }
 }

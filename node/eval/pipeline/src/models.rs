@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fieldmark_fl::drift::Reference;
+use fieldmark_package::inspect::TableFacts;
 use fieldmark_package::starter::{self, Start};
 use fieldmark_package::{Package, RunnerBuilder, Source};
 use fieldmark_prediction::Signature;
@@ -49,6 +50,7 @@ struct Found {
     release: Release,
     signature: Arc<Signature>,
     reference: Option<Reference>,
+    facts: TableFacts,
 }
 
 impl Models {
@@ -103,6 +105,7 @@ impl Models {
                 release,
                 signature,
                 reference: package.reference()?,
+                facts: package.table_facts(),
             });
         }
         Ok(Self {
@@ -189,6 +192,10 @@ impl Models {
             all.insert(server.at, &server.signature);
         }
         all
+    }
+
+    pub(crate) fn table_facts(&self) -> Vec<TableFacts> {
+        self.found.iter().map(|found| found.facts.clone()).collect()
     }
 
     /// The releases that they are or would become.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fieldmark_eval::{LabelMargins, RunInfo, Scored, WorstRecord};
 use fieldmark_fl::drift::Reference;
 use fieldmark_node_data::{DataKind, DatasetFile, Summary, open_with};
+use fieldmark_package::inspect::TableFacts;
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Topics;
@@ -56,6 +57,8 @@ pub struct Run {
     pub weight: Option<WeightColumn>,
     /// The topics, which are conditions besides the default ones.
     pub topics: Option<Topics>,
+    /// What the models reveal about their columns, from which conditions get their levels.
+    pub facts: Vec<TableFacts>,
     /// The records.
     pub selection: Selection,
     /// The host's cache, and whether checkpoints and embeddings of earlier runs are used.

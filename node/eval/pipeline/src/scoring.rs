@@ -8,12 +8,11 @@ use fieldmark_fl::interval::{Agreement, view_correlation};
 use fieldmark_fl::registry::Observation;
 use fieldmark_fl::selection::probability_bin;
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Summary, TargetKind, View};
-use fieldmark_prediction::conditions::DatasetConditions;
 use fieldmark_prediction::{Prediction, Record};
 use fieldmark_results::{CommandError, Evaluated};
 
 use crate::details::Details;
-use crate::findings;
+use crate::findings::{self, RecordReader};
 use crate::host::invalid;
 use crate::observer::Observer;
 use crate::packaged::{Entrant, Run, Sink};
@@ -29,12 +28,10 @@ pub(crate) struct Scoring<'s> {
     pub(crate) candidates: &'s [Candidate],
     pub(crate) run: &'s Run,
     pub(crate) observer: Option<&'s Observer>,
-    /// How many of a row's first features the findings read.
-    pub(crate) ranged_width: usize,
+    pub(crate) conditions: RecordReader,
     summary: Summary,
     label: Option<String>,
     details: Option<Details<'s>>,
-    conditions: Option<DatasetConditions>,
     /// The number of the last record, if records have no ids.
     number: Option<usize>,
     /// By model; empty unless the correlation between views is reported.
@@ -62,12 +59,7 @@ impl<'s> Scoring<'s> {
         let plan = candidates
             .first()
             .map(|first| findings::plan(&models, &first.fit.decoder, file, run));
-        let plan = plan.transpose()?.flatten();
-        let conditions = plan
-            .as_ref()
-            .and_then(|plan| findings::reader(&plan.conditions, file, models.first().copied()));
-        let last_ranged = plan.as_ref().and_then(|plan| plan.columns.last());
-        let ranged_width = last_ranged.map_or(0, |column| column.index + 1);
+        let (plan, conditions) = plan.transpose()?.flatten().unzip();
         let mut sample = run.describe(file, &models);
         sample
             .notes
@@ -116,16 +108,16 @@ impl<'s> Scoring<'s> {
             candidates,
             run,
             observer,
-            ranged_width,
             summary,
             details,
-            conditions,
+            conditions: conditions.unwrap_or_default(),
         })
     }
 
     /// Whether it reads more of a record than its features, label and person.
     pub(crate) fn needs_records(&self) -> bool {
-        self.conditions.is_some()
+        self.conditions.levels.is_some()
+            || !self.conditions.attributes.is_empty()
             || self.run.site.is_some()
             || self.run.weight.is_some()
             || self.analysis.checks_labels()
@@ -169,7 +161,7 @@ impl<'s> Scoring<'s> {
             let is_generated = !self.summary.file_slices.contains(name);
             let view = source.views.get(name.as_str()).filter(|_| !is_generated);
             let words = &source.attributes;
-            let levels = (self.conditions.as_ref().zip(view))
+            let levels = (self.conditions.levels.as_ref().zip(view))
                 .map(|(reader, view)| reader.levels(Record { view, words }));
             self.analysis.add(&Row {
                 label: label.unwrap_or_default(),
@@ -180,6 +172,7 @@ impl<'s> Scoring<'s> {
                 observations: &self.observations,
                 levels: levels.as_deref().unwrap_or_default(),
                 numbers: view.and_then(View::numbers).unwrap_or_default(),
+                cells: &self.conditions.cells(words),
             });
             let correct = self.correct.iter_mut().skip(slice).step_by(slices);
             correct

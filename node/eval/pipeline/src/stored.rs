@@ -8,10 +8,14 @@ use fieldmark_eval::{
 };
 use fieldmark_fl::registry::Kind;
 use fieldmark_fl::selection::probability_bin;
+use fieldmark_node_data::View;
+use fieldmark_prediction::conditions::RequestConditions;
+use fieldmark_protocol::task::{Conditions, LEVELS_MAX};
 use fieldmark_results::{Answering, CommandError, Evaluated, MetricOptions};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
 use rustc_hash::FxHashMap;
 
+use crate::findings;
 use crate::samples::{CLASSES_MAX, SampleObserver, find, values};
 
 #[cfg(test)]
@@ -29,7 +33,10 @@ pub(crate) fn analyse(
     if let Some(observer) = observer.as_ref().filter(|_| options.threshold.is_some()) {
         observer.apply_threshold(samples);
     }
-    let scope = scope(samples, observer.as_ref().map(|own| own.plan.clone()), labels);
+    let texts = findings::of_texts(samples, info.task.is_some());
+    let reader = RequestConditions::new(&texts, None);
+    let plan = observer.as_ref().map(|own| own.plan.clone());
+    let scope = scope(samples, plan, labels, texts);
     let mut coder = Coder {
         is_regression: samples.metric == ABSOLUTE_ERROR.name,
         classes: scope.classes.clone(),
@@ -47,11 +54,8 @@ pub(crate) fn analyse(
         scores.clear();
         scores.extend((0..samples.models.len()).map(|model| f64::from(record.score(model))));
         slices.clear();
-        slices.extend(
-            (0..)
-                .zip(&record.slices)
-                .filter_map(|(at, is_in)| is_in.then_some(at)),
-        );
+        let flags = record.slices.iter().enumerate();
+        slices.extend(flags.filter_map(|(at, is_in)| is_in.then_some(at)));
         observations.clear();
         for repetition in 0..record.answers.iter().map(Vec::len).max().unwrap_or(0) {
             observations.extend(record.answers.iter().enumerate().filter_map(|(model, answers)| {
@@ -64,13 +68,8 @@ pub(crate) fn analyse(
                 )
             }));
         }
-        let label = record
-            .truth
-            .as_deref()
-            .and_then(|truth| match coder.is_regression {
-                true => truth.parse().ok().map(Label::Value),
-                false => analysis.class(truth).map(Label::Class),
-            });
+        let label = coder.label(record, &mut analysis);
+        let text = record.text.as_deref().map(|text| View::Text(text.into()));
         let predictions = coder.predictions(record, &mut analysis);
         analysis.add(&Row {
             label: label.unwrap_or_default(),
@@ -78,6 +77,8 @@ pub(crate) fn analyse(
             scores: &scores,
             predictions,
             observations: &observations,
+            levels: &text.map(|text| reader.levels_of_view(&text)).unwrap_or_default(),
+            cells: &Vec::from_iter(record.cells.lines()),
             ..Row::default()
         });
     }
@@ -99,7 +100,12 @@ pub(crate) fn model_infos(samples: &Samples) -> Vec<ModelInfo> {
     (0..samples.models.len()).map(info).collect()
 }
 
-fn scope(samples: &Samples, plan: Option<MetricPlan>, labels: Option<LabelMargins>) -> Scope {
+fn scope(
+    samples: &Samples,
+    plan: Option<MetricPlan>,
+    labels: Option<LabelMargins>,
+    texts: Conditions,
+) -> Scope {
     let slice = |(at, name): (usize, &String)| Slice {
         name: Some(name.clone()),
         is_whole: samples
@@ -109,12 +115,16 @@ fn scope(samples: &Samples, plan: Option<MetricPlan>, labels: Option<LabelMargin
     };
     let kind = plan.as_ref().map(|plan| plan.setting.kind);
     let classes = classes(samples, kind).unwrap_or_default();
-    let has_findings = samples.metric == ACCURACY.name && kind != Some(Kind::Labels);
+    let has_classes = samples.metric == ACCURACY.name && kind != Some(Kind::Labels);
     Scope {
         score: samples.metric.clone(),
         models: samples.models.clone(),
         slices: samples.slices.iter().enumerate().map(slice).collect(),
-        conditions: has_findings.then(|| ConditionPlan::of_classes(&classes, &samples.metric)),
+        conditions: Some(ConditionPlan {
+            families: texts.families,
+            columns: findings::stored_columns(samples),
+            ..ConditionPlan::of_classes(if has_classes { &classes } else { &[] }, &samples.metric)
+        }),
         classes,
         plan,
         labels: match labels {
@@ -129,9 +139,11 @@ fn scope(samples: &Samples, plan: Option<MetricPlan>, labels: Option<LabelMargin
 fn classes(samples: &Samples, kind: Option<Kind>) -> Option<Vec<String>> {
     let mut classes = BTreeSet::new();
     for record in samples.records.iter().filter(|_| kind != Some(Kind::Value)) {
-        classes.insert(record.truth.as_deref().filter(|_| classes.len() <= CLASSES_MAX)?);
+        classes.insert(record.truth.as_deref().filter(|_| classes.len() <= LEVELS_MAX)?);
     }
-    let are_few = (2..=CLASSES_MAX.min(samples.records.len() / 2)).contains(&classes.len());
+    // Hundreds of labels with few records each are free-form answers, such as numbers.
+    let records_min = if classes.len() <= CLASSES_MAX { 2 } else { 10 };
+    let are_few = (2..=LEVELS_MAX.min(samples.records.len() / records_min)).contains(&classes.len());
     (are_few || kind == Some(Kind::Class)).then(|| classes.into_iter().map(str::to_owned).collect())
 }
 
@@ -153,6 +165,14 @@ struct Coder<'s> {
 }
 
 impl<'s> Coder<'s> {
+    fn label(&self, record: &Scored, analysis: &mut Analysis) -> Option<Label> {
+        let truth = record.truth.as_deref()?;
+        match self.is_regression {
+            true => truth.parse().ok().map(Label::Value),
+            false => analysis.class(truth).map(Label::Class),
+        }
+    }
+
     fn predictions(&mut self, record: &'s Scored, analysis: &mut Analysis) -> &[RowPrediction] {
         self.row.clear();
         for answers in &record.answers {

@@ -40,10 +40,7 @@ impl Analysis {
     /// # Errors
     /// `invalid` if the sample has a site column, but no record has a site.
     pub fn finish(mut self, info: RunInfo) -> Result<Analysed, CommandError> {
-        let mut allowed = self.check_labels();
-        for margins in [&mut allowed.pooled, &mut allowed.within_sites] {
-            margins.scored_class = (self.scope.plan.as_ref()).and_then(|plan| plan.summary.positive.clone());
-        }
+        let allowed = self.check_labels();
         let margins = &allowed.pooled;
         let records = info.records.unwrap_or(self.scores.answers.records() as u64);
         let mean = self.scores.measure(margins);
@@ -229,6 +226,7 @@ impl Analysis {
             findings: findings.map(|own| own.findings.clone()).unwrap_or_default(),
             conditions_scored: findings.and_then(|own| own.conditions_scored),
             detectable_drop: findings.and_then(|own| own.detectable_drop),
+            tested: findings.and_then(|own| own.tested.clone()),
             answering: info.answering,
             mean_absolute_error: error(MAE.name, sums.overall.mean_absolute()),
             root_mean_squared_error: error(RMSE.name, sums.overall.root_mean_squared()),
@@ -288,7 +286,6 @@ impl Analysis {
                 self.scores.answers.records()
             ));
         }
-        notes.extend(effective.map(|_| "findings are not computed for weighted records".to_owned()));
         let mut seen = BTreeSet::new();
         notes.retain(|note| seen.insert(note.clone()));
         let conclusion = conclude(&numbers, notes, std::mem::take(&mut self.sample.warnings));

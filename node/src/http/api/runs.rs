@@ -209,6 +209,7 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
     })
     .await?;
     let (file, known) = file(&handle, &dataset, evaluate.path, evaluate.reading).await?;
+    let releases = Vec::from_iter(ids.iter().filter_map(|id| handle.runners.release(*id).ok()));
     let mut entrants = Vec::with_capacity(ids.len());
     for id in ids {
         entrants.push(Entrant {
@@ -219,6 +220,13 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
             digest: None,
         });
     }
+    let node = handle.clone();
+    let facts = super::read(&handle, move |_| {
+        Ok(Vec::from_iter(
+            releases.iter().filter_map(|own| node.runners.table_facts(own)),
+        ))
+    })
+    .await?;
     let watched = handle.evaluations.begin(evaluate.name, file.summary().records);
     let models = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
     let run = Run {
@@ -230,6 +238,7 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
             threshold: evaluate.threshold,
             ..fieldmark_results::MetricOptions::default()
         },
+        facts,
         ..Run::default()
     };
     let advance = |done| watched.advance(done);

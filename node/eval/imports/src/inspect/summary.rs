@@ -127,6 +127,7 @@ impl Summary<'_> {
                 person: None,
                 weight: None,
                 site: None,
+                cells: Box::default(),
                 print: Some(print(&*self.input.0)),
                 text: kept(&self.input.0),
                 truth: kept(&self.target.text()),

@@ -80,6 +80,13 @@ const NAMES: [(Role, &str); 11] = [
 const DETAILS: &str = "latency duration time seconds ms cost price usd tokens length len words chars count error \
     confidence probability proba prob logprob difficulty note notes comment comments reason reasoning explanation";
 
+/// Last words of the details that describe a record, and not a response.
+pub(super) const RECORD_DETAILS: &str = "level age year difficulty price";
+
+/// Words in the names of columns that may state whether a response was correct.
+pub(super) const OUTCOMES: &str = "wrong incorrect error err fail failed failure status outcome verdict residual loss ok hit miss \
+    mistake misclassified judge judgement judgment";
+
 /// Last words of the names of predictions, as in `gpt2_answer`.
 const PREDICTIONS: &str =
     "prediction predictions predicted pred response output completion generation answer label class";

@@ -1,19 +1,22 @@
 //! The rows of a table become one run for each model.
 
 use fieldmark_eval::Answer;
-use fieldmark_node_data::{VALID_WEIGHT, sample_weight};
+use fieldmark_node_data::{VALID_WEIGHT, is_gap, sample_weight};
 use fieldmark_results::Sample;
 
 use super::cell::Cell;
 use super::columns::{Column, names_of};
 use super::keys::{Keys, Model};
-use super::names::{Role, is_bare_prediction, is_generic};
+use super::names::{OUTCOMES, RECORD_DETAILS, Role, is_bare_prediction, is_generic, is_in, words};
 use super::predicted::{Predicted, is_binary};
 use super::probabilities::Distribution;
 use super::scored::Scores;
 use super::{Table, TableProblem};
 use crate::error::{ScoresError, list};
 use crate::run::{FileRuns, Found, Run, kept, person, print, site};
+
+/// With fewer rows, no condition can be tested against the rest.
+const FINDING_ROWS_MIN: usize = 40;
 
 /// What the compared columns of a table hold.
 pub(super) enum Content<'t> {
@@ -34,6 +37,28 @@ impl<'t> Content<'t> {
             Self::Scores(_) => table.targets().first().copied(),
             Self::Predictions(predicted) => Some(predicted.target.column),
         }
+    }
+
+    /// The columns that describe the records, for findings: no label, score, prediction or id, and nothing about a response.
+    fn attributes(&self, table: &'t Table) -> Vec<&'t Column> {
+        let is_attribute = |column: &&Column| {
+            let words = words(&column.name);
+            let may_be_score = matches!(self, Self::Scores(_))
+                && column.may_be_scores()
+                && column.cells.usual_magnitude() == 0;
+            let has_role = match column.role {
+                Role::Task | Role::Group => true,
+                Role::Detail => words.last().is_some_and(|last| is_in(RECORD_DETAILS, last)),
+                Role::Other => !may_be_score && !words.iter().any(|word| is_in(OUTCOMES, word)),
+                _ => false,
+            };
+            has_role && !self.columns().contains(column) && self.target(table) != Some(*column)
+        };
+        let columns = table
+            .columns
+            .iter()
+            .filter(|_| table.rows.len() >= FINDING_ROWS_MIN);
+        columns.filter(is_attribute).collect()
     }
 
     fn distributions(&self) -> &[Distribution<'t>] {
@@ -152,7 +177,7 @@ pub(super) fn of(
         });
     }
     let mut sample = sample(table, content);
-    let text = table.with(Role::Text);
+    let attributes = content.attributes(table);
     let are_predictions = matches!(content, Content::Predictions(_));
     let target = content.target(table);
     let (mut runs, mut is_used) = (Vec::new(), vec![false; table.rows.len()]);
@@ -165,6 +190,7 @@ pub(super) fn of(
                 metric: metric.to_owned(),
                 has_final_scale: column.cells.ratios > 0 || are_predictions,
                 sample: std::mem::take(&mut sample),
+                columns: names_of(&attributes),
                 ..Run::default()
             };
             for &at in &rows {
@@ -184,7 +210,7 @@ pub(super) fn of(
                 // Only the first result of a row carries what is known of its record.
                 if !*is_used {
                     found.truth = target.and_then(|target| content.truth(target.cell(row)));
-                    describe_record(table, text, row, &mut found);
+                    describe_record(table, &attributes, row, &mut found);
                     *is_used = !are_predictions || found.truth.is_some();
                     if let Some(weight) = table
                         .weight
@@ -199,11 +225,8 @@ pub(super) fn of(
                     false => run.unlabelled.push(found),
                 }
             }
-            run.failed = run
-                .answers
-                .iter()
-                .filter(|own| own.answer.error.is_some())
-                .count();
+            let failed = run.answers.iter().filter(|own| own.answer.error.is_some());
+            run.failed = failed.count();
             runs.push(run);
         }
     }
@@ -227,7 +250,12 @@ fn sample(table: &Table, content: &Content<'_>) -> Sample {
     sample
 }
 
-fn describe_record(table: &Table, text: Option<&Column>, row: &[String], found: &mut Found) {
+fn describe_record(table: &Table, attributes: &[&Column], row: &[String], found: &mut Found) {
+    let text = table.with(Role::Text);
+    let lines = attributes
+        .iter()
+        .map(|column| column.cell(row).lines().next().filter(|cell| !is_gap(cell)));
+    found.cells = String::from_iter(lines.flat_map(|line| [line.unwrap_or_default(), "\n"])).into();
     let cell = |column: Option<&Column>| Some(column?.cell(row)).filter(|cell| !cell.is_empty());
     found.person = cell(table.person.as_ref()).and_then(person);
     found.weight = cell(table.weight.as_ref()).and_then(sample_weight);
@@ -331,8 +359,16 @@ fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Ve
     };
     let ignored: Vec<&Column> = table.columns.iter().filter(is_ignored).collect();
     if !ignored.is_empty() {
+        let tested = match content
+            .attributes(table)
+            .iter()
+            .any(|column| ignored.contains(column))
+        {
+            true => " Those that describe the records are still searched for findings.",
+            false => "",
+        };
         notes.push(format!(
-            "These columns of {path} do not look like the other {kind} columns and are ignored: {}.",
+            "These columns of {path} do not look like the other {kind} columns and are ignored: {}.{tested}",
             list(&names_of(&ignored))
         ));
     }

@@ -1,0 +1,293 @@
+//! Planted weaknesses are found, and simulated data without any rarely has a finding.
+
+use fieldmark_protocol::PersonId;
+use fieldmark_results::ErrorDirection;
+
+use super::reservoir::{deciles, uniform};
+use super::*;
+use crate::RowPrediction;
+
+/// A record with the columns `a` and `b`, from 0 to 1, and `region`.
+#[derive(Clone, Copy, Default)]
+struct Case {
+    numbers: [f64; 2],
+    region: &'static str,
+    class: u16,
+    record: RecordInfo<'static>,
+    /// 1 for an incorrect class, or a regressor's prediction less its target.
+    error: f64,
+}
+
+type Random<'r> = &'r mut dyn FnMut() -> f64;
+
+fn cases(seed: u64, rows: u64, mut edit: impl FnMut(&mut Case, u64, Random<'_>)) -> Vec<Case> {
+    let mut positions = ((seed + 1) << 32)..;
+    let mut random = || uniform(positions.next().unwrap());
+    let case = |at| {
+        let mut case = Case {
+            numbers: [random(), random()],
+            region: if random() < 0.25 { "south" } else { "north" },
+            class: u16::from(random() < 0.5),
+            ..Case::default()
+        };
+        edit(&mut case, at, &mut random);
+        case
+    };
+    (0..rows).map(case).collect()
+}
+
+/// Errors have the rate 0.1, and `drop` more where `is_weak`.
+fn planted(seed: u64, rows: u64, drop: f64, is_weak: fn(&Case) -> bool) -> Vec<Case> {
+    cases(seed, rows, |case, _, random| {
+        case.error = f64::from(random() < 0.1 + drop * f64::from(is_weak(case)));
+    })
+}
+
+fn person(number: u64) -> PersonId {
+    PersonId::new(u128::from(number).to_be_bytes())
+}
+
+/// With the first so many columns. The model splits `a` at 0.5.
+fn analyse(score: &str, columns: usize, cases: &[Case]) -> ModelFindings {
+    let mut plan = ConditionPlan::of_classes(&["no".to_owned(), "yes".to_owned()], score);
+    for (name, source, edges_micro) in [
+        ("a", ColumnSource::Number(0), vec![500_000]),
+        ("b", ColumnSource::Number(1), Vec::new()),
+        ("region", ColumnSource::Category(0), Vec::new()),
+    ] {
+        let levels = ColumnLevels {
+            name: name.to_owned(),
+            edges_micro,
+            ..ColumnLevels::default()
+        };
+        plan.columns.push(TestedColumn {
+            levels,
+            values: Vec::new(),
+            source,
+        });
+    }
+    plan.columns.truncate(columns);
+    let scope = Scope {
+        score: score.to_owned(),
+        models: vec!["m".to_owned()],
+        ..Scope::default()
+    };
+    let mut found = ByCondition::new(plan, &scope);
+    for case in cases {
+        let code = case.class ^ u16::from(case.error > 0.0);
+        let (label, prediction, score) = match found.is_regression {
+            true => (
+                Label::Value(0.0),
+                RowPrediction::Value(case.error),
+                case.error.abs(),
+            ),
+            false => (
+                Label::Class(case.class),
+                RowPrediction::Class { code, bin: None },
+                1.0 - case.error,
+            ),
+        };
+        found.begin(case.record);
+        found.add(&Row {
+            label,
+            scores: &[score],
+            predictions: &[prediction],
+            numbers: &case.numbers,
+            cells: &[case.region],
+            ..Row::default()
+        });
+    }
+    found.finish(&LabelMargins::default(), &mut Vec::new()).remove(0)
+}
+
+fn findings(cases: &[Case]) -> Vec<Finding> {
+    analyse("accuracy", 3, cases).findings
+}
+
+fn conditions(findings: &[Finding]) -> Vec<&str> {
+    findings.iter().map(|own| own.condition.as_str()).collect()
+}
+
+#[test]
+fn a_category_comes_before_one_of_two_classes_and_has_a_direction() {
+    let found = findings(&planted(0, 2_000, 0.8, |case| {
+        case.region == "south" && case.class == 1
+    }));
+    assert_eq!(
+        conditions(&found),
+        ["rows with 'region' = 'south'", "true class 'yes'"]
+    );
+    assert_eq!(found[0].direction, Some(ErrorDirection::MissedPositives));
+    assert_eq!(found[0].positive.as_deref(), Some("yes"));
+}
+
+#[test]
+fn neighbouring_ranges_and_a_copied_column_are_told_once() {
+    let mut rows = planted(0, 2_000, 0.4, |case| case.numbers[0] >= 0.5);
+    let found = findings(&rows);
+    assert_eq!(conditions(&found), ["rows with 'a' 0.5 or more"]);
+    assert_eq!(found[0].direction, None);
+    rows.iter_mut()
+        .for_each(|case| case.numbers[1] = -case.numbers[0]);
+    assert_eq!(findings(&rows).len(), 1);
+}
+
+#[test]
+fn a_pair_is_found_where_no_single_condition_differs() {
+    let found = findings(&planted(0, 2_000, 0.4, |case| {
+        (case.numbers[0] < 0.5) == (case.numbers[1] < 0.5)
+    }));
+    assert_eq!(found[0].family, "column a and column b");
+    assert!(found[0].value < 0.6, "{found:?}");
+}
+
+#[test]
+fn the_end_of_a_sorted_file_is_in_the_sample() {
+    let rows = cases(0, 125_000, |case, at, _| {
+        case.numbers[0] = (at / 25_000) as f64;
+        case.error = f64::from(at >= 100_000);
+    });
+    let found = analyse("accuracy", 1, &rows).findings;
+    assert_eq!(conditions(&found), ["rows with 'a' 4 or more"]);
+    assert!(
+        (found[0].share - 0.2).abs() < 0.005 && found[0].overall == 0.8,
+        "{found:?}"
+    );
+}
+
+#[test]
+fn a_regressor_has_findings_in_its_units() {
+    let rows = cases(0, 1_000, |case, _, random| {
+        case.error = if case.region == "south" {
+            -900.0
+        } else {
+            200.0 * (random() - 0.5)
+        };
+    });
+    let found = analyse(ABSOLUTE_ERROR.name, 3, &rows).findings;
+    assert_eq!(conditions(&found), ["rows with 'region' = 'south'"]);
+    assert_eq!(
+        (found[0].value, found[0].direction),
+        (900.0, Some(ErrorDirection::TooLow))
+    );
+}
+
+#[test]
+fn an_oversampled_category_has_its_weighted_share() {
+    let mut rows = planted(0, 1_000, 0.4, |case| case.region == "south");
+    for case in &mut rows {
+        case.record.weight = Some(if case.region == "south" { 1.0 } else { 33.0 });
+    }
+    let found = findings(&rows);
+    assert_eq!(conditions(&found), ["rows with 'region' = 'south'"]);
+    assert!((found[0].share - 0.01).abs() < 0.002, "{found:?}");
+}
+
+#[test]
+fn class_findings_depend_on_neither_order_nor_names_of_persons_nor_columns() {
+    let mut rows = planted(0, 900, 0.3, |case| case.class == 0);
+    (0..)
+        .zip(&mut rows)
+        .for_each(|(at, case)| case.record.person = Some(person(at % 70)));
+    let before = findings(&rows);
+    (0..)
+        .zip(&mut rows)
+        .for_each(|(at, case)| case.record.person = Some(person(999 - at % 70)));
+    rows.sort_by(|one, other| one.numbers[0].total_cmp(&other.numbers[0]));
+    assert_eq!(conditions(&before), ["true class 'no'"]);
+    assert_eq!(analyse("accuracy", 0, &rows).findings, before);
+}
+
+#[test]
+fn a_column_without_levels_is_named() {
+    let rows = cases(0, 100, |case, _, _| case.numbers[1] *= 1e-9);
+    assert_eq!(
+        analyse("accuracy", 3, &rows).tested.unwrap().untested_columns,
+        ["b"]
+    );
+    assert!(analyse("accuracy", 3, &[]).tested.is_none());
+}
+
+#[test]
+fn edges_are_round_and_set_frequent_values_apart() {
+    let evenly = Vec::from_iter((0..1_000).map(|at| 0.000_01 + 0.1 * f64::from(at)));
+    assert_eq!(
+        deciles(&evenly),
+        Vec::from_iter((1..10).map(|tenth| tenth * 10_000_000))
+    );
+    assert_eq!(
+        deciles(&[vec![0.0; 97], vec![1.0, f64::NAN]].concat()),
+        [1_000_000]
+    );
+    assert_eq!(deciles(&[10_001.0, 10_002.0]), [10_002_000_000]);
+    assert_eq!(deciles(&[0.0, f64::from(0.7_f32)]), [699_999]);
+    assert!(deciles(&[7.0; 5]).is_empty() && deciles(&[]).is_empty());
+}
+
+#[test]
+fn the_detectable_drop_is_found() {
+    let rows = |seed, drop| planted(seed, 2_000, drop, |case| case.numbers[1] > 0.9);
+    let drop = analyse("accuracy", 3, &rows(0, 0.0)).detectable_drop.unwrap();
+    let found = (1..=60)
+        .filter(|seed| !findings(&rows(*seed, drop)).is_empty())
+        .count();
+    assert!(found >= 45, "{drop} was found {found} times");
+}
+
+/// At most 5% of simulated tables have a finding.
+fn assert_rare(score: &str, mut edit: impl FnMut(&mut Case, u64, Random<'_>)) {
+    let found = (0..200).filter(|seed| {
+        !analyse(score, 3, &cases(*seed, 600, &mut edit))
+            .findings
+            .is_empty()
+    });
+    let found = found.count();
+    assert!(found <= 10, "{found} of 200");
+}
+
+#[test]
+fn false_findings_are_rare_with_pairs() {
+    assert_rare("accuracy", |case, _, random| {
+        case.error = f64::from(random() < 0.2)
+    });
+}
+
+#[test]
+fn false_findings_are_rare_with_weights_that_depend_on_the_error() {
+    assert_rare("accuracy", |case, _, random| {
+        case.error = f64::from(random() < 0.7);
+        case.record.weight = Some((2.0 * random()).exp() * (20.0 - 19.0 * case.error));
+    });
+}
+
+#[test]
+fn false_findings_are_rare_if_a_person_repeats_inputs_and_errors() {
+    let mut first = Case::default();
+    assert_rare("accuracy", |case, at, random| {
+        if at == 0 || random() < 0.15 {
+            first = *case;
+            first.error = f64::from(random() < 0.3);
+            first.record.person = Some(person(at));
+        }
+        *case = first;
+    });
+}
+
+#[test]
+fn false_findings_are_rare_if_a_person_always_gets_one_prediction() {
+    let mut predicted = 0;
+    assert_rare("accuracy", |case, at, random| {
+        if at.is_multiple_of(15) {
+            predicted = u16::from(random() < 0.5);
+        }
+        case.record.person = Some(person(at / 15));
+        case.error = f64::from(predicted != case.class);
+    });
+}
+
+#[test]
+fn false_findings_are_rare_with_cauchy_errors() {
+    assert_rare(ABSOLUTE_ERROR.name, |case, _, random| {
+        case.error = (std::f64::consts::PI * random()).tan()
+    });
+}
