@@ -27,7 +27,8 @@ class Evaluation(Scores):
     With `weight=`, `weighting` has the `column` and the effective sample size, `effective_records`. Otherwise it is None.
 
     `findings` has a row for each condition under which a model scores significantly worse than on the other records.
-    `detectable_drops` has, for each model, the drop on a tenth of the records that would probably have been found, or None.
+    `conditions` has the score under every single condition. `detectable_drops` has, for each model, the drop under a tested
+    condition with a tenth of the records that would probably have been found, or None.
     """
 
     def __init__(
@@ -44,6 +45,7 @@ class Evaluation(Scores):
         self.sites = sites
         self.weighting = weighting
         self.findings = Table([])
+        self.conditions = Table([])
         self.detectable_drops: dict[str, float | None] = {}
         self._file = None if predictions is None else (predictions.suffix.lower(), predictions.read_bytes())
         self._predictions: pandas.DataFrame | None = None

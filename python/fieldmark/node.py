@@ -16,7 +16,7 @@ from fieldmark.datasets import Datasets
 from fieldmark.evaluation import Evaluation
 from fieldmark.networks import Networks
 from fieldmark.program import FieldmarkError, Isolation, ask, report, sandboxed, several
-from fieldmark.results import Results, finding_table
+from fieldmark.results import Results, condition_table, finding_table
 from fieldmark.series import Series
 from fieldmark.table import Row, Scores, Table
 
@@ -705,6 +705,7 @@ def _evaluation(result: Row, predictions: Path | None) -> Evaluation:
     parts = {name: result.get(name) for name in ("sites", "site_metric", "weighting", "conclusion")}
     evaluation = Evaluation(rows, predictions, **parts)
     evaluation.findings = finding_table((model["name"], model) for model in result["models"])
+    evaluation.conditions = condition_table((model["name"], model) for model in result["models"])
     evaluation.detectable_drops = {model["name"]: model.get("detectable_drop") for model in result["models"]}
     return evaluation
 

@@ -8,6 +8,7 @@ from fieldmark.connection import Connection, Names, StrPath, options, until
 from fieldmark.table import Row, Table, selected
 
 _FINDING = ("model", "family", "condition", "share", "is_share_minimum", "metric", "value", "lo", "hi", "overall")
+_DIRECTION = ("direction", "positive")
 
 
 class Results(Connection):
@@ -17,9 +18,10 @@ class Results(Connection):
         """Returns a release's result on each trusted leaderboard, waiting up to `wait` seconds for the first.
 
         `lo` and `hi` bound the 95% confidence interval of `score`. `findings` counts the rows of `findings(model)`, and
-        `detectable_drop` is the drop on a tenth of the records that would be found about 80% of the time. Both are None if
-        a leaderboard measures no conditions. `warning` gives reasons to doubt the result. On a public network, results that
-        anyone could have stuffed appear only with `include_unvetted`.
+        `detectable_drop` would be found about 80% of the time under a tested condition with a tenth of the records. Both are
+        None if a leaderboard measures no conditions. `untested_columns` names inputs whose values were not tested. `warning`
+        gives reasons to doubt the result. On a public network, results that anyone could have stuffed appear only
+        with `include_unvetted`.
 
         A result whose score is hidden ends the wait, with a note.
         """
@@ -35,6 +37,7 @@ class Results(Connection):
             "findings",
             "detectable_drop",
             "warning",
+            "untested_columns",
         )
         return selected(rows, *columns)
 
@@ -44,6 +47,8 @@ class Results(Connection):
         `share` is a condition's fraction of the labelled records, or a lower bound of it if `is_share_minimum`. `value` is the
         score under the condition, `lo` and `hi` bound its 95% confidence interval, and `overall` is the score on all records.
         On each `leaderboard`, the finding that costs the most score comes first. `warning` gives reasons to doubt it.
+        A regressor's scores are mean absolute errors. `direction` is None unless it is significant: "too-high", "too-low", or
+        "missed-positives" or "false-alarms" of the class `positive`.
 
         An empty table does not show that the model has no weakness; `results` states what could have been found.
         """
@@ -52,7 +57,7 @@ class Results(Connection):
             print(f"note: {model} has no result that measures conditions", file=sys.stderr, flush=True)
         name = f"{shown['name']}@{shown['version']}"
         rows = ({**_result(result), **finding} for result in shown["results"] for finding in finding_table([(name, result)]))
-        return selected(rows, *_FINDING, "leaderboard", "warning")
+        return selected(rows, *_FINDING, "leaderboard", "warning", *_DIRECTION)
 
     def model_index(self, challenge: str, proof_url: str, *, model: str | None = None, latest: bool = False) -> str:
         """Returns a result as YAML for the metadata of a Hugging Face model card.
@@ -88,6 +93,16 @@ def finding_table(results: Iterable[tuple[str, Row]]) -> Table:
         for model, result in results
         for finding in result.get("findings", [])
     )
+    return selected(rows, *_FINDING, *_DIRECTION)
+
+
+def condition_table(results: Iterable[tuple[str, Row]]) -> Table:
+    """Returns the score under every condition in pairs of a model's name and its result."""
+    rows = (
+        {"model": model, "is_share_minimum": False, **result["tested"], **score}
+        for model, result in results
+        for score in result.get("tested", {}).get("scores", [])
+    )
     return selected(rows, *_FINDING)
 
 
@@ -105,4 +120,5 @@ def _result(result: Row) -> Row:
         "findings": len(result["findings"]) if "findings" in result else None,
         "detectable_drop": result.get("detectable_drop"),
         "warning": " ".join(board.get("doubts", [])) or None,
+        "untested_columns": result.get("tested", {}).get("untested_columns"),
     }

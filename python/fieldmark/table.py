@@ -110,6 +110,13 @@ class Scores(Table):
         messages = " ".join(warning["message"] for warning in self.warnings)
         super().__init__({**row, "warning": messages} if messages else row for row in rows)
 
+    def __repr__(self) -> str:
+        """Formats the table as text, below each class's recall if one is rare."""
+        return "\n".join([*self.conclusion.get("headlines", []), super().__repr__()])
+
+    def _repr_html_(self) -> str:
+        return "".join(f"<p>{escape(line)}</p>" for line in self.conclusion.get("headlines", [])) + super()._repr_html_()
+
 
 def selected(rows: Iterable[Row], *columns: str) -> Table:
     """Returns a table with exactly these columns, even if it has no rows. Absent values are None."""

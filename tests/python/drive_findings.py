@@ -27,6 +27,7 @@ def check_finding(researcher, acme, findings, requests, root):
 
     local = acme.evaluate(requests.drop(columns=["prediction", "time"]), "loans", label="outcome", fill="nan")
     assert abs(local.findings[0]["value"] - is_correct[is_missing].mean()) < 1e-4, local.findings
+    assert local.findings[0]["condition"] in list(local.conditions["condition"]), local.conditions
     assert 0.05 < local.detectable_drops["loans@1.0.0"] < 0.3, local.detectable_drops
 
     researcher.proof("loans-in-use", root / "board.proof", latest=True)

@@ -250,6 +250,19 @@ impl Field {
         challenge
     }
 
+    /// A released challenge of one slice that measures `extra` on these outcomes.
+    pub(crate) fn measuring(
+        &mut self,
+        releases: &[RecordId],
+        extra: Extra,
+        outcomes: &[RecordOutcome],
+    ) -> RecordId {
+        let mut task = self.task(releases, &["clean"]);
+        task.version = extra.least_version();
+        task.statistics.extra = extra;
+        self.released("measured", task, outcomes)
+    }
+
     /// A window that waits for reports, of one slice.
     pub(crate) fn open(&mut self, name: &str, previous: Option<RecordId>, releases: &[RecordId]) -> RecordId {
         self.previous = previous;

@@ -6,12 +6,12 @@
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::normal::Z95;
 use fieldmark_fl::rank::simultaneous_deviations;
-use fieldmark_fl::registry::MAE;
+use fieldmark_fl::registry::{ACCURACY, MAE};
 use fieldmark_results::number::estimate;
 use fieldmark_results::sites::{AcrossSites, SiteAnalysis, SiteEstimate};
 use fieldmark_results::{
-    Compared, Conclusion, Evaluated, IMBALANCED_MAJORITY, LocalScores, MetricInfo, MetricValue,
-    ModelDifference, RankedModel, Warning,
+    Compared, Conclusion, ConditionsTested, Evaluated, IMBALANCED_MAJORITY, LocalScores, MetricInfo,
+    MetricValue, ModelDifference, RankedModel, Warning,
 };
 
 #[cfg(test)]
@@ -29,7 +29,29 @@ pub fn conclude(found: &Evaluated, notes: Vec<String>, warnings: Vec<Warning>) -
         Some((analysis, metric)) => of_sites(found, analysis, metric),
         None => of_all_records(found),
     };
-    Conclusion { notes, ..conclusion }.with_warnings(warnings)
+    let tested = Vec::from_iter(
+        ranked(found)
+            .into_iter()
+            .filter_map(|model| Some((model.name.as_str(), model.tested.as_ref()?))),
+    );
+    let has_findings = found.models.iter().all(|model| !model.findings.is_empty());
+    let requested = found
+        .scoring
+        .as_ref()
+        .and_then(|scoring| scoring.ranked_by.as_deref());
+    let is_accuracy = requested.is_none_or(|metric| metric == ACCURACY.name);
+    Conclusion {
+        headlines: match is_accuracy && found.classes.len() != 1 {
+            true => ConditionsTested::describe_recalls(&tested),
+            false => Vec::new(),
+        },
+        coverage: tested
+            .first()
+            .and_then(|(_, tested)| tested.describe(has_findings)),
+        notes,
+        ..conclusion
+    }
+    .with_warnings(warnings)
 }
 
 /// The analysis by site with its metric; `None` without a site column.

@@ -62,7 +62,7 @@ fn description(board: &Board) -> String {
     let conclusion = board.conclusion();
     let mut sentences = Vec::from_iter(conclusion.warnings.into_iter().map(|warning| warning.message));
     match board.phase == "released" {
-        true => sentences.extend(conclusion.statements),
+        true => sentences.extend(conclusion.headlines.into_iter().chain(conclusion.statements)),
         false => sentences.push(board.scenario.clone()),
     }
     sentences.join(" ")

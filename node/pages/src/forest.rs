@@ -12,7 +12,7 @@ use crate::text;
 
 /// Height of a row's drawing and its middle, in pixels.
 const HEIGHT: u32 = 36;
-const MIDDLE: u32 = HEIGHT / 2;
+pub(crate) const MIDDLE: u32 = HEIGHT / 2;
 /// The sides of the smallest square and of the heaviest site's, in pixels.
 const SIDES: (f64, f64) = (4.0, 14.0);
 /// With more ticks, only every other one has a label, so that they fit on a phone.
@@ -39,6 +39,42 @@ pub(crate) fn section(analysis: &SiteAnalysis, metric: &str) -> Markup {
         (leave_one_out(analysis))
         @if let Some(robustness) = analysis.robustness() { p.statement.typed { (robustness) } }
     })
+}
+
+/// A row's marks over the grid, with a line at the value that they are compared with.
+pub(crate) fn drawing(scale: &Scale, reference: Option<Fixed>, marks: &Markup) -> Markup {
+    let ticks = scale.ticks().into_iter().filter(|tick| Some(*tick) != reference);
+    html! {
+        div.plot {
+            svg width="100%" height=(HEIGHT) aria-hidden="true" {
+                @for tick in ticks.chain(reference) {
+                    @let x = scale.at(tick);
+                    @let is_reference = Some(tick) == reference;
+                    line.grid.zero[is_reference] x1=(x) x2=(x) y1="0" y2=(HEIGHT) {}
+                }
+                (marks)
+            }
+        }
+    }
+}
+
+/// The last row of a plot: its axis.
+pub(crate) fn ruler(scale: &Scale, label: impl Fn(Fixed) -> String) -> Markup {
+    let ticks = scale.ticks();
+    let every = if ticks.len() > LABELS_MAX { 2 } else { 1 };
+    let zero = ticks.iter().position(|tick| *tick == Fixed(0)).unwrap_or(0);
+    html! {
+        li.ruler aria-hidden="true" { div.plot {
+            svg width="100%" height="26" {
+                line.tick x1="0%" x2="100%" y1="0.5" y2="0.5" {}
+                @for (at, tick) in ticks.into_iter().enumerate() {
+                    @let x = scale.at(tick);
+                    line.tick x1=(x) x2=(x) y1="0" y2="5" {}
+                    @if at % every == zero % every { text x=(x) y="19" text-anchor="middle" { (label(tick)) } }
+                }
+            }
+        } }
+    }
 }
 
 fn leave_one_out(analysis: &SiteAnalysis) -> Markup {
@@ -103,7 +139,7 @@ impl<'a> Plot<'a> {
                     @for (site, value) in sites.iter().zip(&across.sites) { (self.site(site, value.as_ref())) }
                     (self.mean())
                     (self.prediction())
-                    li.ruler aria-hidden="true" { div.plot { (self.axis()) } }
+                    (ruler(&self.scale, |tick| self.scale.label(tick)))
                 }
                 @if let Some(spread) = across.spread {
                     p.meta { "Standard deviation between sites: " span.nobreak { "τ = " (format!("{spread:.3}")) } }
@@ -203,34 +239,7 @@ impl<'a> Plot<'a> {
 
     /// A row's marks over the grid, with the zero line of a difference.
     fn drawing(&self, marks: &Markup) -> Markup {
-        html! {
-            div.plot {
-                svg width="100%" height=(HEIGHT) aria-hidden="true" {
-                    @for tick in self.scale.ticks() {
-                        @let x = self.scale.at(tick);
-                        @let is_zero = tick == Fixed(0) && self.across.minus.is_some();
-                        line.grid.zero[is_zero] x1=(x) x2=(x) y1="0" y2=(HEIGHT) {}
-                    }
-                    (marks)
-                }
-            }
-        }
-    }
-
-    fn axis(&self) -> Markup {
-        let ticks = self.scale.ticks();
-        let every = if ticks.len() > LABELS_MAX { 2 } else { 1 };
-        let zero = ticks.iter().position(|tick| *tick == Fixed(0)).unwrap_or(0);
-        html! {
-            svg width="100%" height="26" {
-                line.tick x1="0%" x2="100%" y1="0.5" y2="0.5" {}
-                @for (at, tick) in ticks.into_iter().enumerate() {
-                    @let x = self.scale.at(tick);
-                    line.tick x1=(x) x2=(x) y1="0" y2="5" {}
-                    @if at % every == zero % every { text x=(x) y="19" text-anchor="middle" { (self.scale.label(tick)) } }
-                }
-            }
-        }
+        drawing(&self.scale, self.across.minus.as_ref().map(|_| Fixed(0)), marks)
     }
 
     fn at(&self, value: f64) -> String {

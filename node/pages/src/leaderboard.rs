@@ -104,6 +104,7 @@ pub(crate) fn sections(
     html! {
         (overview::alerts(board, disclosures, setting))
         @if is_released {
+            (crate::findings::headlines(&board.conclusion()))
             (field::section(board, setting)) (result::section(board)) (crate::findings::of_board(board)) (sites(board)) (differences::section(board, setting))
             (shares(board))
         } @else { (status(board, reports)) }
@@ -148,6 +149,7 @@ pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
         @if board.phase == "released" {
             (warnings(board))
+            (crate::findings::headlines(&board.conclusion()))
             (result::section(board))
             (figures(board))
             (field::section(board, setting))
@@ -169,6 +171,7 @@ pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
 /// The scores of a released board alone, without its warnings.
 pub(crate) fn scores(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
+        (crate::findings::headlines(&board.conclusion()))
         (field::section(board, setting))
         (crate::findings::of_board(board))
         (sites(board))

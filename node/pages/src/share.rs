@@ -97,7 +97,7 @@ pub fn markdown_table(board: &Board) -> String {
         let (name, author) = (literal(&name), literal(&author(board, row).unwrap_or_default()));
         lines.push(format!("| {rank} | {name} | {author} | {score} | {interval} |"));
     }
-    let mut notes = conclusion.statements;
+    let mut notes = [conclusion.headlines, conclusion.statements].concat();
     notes.extend(
         board
             .per_site

@@ -18,6 +18,12 @@ pub struct Conclusion {
     pub differences: Vec<ModelDifference>,
     /// The model that is significantly better than every other, unless a serious warning qualifies that.
     pub winner: Option<String>,
+    /// What to read before the scores where `metric` would mislead: each class's recall if one is rare, or a regressor's error.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub headlines: Vec<String>,
+    /// What the search for findings covered and left out, in sentences.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<String>,
     /// The result in sentences, without the warnings.
     pub statements: Vec<String>,
     /// Reasons to doubt the result, serious ones first.

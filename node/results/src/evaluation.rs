@@ -179,7 +179,7 @@ pub struct LocalScores {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overall: Option<Overall>,
     /// The metric of `overall` with the same weight for every person, as on a leaderboard that takes one row of each: the mean over
-    /// persons or, for a requested metric other than accuracy, its value if each person's rows share the weight of one.
+    /// persons or, for a requested metric other than accuracy, its value on one random row of each person.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_person: Option<MetricValue>,
     /// Balanced accuracy: the mean of the per-class accuracies.

@@ -22,7 +22,7 @@ mod warning;
 pub use conclusion::{Conclusion, ModelDifference, RankedModel};
 pub use error::{CommandError, Remedy};
 pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall, Weighting};
-pub use findings::Finding;
+pub use findings::{ConditionsTested, ErrorDirection, Finding, ScoredCondition, score_text};
 pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, MetricSummary, MetricValue};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};

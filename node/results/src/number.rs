@@ -38,6 +38,7 @@ pub fn number(metric: &MetricInfo, value: f64) -> String {
     match (metric.percentage, metric.lower_is_better) {
         (true, _) => format!("{:.1}%", 100.0 * value),
         (_, true) if value != 0.0 && value.abs() < 0.001 => format!("{value:.3e}"),
+        (_, true) if value.abs() >= 1e4 => format!("{value:.0}"),
         (_, true) => format!("{value:.4}"),
         (_, false) => format!("{value:.3}"),
     }

@@ -155,7 +155,8 @@ fn findings(found: &Evaluated, is_verbose: bool) -> Vec<String> {
             last.push_str(&format!(" (and {more} more)"));
         }
         if let Some(scored) = model.conditions_scored.filter(|_| model.findings.is_empty()) {
-            let absence = Finding::describe_absence(scored, model.detectable_drop, model.tested.as_ref(), "records");
+            let absence =
+                Finding::describe_absence(scored, model.detectable_drop, model.tested.as_ref(), "records");
             lines.push(format!("{} {absence}", model.name));
         }
     }

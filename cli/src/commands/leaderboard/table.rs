@@ -185,6 +185,7 @@ pub(in crate::commands) fn board_text(
     let conclusion = board.conclusion();
     let colon = if board.scenario.is_empty() { "" } else { ": " };
     let mut lead = text::warnings(&conclusion.warnings);
+    lead.extend(conclusion.headlines);
     lead.extend((!conclusion.statements.is_empty()).then(|| conclusion.statements.join(" ")));
     lead.extend(board.undecided());
     let sentences_max = if is_verbose || board.models.len() < 3 {
@@ -199,6 +200,7 @@ pub(in crate::commands) fn board_text(
             .flat_map(|it| it.sentences(&model.name, board.in_use.is_some()));
         lead.extend(sentences.take(sentences_max));
     }
+    lead.extend(conclusion.coverage);
     let title = text::plain(&format!("{}{colon}{}", board.name, board.scenario));
     let mut parts = vec![title, text::paragraph(&lead), models_text(found)];
     let plots = if is_verbose { forest::text } else { forest::brief };

@@ -65,7 +65,7 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         let findings = one
             .weaknesses
             .as_ref()
-            .map(|it| text::paragraph(&it.sentences(&name, board.in_production)));
+            .map(|it| text::paragraph(&it.summary(&name, &board.metric, board.in_production)));
         let mut lines = Vec::from_iter(findings.clone().filter(|_| is_leading(one)));
         lines.extend([heading(board), score(one)]);
         if is_verbose {

@@ -2,7 +2,7 @@
 
 use fieldmark_results::{BoardWarning, Conclusion, MetricValue, ModelDifference, RankedModel, Warning};
 
-use super::{Board, ClassShare, Estimate, Fixed, ModelRow, RankingMetric, Unvetted};
+use super::{Board, ClassShare, Estimate, Fixed, ModelRow, RankingMetric, Unvetted, Weaknesses};
 
 impl Board {
     /// The metric, ranks, differences, findings and warnings, which every output lays out. The first statement is the best score,
@@ -26,7 +26,15 @@ impl Board {
         });
         let warnings = Vec::from_iter(self.warnings().into_iter().map(Warning::from));
         let margin = self.margin(warnings.iter().any(Warning::is_serious));
+        let weaknesses = || {
+            self.models
+                .iter()
+                .filter_map(|row| Some((row.name.as_str(), row.weaknesses.as_ref()?)))
+        };
+        let has_findings = weaknesses().all(|(_, own)| !own.findings.is_empty());
         Conclusion {
+            headlines: Weaknesses::headlines(&self.metric, weaknesses()),
+            coverage: weaknesses().find_map(|(_, own)| own.tested.as_ref()?.describe(has_findings)),
             metric: metric.to_owned(),
             models: models.collect(),
             differences: differences.collect(),

@@ -1,7 +1,7 @@
 //! Where a model fails, and the sentences in which terminals, pages and news report it.
 
 use fieldmark_protocol::RecordId;
-use fieldmark_results::Finding;
+use fieldmark_results::{ConditionsTested, Finding, score_text};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -17,7 +17,8 @@ pub struct Weaknesses {
     pub findings: Vec<Finding>,
     /// Number of conditions that had enough records for a score.
     pub conditions_scored: usize,
-    /// The drop on a tenth of the records that is found with a chance of about 80%. Absent if there is no such drop.
+    /// The drop under a tested condition with a tenth of the records that is found with a chance of about 80%; for a regressor, the
+    /// rise in its error. Absent if there is no such drop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detectable_drop: Option<Fixed>,
     /// Number of windows whose records these figures cover. On a leaderboard it is 1.
@@ -25,6 +26,9 @@ pub struct Weaknesses {
     /// The comparison with the parent release, if either has findings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_parent: Option<WeaknessChanges>,
+    /// What was tested, and the score under each condition. Absent for the conditions of tasks before version 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tested: Option<ConditionsTested>,
 }
 
 /// The findings of a release and of its parent, by the names of their conditions.
@@ -47,6 +51,43 @@ pub struct WeaknessChanges {
 }
 
 impl Weaknesses {
+    /// What to read first if a leaderboard's `metric` would mislead about these named models: recalls, or errors in the target's units.
+    #[must_use]
+    pub fn headlines<'w>(metric: &str, models: impl IntoIterator<Item = (&'w str, &'w Self)>) -> Vec<String> {
+        let models = Vec::from_iter(
+            models
+                .into_iter()
+                .filter_map(|(name, own)| Some((name, own.tested.as_ref()?))),
+        );
+        match (metric, models.first().and_then(|(_, tested)| tested.error_cap)) {
+            ("accuracy", _) => ConditionsTested::describe_recalls(&models),
+            ("closeness", Some(cap)) => {
+                let errors = models
+                    .iter()
+                    .map(|(name, tested)| format!("{name} {}", score_text(tested.overall, true)));
+                let errors = Vec::from_iter(errors).join(", ");
+                vec![format!(
+                    "Mean absolute error, capped at {}: {errors}.",
+                    score_text(cap, true)
+                )]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Everything about a model that is shown alone: its headlines, its sentences, and what was tested.
+    #[must_use]
+    pub fn summary(&self, model: &str, metric: &str, in_production: bool) -> Vec<String> {
+        let mut sentences = Self::headlines(metric, [(model, self)]);
+        sentences.extend(self.sentences(model, in_production));
+        sentences.extend(
+            self.tested
+                .as_ref()
+                .and_then(|tested| tested.describe(!self.findings.is_empty())),
+        );
+        sentences
+    }
+
     /// The first findings of `model`, or the absence of any, and then the comparison with its parent. There is always a sentence.
     #[must_use]
     pub fn sentences(&self, model: &str, in_production: bool) -> Vec<String> {
@@ -75,7 +116,7 @@ impl Weaknesses {
         let drop = self.detectable_drop.map(Fixed::to_f64);
         format!(
             "{model} {}.",
-            Finding::describe_absence(self.conditions_scored, drop, whole)
+            Finding::describe_absence(self.conditions_scored, drop, self.tested.as_ref(), whole)
         )
     }
 }

@@ -29,7 +29,7 @@ impl Fixed {
     }
 }
 
-/// The one format of scores for people: three decimals, with a sign if `{:+}` asks for one.
+/// The one format of scores for people: three decimals, or none from 10,000 on, with a sign if `{:+}` asks for one.
 impl std::fmt::Display for Fixed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let thousandths = self.0.unsigned_abs().saturating_add(500) / 1_000;
@@ -38,6 +38,9 @@ impl std::fmt::Display for Fixed {
             false if f.sign_plus() => "+",
             false => "",
         };
+        if thousandths >= 10_000_000 {
+            return write!(f, "{sign}{}", (thousandths + 500) / 1_000);
+        }
         write!(f, "{sign}{}.{:03}", thousandths / 1_000, thousandths % 1_000)
     }
 }

@@ -180,6 +180,7 @@ pub(crate) fn weaknesses(windows_pooled: usize) -> Weaknesses {
         lo: value - 0.06,
         hi: value + 0.06,
         overall: 0.87,
+        ..Finding::default()
     };
     Weaknesses {
         findings: vec![
@@ -188,6 +189,7 @@ pub(crate) fn weaknesses(windows_pooled: usize) -> Weaknesses {
         ],
         conditions_scored: 17,
         detectable_drop: None,
+        tested: None,
         windows_pooled,
         since_parent: Some(WeaknessChanges {
             parent: id("digits-augmented@1.0.0"),

@@ -1,7 +1,10 @@
 //! What the page shows, and that texts of users stay text.
 
 use fieldmark_eval::{Answer, Scored};
-use fieldmark_results::{Answering, Compared, LocalScores, Overall, Warning};
+use fieldmark_results::{
+    Answering, Compared, ConditionsTested, ErrorDirection, Finding, LocalScores, Overall, ScoredCondition,
+    Warning,
+};
 
 use super::*;
 
@@ -141,4 +144,51 @@ fn a_single_model_is_told_without_records() {
     alone.conclusion = conclusion::conclude(&alone, Vec::new(), Vec::new());
     let page = comparison(&alone, &Samples::default(), None);
     assert!(page.contains("other scores 50.0%") && !page.contains("Disagreements"));
+}
+
+#[test]
+fn recalls_lead_and_conditions_are_drawn_as_text_with_the_findings_first() {
+    let class = |name: &str, share| ScoredCondition {
+        condition: format!("class {name}"),
+        class: Some(name.to_owned()),
+        share,
+        ..ScoredCondition::default()
+    };
+    let mut found = found("a");
+    found.classes.clear();
+    found.models.truncate(1);
+    found.models[0].conditions_scored = Some(3);
+    found.models[0].findings = vec![Finding {
+        condition: HOSTILE.to_owned(),
+        direction: Some(ErrorDirection::FalseAlarms),
+        positive: Some(HOSTILE.to_owned()),
+        ..Finding::default()
+    }];
+    found.models[0].tested = Some(ConditionsTested {
+        metric: "accuracy".to_owned(),
+        untested_columns: vec![HOSTILE.to_owned()],
+        undetected_language_share: Some(0.3),
+        scores: vec![
+            class("common", 0.95),
+            class(HOSTILE, 0.05),
+            found.models[0].findings[0].scored(),
+        ],
+        ..ConditionsTested::default()
+    });
+    found.conclusion = conclusion::conclude(&found, Vec::new(), Vec::new());
+    let page = comparison(&found, &Samples::default(), None);
+    assert!(!page.contains("<img") && !page.contains("<b>"), "{page}");
+    let parts = [
+        "(5% of the labels)",
+        "Recall of 'common'",
+        "aria-label=\"Verdict\"",
+        "<bdi>mostly false alarms",
+        "Other conditions (2)",
+        "95% of the records",
+        "30% of the texts have no detected language",
+    ];
+    assert!(
+        parts.map(|part| page.find(part).expect(part)).is_sorted(),
+        "{page}"
+    );
 }

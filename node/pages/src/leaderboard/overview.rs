@@ -155,11 +155,22 @@ fn join(board: &Board, series: &str) -> Markup {
             "Ask the operator for an invite to the network, then take part in "
             @if board.phase == "open" { "this series:" } @else { "a later window:" }
         }
-        dd { "With a model: " code.typed { "fieldmark challenge submit " (reference) " MODEL" } }
-        dd {
-            "With data: "
-            @if board.in_use.is_some() { "see " code.typed { "fieldmark challenge show " (reference) } }
-            @else { code.typed { "fieldmark challenge join " (reference) " --dataset NAME" } }
+        @if board.in_use.is_some() {
+            dd { code.typed { "fieldmark feedback join " (reference) } }
+            dd {
+                "That shows the terms and asks for your consent. Then serve the model with " code { "fieldmark serve --feedback" }
+                ", or import your own predictions and labels with " code { "fieldmark feedback log" } "."
+            }
+            dd {
+                strong { "Why take part? " }
+                "After you report, " code { "fieldmark leaderboard --own" }
+                " shows your exact scores beside the network's: where the model is worse for you than for the \
+                others, and which weaknesses everybody has. Its author learns what to fix. Your records stay on your machine, and \
+                the comparison spends no further privacy budget."
+            }
+        } @else {
+            dd { "With a model: " code.typed { "fieldmark challenge submit " (reference) " MODEL" } }
+            dd { "With data: " code.typed { "fieldmark challenge join " (reference) " --dataset NAME" } }
         }
     }
 }

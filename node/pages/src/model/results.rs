@@ -63,7 +63,7 @@ pub(crate) fn leaderboard(result: &FieldResult, with_findings: bool) -> Markup {
             (evidence::about(board))
             @if let Some(origin) = &result.evidence.origin { p.meta { (origin) } }
             @if let Some(weaknesses) = result.weaknesses.as_ref().filter(|_| with_findings) {
-                (crate::findings::list(weaknesses, "This release", board.in_production))
+                (crate::findings::list(weaknesses, "This release", board))
             }
             (evidence::plot(&rows))
             @if points.len() > 1 { h4 { "Field score over time" } (history(points)) (windows(points)) }

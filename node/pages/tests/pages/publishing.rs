@@ -226,6 +226,16 @@ fn a_models_page_leads_with_its_findings() {
 }
 
 #[test]
+fn a_series_says_how_and_why_to_take_part() {
+    let page = shown(&sample::in_use_board());
+    assert!(
+        page.contains("fieldmark feedback join ") && page.contains("Why take part?"),
+        "{page}"
+    );
+    assert!(!page.contains("challenge submit"), "{page}");
+}
+
+#[test]
 fn the_names_of_conditions_stay_text() {
     let mut board = sample::in_use_board();
     board.models[0].weaknesses.as_mut().unwrap().findings[0].condition = "<img src=x>".to_owned();

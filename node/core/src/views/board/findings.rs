@@ -3,7 +3,7 @@
 //! A leaderboard follows from its own window, so only news and a model's results pool windows.
 
 use fieldmark_api::boards::{WeaknessChanges, Weaknesses, score_label};
-use fieldmark_eval::named_findings;
+use fieldmark_eval::{conditions_tested, error_cap, named_findings, named_score};
 use fieldmark_fl::findings::{self, ConditionScore, ConditionScores};
 use fieldmark_fl::interval::{Micro, Release};
 use fieldmark_fl::registry::KindInfo;
@@ -14,10 +14,10 @@ use fieldmark_ledger::series;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{ConditionFamily, Conditions, Extra, Task};
+use fieldmark_protocol::task::{Extra, LossEncoding, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 
-use super::{Board, fixed, model_name, noisy_sum, ranks};
+use super::{Board, Fixed, model_name, noisy_sum, ranks};
 use crate::aggregation::params::{noises, schema_params};
 use crate::aggregation::reveal;
 
@@ -27,7 +27,7 @@ pub(crate) const POOLED_WINDOWS_MAX: usize = 8;
 /// The sum of one or more windows that measure the same conditions.
 pub(crate) struct Pool {
     models: Vec<RecordId>,
-    conditions: Conditions,
+    extra: Extra,
     metric: String,
     release: Release,
     windows: usize,
@@ -39,7 +39,7 @@ impl Pool {
         let extra = &task.statistics.extra;
         (!extra.conditions.is_empty()).then(|| Self {
             models: task.statistics.models(),
-            conditions: extra.conditions.clone(),
+            extra: extra.clone(),
             metric: record_score(extra).to_owned(),
             release: release.clone(),
             windows: 1,
@@ -117,10 +117,16 @@ impl Pool {
     /// The findings of a release, compared with those of its parent. Nothing if its scores are hidden.
     pub(crate) fn weaknesses(&self, release: &RecordId, parent: Option<Parent<'_>>) -> Option<Weaknesses> {
         let scores = self.scores(release)?;
+        let unit = error_cap(&self.extra).unwrap_or(1.0);
+        // The leaderboards of earlier tasks keep their bytes.
+        let is_earlier = self.extra.conditions.loss == LossEncoding::Released;
         Some(Weaknesses {
-            findings: named_findings(&scores, &self.conditions, &self.metric),
+            tested: (!is_earlier).then(|| conditions_tested(&scores, &self.extra, &self.metric)),
+            findings: named_findings(&scores, &self.extra, &self.metric),
             conditions_scored: scores.estimates.len(),
-            detectable_drop: scores.detectable_drop.map(fixed),
+            detectable_drop: scores
+                .detectable_drop
+                .map(|drop| Fixed::from_f64(drop.to_f64() * unit)),
             windows_pooled: self.windows,
             since_parent: parent.and_then(|parent| self.changes(&scores, parent)),
         })
@@ -131,33 +137,32 @@ impl Pool {
         findings::of_release(&self.release, u16::try_from(model).ok()?)
     }
 
-    fn family(&self, score: &ConditionScore) -> Option<&ConditionFamily> {
-        self.conditions.families.get(usize::from(score.family))
-    }
-
-    fn name(&self, score: &ConditionScore) -> Option<String> {
-        self.conditions.level_name(score.family, score.level)
-    }
-
     /// Among these scores, the one with the same condition as `score` has in the pool `other`.
     fn matching<'s>(
         &self,
-        scores: &'s [ConditionScore],
+        scores: &'s ConditionScores,
         other: &Self,
         score: &ConditionScore,
     ) -> Option<&'s ConditionScore> {
-        let is_same =
-            |own: &&ConditionScore| own.level == score.level && self.family(own) == other.family(score);
-        scores.iter().find(is_same)
+        let theirs = other.extra.conditions.families.get(usize::from(score.family))?;
+        let family = self
+            .extra
+            .conditions
+            .families
+            .iter()
+            .position(|own| own == theirs)?;
+        let family = u8::try_from(family).ok()?;
+        scores.matching(&ConditionScore { family, ..*score })
     }
 
     /// A finding that is merely no longer significant is not fixed: the score must have risen, and its gap to the other records must
-    /// have narrowed significantly. Conditions that only one of the two has a score for are left out.
+    /// have narrowed significantly. Conditions that only one of the two has a score for are left out. Where the findings of
+    /// the two share a range, only the release's is named.
     fn changes(&self, ours: &ConditionScores, parent: Parent<'_>) -> Option<WeaknessChanges> {
         let other = parent.pool.unwrap_or(self);
         let theirs = other
             .scores(&parent.release)
-            .filter(|_| other.metric == self.metric)?;
+            .filter(|_| other.metric == self.metric && error_cap(&other.extra) == error_cap(&self.extra))?;
         let mut changes = WeaknessChanges {
             parent: parent.release,
             name: parent.name,
@@ -168,21 +173,29 @@ impl Pool {
             undecided: Vec::new(),
         };
         let mut has_any = false;
-        for now in &ours.estimates {
-            let Some(before) = other.matching(&theirs.estimates, self, now) else {
+        let fails = |scores: &ConditionScores, score: &ConditionScore| {
+            scores.findings.iter().any(|finding| finding.overlaps(score))
+        };
+        let former = theirs
+            .findings
+            .iter()
+            .filter_map(|before| self.matching(ours, other, before));
+        let mut compared = Vec::from_iter(former.filter(|now| !fails(ours, now)).chain(&ours.findings));
+        compared.sort_by_key(|now| (now.family, now.level));
+        for now in compared {
+            let Some(before) = other.matching(&theirs, self, now) else {
                 continue;
             };
             let change = now.gap_change(before);
             let has_narrowed = change.is_some_and(|change| change.low > Micro(0)) && now.value > before.value;
             let has_widened = change.is_some_and(|change| change.high < Micro(0)) && now.value < before.value;
-            let list = match (theirs.findings.contains(before), ours.findings.contains(now)) {
-                (false, false) => continue,
+            let list = match (fails(&theirs, before), fails(ours, now)) {
                 (true, true) => &mut changes.remaining,
                 (true, false) if has_narrowed => &mut changes.fixed,
                 (false, true) if has_widened => &mut changes.new,
                 _ => &mut changes.undecided,
             };
-            list.extend(self.name(now));
+            list.extend(named_score(now, &self.extra).map(|named| named.condition));
             has_any = true;
         }
         has_any.then_some(changes)
@@ -226,7 +239,7 @@ fn continues(newer: &TaskView, older: &TaskView) -> bool {
 }
 
 /// The display name of the per-record score, which conditions measure even where another metric ranks.
-fn record_score(extra: &Extra) -> &str {
+pub(super) fn record_score(extra: &Extra) -> &str {
     if let Some(info) = KindInfo::of(extra) {
         return info.record_score;
     }

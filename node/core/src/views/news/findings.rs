@@ -7,11 +7,14 @@ use super::News;
 use super::results::Measured;
 use crate::views::board::findings::{POOLED_WINDOWS_MAX, Parent, Pool};
 
-/// Puts a release's first finding into the title of the news of its result, and everything else before the detail.
+/// Puts a release's first headline or finding into the title of the news of its result, and everything else before the detail.
 pub(super) fn lead(news: &mut News, release: &ReleaseView, weaknesses: &Weaknesses, board: &Measured) {
     let in_production = board.inputs.task.task.recurrence.is_some();
-    let mut sentences = weaknesses.sentences(&release.label(), in_production);
-    if !weaknesses.findings.is_empty() && !sentences.is_empty() {
+    let name = release.label();
+    let metric = board.inputs.task.task.statistics.extra.metric();
+    let has_headline = !Weaknesses::headlines(metric, [(name.as_str(), weaknesses)]).is_empty();
+    let mut sentences = weaknesses.summary(&name, metric, in_production);
+    if (has_headline || !weaknesses.findings.is_empty()) && !sentences.is_empty() {
         let first = sentences.remove(0);
         let title = format!("{}{}", first.trim_end_matches('.'), board.warning_mark());
         sentences.push(format!("{}.", news.title));

@@ -1,7 +1,9 @@
 //! Findings as leaderboards, a model's results and news report them.
 
+use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_ledger::catalogue::Model;
 use fieldmark_protocol::Kind;
+use fieldmark_protocol::task::{ColumnLevels, ConditionInputs, Conditions, LevelSet, ScoreKind, TargetRange};
 
 use super::*;
 use crate::testing::{Field, release};
@@ -37,6 +39,10 @@ fn a_planted_weakness_is_on_the_leaderboard_and_leads_the_news() {
         panic!("{json:#}")
     };
     assert_eq!(finding["condition"], "dark images");
+    assert!(
+        json["models"][0].get("tested").is_none() && finding.as_object().unwrap().len() == 8,
+        "{json:#}"
+    );
     for (key, expected) in [("share", 0.1), ("value", 0.6), ("overall", 0.87)] {
         assert!(
             (finding[key].as_f64().unwrap() - expected).abs() < 0.002,
@@ -173,4 +179,112 @@ fn a_parent_from_an_earlier_window_is_compared_with_a_caveat() {
         item.detail.contains("Fixed: dark images.") && !item.detail.contains("pool"),
         "{item:#?}"
     );
+}
+
+/// The classes, four ranges of `age`, and a column without levels.
+fn by_age(classes: &[String]) -> Extra {
+    let column = |name: &str, edges_micro| ColumnLevels {
+        name: name.to_owned(),
+        edges_micro,
+        ..ColumnLevels::default()
+    };
+    let age = column("age", vec![20_000_000, 40_000_000, 60_000_000]);
+    let mut conditions = Conditions::for_model(ConditionInputs::Other, classes, &[age]);
+    conditions.untested = vec!["notes".to_owned()];
+    conditions.untested_count = 1;
+    Extra {
+        conditions,
+        ..Extra::default()
+    }
+}
+
+fn outcome(levels: &[usize], views: &[ViewOutcome]) -> RecordOutcome {
+    RecordOutcome::detailed(Details {
+        views: views.iter().map(|view| vec![Some(*view)]).collect(),
+        conditions: levels.iter().map(|level| LevelSet::from_iter([*level])).collect(),
+        ..Details::default()
+    })
+}
+
+#[test]
+fn rare_positives_lead_with_recalls_and_a_finding_names_the_missed_class() {
+    let mut field = Field::new();
+    let model = field.ada.release(&mut field.store, "1.0.0");
+    let outcomes = Vec::from_iter((0..2_000).map(|record: usize| {
+        let is_positive = record < 200;
+        let view = ViewOutcome {
+            correct: !is_positive || record % 4 < 3,
+            ..ViewOutcome::default()
+        };
+        outcome(&[is_positive.into(), record % 4], &[view])
+    }));
+    let challenge = field.measuring(&[model], by_age(&["no".into(), "yes".into()]), &outcomes);
+    let conclusion = board(&field, &challenge).conclusion();
+    let recall = "Recall of 'yes' (10% of the labels): digits@1.0.0 75% [";
+    assert!(conclusion.headlines[0].starts_with(recall), "{conclusion:#?}");
+    assert_eq!(
+        conclusion.coverage.as_deref(),
+        Some("Not tested: column 'notes'.")
+    );
+    let finding = conclusion.models[0].findings[0].describe("records");
+    assert!(
+        finding.contains("'age' 60 or more") && finding.ends_with("mostly missed positives (class 'yes')"),
+        "{finding}"
+    );
+    assert!(results(&field, &field.policy())[0].title.starts_with(recall));
+}
+
+#[test]
+fn a_regressor_s_neighbouring_ranges_are_one_finding_and_one_verdict_in_the_target_s_units() {
+    let mut field = Field::new();
+    let first = field.ada.release(&mut field.store, "1.0.0");
+    let second = child(&mut field, first);
+    let mut extra = by_age(&[]);
+    extra.score = ScoreKind::Closeness;
+    extra.target_range = Some(TargetRange {
+        low_micro: 0,
+        high_micro: 1_600_000_000,
+    });
+    extra.conditions.loss = LossEncoding::Residual { scale_micro: 250_000 };
+    let outcomes = Vec::from_iter((0..2_000).map(|record: usize| {
+        let errors = [if record % 4 < 2 { 0.0625 } else { -0.1875 }, 0.0625];
+        outcome(
+            &[record % 4],
+            &errors.map(|error| ViewOutcome {
+                error,
+                ..ViewOutcome::default()
+            }),
+        )
+    }));
+    let challenge = field.measuring(&[first, second], extra, &outcomes);
+    let board = board(&field, &challenge);
+    let summary = |at: usize| {
+        board.models[at]
+            .weaknesses
+            .as_ref()
+            .unwrap()
+            .summary("m", &board.metric, false)
+            .join(" ")
+    };
+    assert_eq!(summary(1).matches("fails on").count(), 1, "{}", summary(1));
+    for (model, words) in [
+        (1, "Mean absolute error, capped at 400: m 200."),
+        (
+            1,
+            "'age' 40 or more (50% of the records): capped mean absolute error 300 [",
+        ),
+        (1, "against 200 overall; predictions are too low on average."),
+        (0, "a rise in the error of"),
+        (0, "Fixed: rows with 'age' 40 or more."),
+        (
+            0,
+            "Tested: column 'age'. Not tested: column 'notes'; pairs of conditions;",
+        ),
+    ] {
+        assert!(
+            summary(model).contains(words),
+            "{words} is not in {}",
+            summary(model)
+        );
+    }
 }
