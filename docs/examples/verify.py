@@ -352,7 +352,21 @@ def levels(family: Message) -> int:
     kind = family.data(1)
     if kind == b"class":
         return len(family.repeated(4))
-    return 1 + len(family.repeated(2) if kind in (b"language", b"missing", b"topic") else varints(family.data(3)))
+    names, edges = len(family.repeated(2)), len(varints(family.data(3)))
+    if kind == b"classes":
+        return names
+    if kind == b"values":
+        return names + edges + 1
+    if kind == b"language-or-unknown":
+        return names + 2
+    return 1 + (names if kind in (b"language", b"missing", b"topic") else edges)
+
+
+def condition_cells(family: Message, loss: bytes) -> int:
+    """Returns the number of cells in one model's table for a family of conditions."""
+    if loss in (b"binary", b"residual") and family.data(1) not in (b"class", b"classes", b"missing"):
+        return 3 * levels(family) + (loss == b"residual")
+    return 2 * levels(family)
 
 
 class Layout:
@@ -412,7 +426,8 @@ class Layout:
         self.class_counts = slice(self.length, self.length + classes * self.has_shares)
         label_groups = 2 if statistics.data(9) or statistics.repeated(12) else min(classes or 4, 4)
         self.length = self.class_counts.stop + checks_labels * 9 * label_groups
-        self.length += 2 * m * sum(levels(Message(family)) for family in families)
+        loss = Message(statistics.data(42)).data(1)
+        self.length += m * sum(condition_cells(Message(family), loss) for family in families)
 
     def sums(self, shares: list[bytes], groups: int) -> list[list[int]]:
         """Adds the shares of all aggregators, and returns the vector of each replicate group or site."""

@@ -39,6 +39,7 @@ mod tests;
 pub use block::{Block, ExtraTable, Family, LOG_LOSS_MAX, SQUARE_STEPS, STEPS, SUM_STEPS};
 pub use choice::{BINS_MAX, CLASSES_MAX, Collected, Extra, GROUPS_MAX, ScoreKind, Statistic};
 pub use conditions::ConditionShape;
+pub(crate) use conditions::{OPPOSITE_STEPS, OWN_STEPS};
 pub use labelling::{LABEL_GROUPS_MAX, LABEL_LEVELS, LabelTable};
 pub(crate) use limits::Limit;
 pub use measure::{MeasureError, Measurement, RankedRows};
@@ -133,7 +134,7 @@ pub enum EntryKind {
     Class { class: u16 },
     /// 1 per request in this cell of a feedback window's label check.
     Labelling { table: LabelTable, cell: u16 },
-    /// In cell `2 · level` of a family of conditions the model's score, and in the next one its loss, in steps of 1/[`STEPS`].
+    /// A cell of a family of conditions. Each level has one for the model's score, in steps of 1/[`STEPS`], and one or two for its loss.
     Condition { family: u8, model: u16, cell: u16 },
     /// A sum of the ranking metric.
     Ranked { model: u16, slice: u16, cell: u16 },
@@ -445,16 +446,25 @@ impl Schema {
 
     /// Bits of an encoded measurement: of the record count, and twice (value and slack) of every
     /// other entry's bound. Proofs of totals need fewer, unless the positives are limited too.
+    /// With the conditions of task version 12, whose tables are large, the count is exact.
     fn measurement_bits(&self) -> u64 {
         let cap = u64::from(self.cap());
         let bits = |max: u64| u64::from(max.max(1).ilog2()) + 1;
         let entries = self.entries.iter().skip(1);
         let values: u64 = entries.map(|e| bits(u64::from(e.per_record_max) * cap)).sum();
-        let slacks = match self.params.statistics.extra.positives_max {
-            Some(_) => self.limits().iter().map(|limit| bits(limit.slack_max)).sum(),
-            None => 0,
+        let extra = &self.params.statistics.extra;
+        let exact = || {
+            self.limits()
+                .iter()
+                .map(|limit| bits(limit.slack_max))
+                .sum::<u64>()
         };
-        bits(cap) + values + values.max(slacks)
+        let slacks = match extra.positives_max {
+            _ if extra.conditions.is_current() => exact(),
+            Some(_) => values.max(exact()),
+            None => values,
+        };
+        bits(cap) + values + slacks
     }
 
     /// The released vector of a measurement before noise: what truncation of a verified share
@@ -607,8 +617,9 @@ fn check(params: &SchemaParams) -> Result<(), SchemaError> {
         0,
         LABEL_GROUPS_MAX.into(),
     )?;
+    let levels_max = u32::try_from(fieldmark_protocol::task::LEVELS_MAX).unwrap_or(u32::MAX);
     for (_, levels) in extra.conditions.families() {
-        in_range("levels of a condition", levels.into(), 2, u32::BITS)?;
+        in_range("levels of a condition", levels.into(), 2, levels_max)?;
     }
     let groups = least(has(Statistic::GroupConfusion), 2);
     in_range("groups", extra.groups.into(), groups, GROUPS_MAX.into())

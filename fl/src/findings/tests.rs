@@ -1,9 +1,12 @@
 //! Findings on exact tables, and their rate without a weakness.
 
-use fieldmark_protocol::task::ConditionFamily;
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, Conditions, LevelSet, LossEncoding};
+use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng as _;
 
 use super::*;
 use crate::board::{Series, SeriesWindow};
+use crate::rehearsal::Noise;
 use crate::schema::{
     ConditionShape, Details, Extra, RecordOutcome, Schema, SchemaParams, Statistics, ViewOutcome,
 };
@@ -12,24 +15,84 @@ use crate::schema::{
 fn conditions() -> Conditions {
     Conditions {
         families: vec![ConditionFamily::of_column("x", vec![1, 2])],
+        ..Conditions::default()
     }
 }
 
-/// The level and the correctness of each record, from each level's records and errors.
-fn records(counts: [(u32, u32); 3]) -> impl Iterator<Item = (Vec<LevelSet>, bool)> {
+fn schema(conditions: &Conditions) -> Schema {
+    let extra = Extra {
+        conditions: ConditionShape::of(conditions),
+        proves_totals: true,
+        ..Extra::PLAIN
+    };
+    let statistics = Statistics {
+        extra,
+        ..Statistics::default()
+    };
+    Schema::new(&SchemaParams {
+        models: 1,
+        slices: 1,
+        cap: 10_000,
+        statistics,
+    })
+    .unwrap()
+}
+
+/// A record with a level in each family. It is correct if its error is 0.
+fn record(levels: &[usize], error: f64) -> RecordOutcome {
+    let view = ViewOutcome {
+        correct: error == 0.0,
+        error,
+        ..ViewOutcome::default()
+    };
+    RecordOutcome::detailed(Details {
+        views: vec![vec![Some(view)]],
+        conditions: levels.iter().map(|level| LevelSet::from_iter([*level])).collect(),
+        ..Details::default()
+    })
+}
+
+/// The records of one family, from each level's numbers of records and errors.
+fn records<const N: usize>(counts: [(u32, u32); N]) -> impl Iterator<Item = RecordOutcome> {
     let level = |(level, (records, errors)): (usize, (u32, u32))| {
-        (0..records).map(move |at| (vec![LevelSet::from_iter([level])], at >= errors))
+        (0..records).map(move |at| record(&[level], f64::from(at < errors)))
     };
     counts.into_iter().enumerate().flat_map(level)
 }
 
-fn exact(counts: [(u32, u32); 3]) -> ConditionScores {
-    let mut tables = ExactTables::new(&conditions());
-    records(counts).for_each(|(levels, correct)| tables.add(&levels, f64::from(u8::from(correct))));
-    tables.scores().unwrap()
+fn aggregate(schema: &Schema, records: impl Iterator<Item = RecordOutcome>) -> Vec<i128> {
+    schema.release(&schema.measure(&Vec::from_iter(records)).unwrap())
 }
 
-fn found(scores: &ConditionScores) -> Vec<u8> {
+fn noiseless(conditions: &Conditions, records: impl Iterator<Item = RecordOutcome>) -> ConditionScores {
+    let schema = schema(conditions);
+    of_release(
+        &Release::with_noise(&schema, &aggregate(&schema, records), 0).unwrap(),
+        0,
+    )
+    .unwrap()
+}
+
+fn exact(counts: [(u32, u32); 3]) -> ConditionScores {
+    noiseless(&conditions(), records(counts))
+}
+
+/// So many classes, if any, and then a column of five ranges.
+fn current(classes: usize, loss: LossEncoding) -> Conditions {
+    let names = Vec::from_iter((0..classes).map(|class| class.to_string()));
+    let mut families = Vec::from_iter((classes > 0).then_some(ConditionFamily::Classes(names)));
+    families.push(ConditionFamily::Column(ColumnLevels {
+        edges_micro: vec![1, 2, 3, 4],
+        ..ColumnLevels::default()
+    }));
+    Conditions {
+        families,
+        loss,
+        ..Conditions::default()
+    }
+}
+
+fn found(scores: &ConditionScores) -> Vec<u16> {
     scores.findings.iter().map(|finding| finding.level).collect()
 }
 
@@ -68,12 +131,14 @@ fn a_cause_comes_before_the_conditions_that_contain_it() {
     let order = |containing: usize| {
         let mut both = conditions();
         both.families.extend(conditions().families);
-        let mut tables = ExactTables::new(&both);
-        for at in 0..400 {
-            let levels = [containing, 80].map(|size| LevelSet::from_iter([usize::from(at >= size)]));
-            tables.add(&levels, f64::from(at >= 40));
-        }
-        Vec::from_iter(tables.scores().unwrap().findings.iter().map(|found| found.family))
+        let records = (0..400).map(|at: usize| {
+            record(
+                &[containing, 80].map(|size| usize::from(at >= size)),
+                f64::from(at < 40),
+            )
+        });
+        let findings = noiseless(&both, records).findings;
+        Vec::from_iter(findings.into_iter().map(|found| found.family))
     };
     assert_eq!((order(200), order(360)), (vec![1, 0], vec![1]));
 }
@@ -94,40 +159,8 @@ fn rare_errors_and_tiny_levels_are_not_findings() {
 
 #[test]
 fn noise_hides_a_finding_until_enough_windows_are_pooled() {
-    let extra = Extra {
-        conditions: ConditionShape::of(&conditions()),
-        ..Extra::PLAIN
-    };
-    let statistics = Statistics {
-        extra,
-        ..Statistics::default()
-    };
-    let params = SchemaParams {
-        models: 1,
-        slices: 1,
-        cap: 3_000,
-        statistics,
-    };
-    let schema = Schema::new(&params).unwrap();
-    let counts = [(300, 96), (1_700, 204), (1_000, 120)];
-    let outcome = |(conditions, correct)| {
-        let views = vec![vec![Some(ViewOutcome {
-            correct,
-            ..ViewOutcome::default()
-        })]];
-        RecordOutcome::detailed(Details {
-            views,
-            conditions,
-            ..Details::default()
-        })
-    };
-    let aggregate = schema.release(
-        &schema
-            .measure(&Vec::from_iter(records(counts).map(outcome)))
-            .unwrap(),
-    );
-    let noiseless = of_release(&Release::with_noise(&schema, &aggregate, 0).unwrap(), 0);
-    assert_eq!(noiseless, Some(exact(counts)));
+    let schema = schema(&conditions());
+    let aggregate = aggregate(&schema, records([(300, 96), (1_700, 204), (1_000, 120)]));
 
     // Noise of 30 records in each cell, against an excess loss of 54.
     let window = SeriesWindow {
@@ -136,10 +169,135 @@ fn noise_hides_a_finding_until_enough_windows_are_pooled() {
         aggregators: 1,
         contributors: 3,
     };
-    let mut series = Series::new(vec!["m".into()], vec!["field".into()], params).unwrap();
+    let mut series = Series::new(vec!["m".into()], vec!["field".into()], schema.params()).unwrap();
     let pooled = [1, 2, 3, 4].map(|key| {
         series.insert(key, &window).unwrap();
         found(series.view().pooled.unwrap().rows[0].conditions.as_ref().unwrap()).len()
     });
     assert_eq!((pooled[0], pooled[3]), (0, 1));
+}
+
+#[test]
+fn neighbouring_ranges_are_one_finding() {
+    let scores = |errors: [u32; 5]| {
+        noiseless(
+            &current(0, LossEncoding::Plain),
+            records(errors.map(|errors| (1_000, errors))),
+        )
+    };
+    let runs = |errors| {
+        Vec::from_iter(
+            scores(errors)
+                .findings
+                .into_iter()
+                .map(|found| (found.level, found.last())),
+        )
+    };
+    assert_eq!(runs([50, 50, 50, 300, 300]), [(3, 4)]);
+    assert_eq!(runs([50, 50, 50, 400, 900]), [(3, 4)]);
+    assert_eq!(runs([50, 50, 400, 50, 50]), [(2, 2)]);
+    assert_eq!(runs([300, 50, 50, 50, 400]), [(4, 4), (0, 0)]);
+    let (run, fixed) = (scores([50, 50, 50, 300, 300]).findings[0], scores([50; 5]));
+    assert_eq!(fixed.matching(&run).unwrap().value, Micro(950_000));
+}
+
+#[test]
+fn an_input_has_a_direction_and_comes_before_one_of_two_classes() {
+    // A quarter of the records are of class 1, and the model misses them in two ranges.
+    let findings = |positive| {
+        let one = |at: usize| {
+            let (class, level) = (usize::from(at % 4 == 1), at % 5);
+            record(&[class, level], f64::from(class == 1 && level < 2))
+        };
+        let scores = noiseless(
+            &current(2, LossEncoding::Binary { positive }),
+            (0..2_000).map(one),
+        );
+        Vec::from_iter(
+            scores
+                .findings
+                .into_iter()
+                .map(|found| (found.family, found.value.0, found.direction)),
+        )
+    };
+    assert_eq!(
+        findings(1),
+        [(1, 750_000, Some(Direction::Under)), (0, 600_000, None)]
+    );
+    assert_eq!(findings(0)[0].2, Some(Direction::Over));
+}
+
+#[test]
+fn a_regressor_has_a_capped_error_and_only_a_clear_direction() {
+    let conditions = current(0, LossEncoding::Residual { scale_micro: 200_000 });
+    for (errors, direction) in [
+        ([0.1, 0.9], Some(Direction::Over)),
+        ([-0.1, -0.2], Some(Direction::Under)),
+        ([-0.15, 0.15], None),
+    ] {
+        let one = |at: usize| record(&[at % 5], if at % 5 == 4 { errors[at % 2] } else { 0.1 });
+        let scores = noiseless(&conditions, (0..2_000).map(one));
+        assert_eq!(
+            (found(&scores), scores.findings[0].direction),
+            (vec![4], direction)
+        );
+        assert!((scores.findings[0].value.0 - 250_000).abs() < 3_000, "{scores:?}");
+        assert!((scores.overall.0 - 450_000).abs() < 3_000, "{scores:?}");
+    }
+}
+
+#[test]
+fn two_weak_classes_of_77_are_found_at_epsilon_4() {
+    let mut conditions = current(77, LossEncoding::Plain);
+    conditions.families.push(conditions.families[1].clone());
+    let schema = schema(&conditions);
+    // Their recall is 40%, and that of the others 80%.
+    let one = |at: usize| {
+        record(
+            &[at % 77, at % 2, at % 3],
+            f64::from(at % 5 < if at % 77 < 2 { 3 } else { 1 }),
+        )
+    };
+    let clear = aggregate(&schema, (0..9_000).map(one));
+    // A series also pays for its label check and its send time.
+    let noise = Noise::calibrated(schema.l2_exchange_squared() * 4 / 3, 4.0, 1e-6, 2).unwrap();
+    let (sampler, mut random) = (noise.sampler().unwrap(), ChaCha8Rng::seed_from_u64(77));
+    for _ in 0..100 {
+        let release = Release::with_noise(&schema, &sampler.perturb(&clear, &mut random), noise.variance());
+        let first = of_release(&release.unwrap(), 0).unwrap().findings[0];
+        assert!(first.family == 0 && first.level < 2, "{first:?}");
+    }
+}
+
+#[test]
+fn a_report_has_room_for_900_classes() {
+    let one = |at: usize| record(&[800 + at % 100], f64::from(at % 100 == 99));
+    assert_eq!(
+        found(&noiseless(
+            &current(900, LossEncoding::Plain),
+            (0..4_000).map(one)
+        )),
+        [899]
+    );
+}
+
+#[test]
+fn within_the_noise_the_more_important_column_leads() {
+    let mut conditions = current(0, LossEncoding::Plain);
+    conditions.families.push(conditions.families[0].clone());
+    let schema = schema(&conditions);
+    // The excess losses are 395 and 400.
+    let one = |at: usize| {
+        record(
+            &[1_050, 1_000].map(|size| usize::from(at >= size)),
+            f64::from(at < 500),
+        )
+    };
+    let clear = aggregate(&schema, (0..5_000).map(one));
+    let leader = |records: u64| {
+        let variance = (records * schema.entries().last().unwrap().amplitude()).pow(2);
+        let release = Release::with_noise(&schema, &clear, variance.into()).unwrap();
+        of_release(&release, 0).unwrap().findings[0].family
+    };
+    assert_eq!([0, 2, 20].map(leader), [1, 1, 0]);
 }

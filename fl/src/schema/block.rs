@@ -51,6 +51,8 @@ const CONDITIONS_SHARE_PERCENT: [u64; 2] = [100, 400];
 const CONDITIONS_BESIDE_RANKING_PERCENT: [u64; 2] = [25, 50];
 /// The same beside the paired differences of a mean score, where a single family may take it all.
 const CONDITIONS_BESIDE_PAIRS_PERCENT: [u64; 2] = [50, 50];
+/// The true class gets the share of one family for every so many, so that a rare class has a recall beside many columns.
+const FAMILIES_PER_CLASS_PART: u64 = 5;
 /// Weights are scaled up to a squared sensitivity of the counts near this, so that rounding
 /// weights to integers costs nothing; only where a task collects more than the plain statistics.
 const FINE_SENSITIVITY: u64 = 1 << 38;
@@ -468,8 +470,11 @@ fn labelling(params: &SchemaParams, counts: u64) -> Option<Shape> {
 }
 
 /// Whether the task ranks by sums whose precision depends mostly on the noise: those of a ranking metric, or paired differences.
+/// The error of a regressor and its successor counts as a mean score, although it is a ranking metric.
 fn has_fine_ranking(params: &SchemaParams) -> bool {
-    params.statistics.extra.ranked.is_some() || params.statistics.paired && params.models > 1
+    let extra = &params.statistics.extra;
+    let is_mean_error = extra.conditions.residual_scale().is_some() && params.models <= 2;
+    extra.ranked.is_some() && !is_mean_error || params.statistics.paired && params.models > 1
 }
 
 /// The large share is measured under an exchange of records, which a series is calibrated for and which doubles a table's squared
@@ -477,7 +482,7 @@ fn has_fine_ranking(params: &SchemaParams) -> bool {
 fn conditions(params: &SchemaParams, others: &[Block]) -> Vec<Shape> {
     let (shape, models) = (params.statistics.extra.conditions, usize::from(params.models));
     let total = |of: fn(&Block) -> u64| others.iter().map(of).fold(0, u64::saturating_add);
-    let ([each, all], others) = if params.statistics.extra.ranked.is_some() {
+    let ([each, all], others) = if has_fine_ranking(params) && params.statistics.extra.ranked.is_some() {
         (CONDITIONS_BESIDE_RANKING_PERCENT, total(Block::l2_squared))
     } else if has_fine_ranking(params) {
         (CONDITIONS_BESIDE_PAIRS_PERCENT, total(Block::l2_squared))
@@ -489,16 +494,25 @@ fn conditions(params: &SchemaParams, others: &[Block]) -> Vec<Shape> {
             total(Block::l2_squared_exchanged) / 2,
         )
     };
-    let percent = each.min(all / shape.families().count().max(1) as u64);
-    let table = |(family, levels): (u8, u8)| Shape {
-        cells: 2 * usize::from(levels),
-        centred: false,
-        ..Shape::sums(
-            Family::Conditions(family),
+    let families = shape.families().count().max(1) as u64;
+    let parts = |family: u8| match shape.is_class(family) {
+        true => (families / FAMILIES_PER_CLASS_PART).max(1),
+        false => 1,
+    };
+    let all_parts: u64 = shape.families().map(|(family, _)| parts(family)).sum();
+    let weight = |family: u8| match shape.is_current() {
+        true => share(
+            others / all_parts * parts(family),
+            all.min(each * families),
             models,
             STEPS,
-            share(others, percent, models, STEPS),
-        )
+        ),
+        false => share(others, each.min(all / families), models, STEPS),
+    };
+    let table = |(family, _): (u8, u16)| Shape {
+        cells: shape.cells(family),
+        centred: false,
+        ..Shape::sums(Family::Conditions(family), models, STEPS, weight(family))
     };
     shape.families().map(table).collect()
 }

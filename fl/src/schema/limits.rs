@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use super::conditions::OVERLAP_MAX;
 use super::{Block, Details, Family, Schema};
 use crate::registry::{Layout, Observation, PairedSum};
 
@@ -69,14 +68,14 @@ impl Schema {
             (Family::Ranked, Some(layout)) => layout.table_of(cell),
             _ => 0,
         };
-        let conditions = self.params().statistics.extra.conditions;
-        let overlap = match block.family {
-            Family::Conditions(family) if proves_totals && conditions.overlaps(family) => OVERLAP_MAX,
-            _ => 1,
+        let conditions = &self.params.statistics.extra.conditions;
+        let total_max = match block.family {
+            Family::Conditions(family) if proves_totals => Some(conditions.total_max(family)),
+            _ => None,
         };
         let mut tables = BTreeMap::new();
         for cell in 0..block.cells {
-            let per_record = u64::from(overlap * block.scale(copy, cell).0);
+            let per_record = u64::from(total_max.unwrap_or(block.scale(copy, cell).0));
             let limit = tables.entry(table_of(cell)).or_insert_with(|| Limit {
                 entries: Vec::new(),
                 per_record,

@@ -1,12 +1,16 @@
 //! The tables of conditions: what a record adds, and its sensitivity.
 
-use fieldmark_protocol::task::{ConditionFamily, Conditions};
+use fieldmark_protocol::task::{ConditionFamily, Conditions, LossEncoding};
 use proptest::prelude::*;
 
 use super::super::*;
 
 /// Three ranges of a column, and twelve columns that can be missing.
 fn schema(models: u16, score: ScoreKind) -> Schema {
+    schema_with(models, score, LossEncoding::Released)
+}
+
+fn schema_with(models: u16, score: ScoreKind, loss: LossEncoding) -> Schema {
     let families = vec![
         ConditionFamily::of_column("age", vec![1, 2]),
         ConditionFamily::Missing((0..12).map(|column| column.to_string()).collect()),
@@ -15,7 +19,11 @@ fn schema(models: u16, score: ScoreKind) -> Schema {
         score,
         missing_views: true,
         proves_totals: true,
-        conditions: ConditionShape::of(&Conditions { families }),
+        conditions: ConditionShape::of(&Conditions {
+            families,
+            loss,
+            ..Conditions::default()
+        }),
         ..Extra::PLAIN
     };
     let statistics = Statistics {
@@ -33,8 +41,12 @@ fn schema(models: u16, score: ScoreKind) -> Schema {
 
 /// A record with these scores in the slices, for every model.
 fn record(schema: &Schema, scores: [Option<f64>; 2], levels: &[Vec<usize>]) -> Measurement {
+    let view = |score: f64| ViewOutcome {
+        error: score - 0.5,
+        ..ViewOutcome::of_score(score)
+    };
     let details = Details {
-        views: vec![scores.map(|score| score.map(ViewOutcome::of_score)).to_vec(); schema.models()],
+        views: vec![scores.map(|score| score.map(view)).to_vec(); schema.models()],
         conditions: levels
             .iter()
             .map(|levels| levels.iter().copied().collect())
@@ -63,8 +75,14 @@ proptest! {
     #[test]
     fn no_record_and_no_exchange_exceeds_the_sensitivity(
         models in 1..4u16, is_graded in any::<bool>(), one in any_record(), other in any_record(),
+        loss in prop::sample::select(vec![
+            LossEncoding::Released,
+            LossEncoding::Plain,
+            LossEncoding::Binary { positive: 1 },
+            LossEncoding::Residual { scale_micro: 400_000 },
+        ]),
     ) {
-        let schema = schema(models, if is_graded { ScoreKind::Graded } else { ScoreKind::Correct });
+        let schema = schema_with(models, if is_graded { ScoreKind::Graded } else { ScoreKind::Correct }, loss);
         let [one, other] = [one, other].map(|(scores, levels)| schema.release(&record(&schema, scores, &levels)));
         let nothing = vec![0; schema.len()];
         prop_assert!(distance(&one, &nothing, 0..schema.len()) <= schema.l2_sensitivity_squared());
@@ -109,5 +127,39 @@ fn a_proof_bounds_the_total_of_each_table() {
             Measurement::new(&schema, values),
             Err(MeasureError::Total { .. })
         ));
+    }
+}
+
+#[test]
+fn every_directed_loss_is_within_the_norm_and_the_total() {
+    for lost in 0..=64_u64 {
+        for under in (0..=1_000)
+            .map(|at| f64::from(at) / 1e3)
+            .chain([f64::NAN, f64::INFINITY])
+        {
+            let [first, second] = conditions::directed_steps(lost, under);
+            let cells = [64 - lost, first, second, ((64 - lost) * lost + 32) / 64];
+            assert!(cells.iter().map(|cell| cell * cell).sum::<u64>() <= 64 * 64);
+            assert!(cells[..3].iter().sum::<u64>() <= 82 && cells.iter().sum::<u64>() <= 96);
+        }
+    }
+}
+
+#[test]
+fn a_released_shape_keeps_its_json() {
+    let shape = |loss| {
+        schema_with(1, ScoreKind::Correct, loss)
+            .params()
+            .statistics
+            .extra
+            .conditions
+    };
+    assert_eq!(
+        serde_json::to_string(&shape(LossEncoding::Released)).unwrap(),
+        r#"{"levels":[3,13,0,0,0,0,0,0],"overlaps":[false,true,false,false,false,false,false,false]}"#
+    );
+    for shape in [LossEncoding::Released, LossEncoding::Binary { positive: 1 }].map(shape) {
+        let json = serde_json::to_string(&shape).unwrap();
+        assert_eq!(serde_json::from_str::<ConditionShape>(&json).unwrap(), shape);
     }
 }
