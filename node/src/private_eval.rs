@@ -43,6 +43,7 @@ mod heads;
 #[cfg(test)]
 mod independence;
 mod judge;
+pub(crate) mod levels;
 mod media;
 #[cfg(test)]
 mod neighbours;
@@ -65,8 +66,8 @@ pub use edges::{open_public_rows, public_scores};
 pub(crate) use edges::{place_edges, postpone, similarity};
 use heads::Step;
 use judge::Question;
+pub use runnable::kind_of;
 pub(crate) use runnable::{check_outputs, runnable};
-pub use runnable::{inputs_of, kind_of};
 pub(crate) use served::{LogSample, log_problems, replayable};
 pub use shares::draft_shares;
 pub use tables::{TableTimes, time_table_round};

@@ -37,6 +37,7 @@ class Series(Connection):
         default_label: object = None,
         slices: Names = (),
         conditions: bool = True,
+        publish_levels: bool = False,
         topics: "Data | None" = None,
         ratings: bool = False,
         metric: str | None = None,
@@ -56,11 +57,14 @@ class Series(Connection):
         a DataFrame with the column "text" and optionally "topic". The topics' names and centroids are published, so
         records of a registered dataset need `allow_private_data`. Companies read `purpose` and `contact` before they join.
 
+        A table's columns are tested by levels from the model, or from `public_rows`. The series publishes them, so those of
+        your restricted model need `publish_levels`. By default, `records_max` follows from the models' speed.
+
         `dry_run` signs nothing, and returns the `forecast` and the text of the challenge `file`.
         """
         words = [
             *options(name=name, committee=committee, eligible=eligible, open=open, reports_expected=reports_expected),
-            *options(purpose=purpose, contact=contact, allow_private_data=allow_private_data),
+            *options(purpose=purpose, contact=contact, allow_private_data=allow_private_data, publish_levels=publish_levels),
             *options(epsilon=epsilon, records_max=records_max, text_bytes_max=text_bytes_max, per_person=per_person),
             *options(every=every, windows=windows, label_delay=label_delay, slices=slices, no_conditions=not conditions),
             *options(ratings=ratings, metric=metric, threshold=threshold, classes=classes),

@@ -84,7 +84,7 @@ pub(crate) enum ChallengeAction {
     Abort(Stop),
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct New {
     #[command(flatten)]
     _weights: super::datasets::NoWeights,
@@ -93,7 +93,7 @@ pub(crate) struct New {
     /// Published models to compare
     #[arg(long, value_name = "A,B", value_delimiter = ',', required = true)]
     pub(crate) models: Vec<String>,
-    /// Metric that ranks the models, such as auroc or f1 [default: accuracy]
+    /// Metric that ranks the models, such as auroc or f1 [default: accuracy, or mae for regressors]
     #[arg(long, value_name = "NAME")]
     pub(crate) metric: Option<String>,
     /// Positive class
@@ -105,10 +105,10 @@ pub(crate) struct New {
     /// Class names, if the models only have 0 and 1 [default: from the models]
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) classes: Vec<String>,
-    /// Range of a numeric label, such as 0..100
+    /// Range of a numeric label, such as 0..100 [default: from the first model]
     #[arg(long, value_name = "LOW..HIGH", allow_hyphen_values = true, conflicts_with_all = ["classes", "positive"], value_parser = super::campaigns::target_range, hide_short_help = true)]
     pub(crate) target_range: Option<[f64; 2]>,
-    /// Public rows from which the expected class shares, and the bin edges of AUROC and average precision, are computed
+    /// Public rows from which the expected class shares, the levels of columns, and the bin edges of AUROC and average precision, are computed
     #[arg(long, value_name = "FILE")]
     pub(crate) public_rows: Option<PathBuf>,
     /// Aggregators, leader first [default: the network's, or else left to fill in]

@@ -80,7 +80,7 @@ fn no_weights(_: &str) -> Result<String, &'static str> {
 }
 
 /// Refuses `--weight` with the reason, in the commands that feed private tasks.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct NoWeights {
     /// Refused: private tasks cannot use sample weights
     #[arg(id = "weight", long = "weight", value_name = "COLUMN", hide = true, value_parser = no_weights)]

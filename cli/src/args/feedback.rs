@@ -277,7 +277,10 @@ pub(crate) struct RequestSeries {
     /// or a column `topic` name the topics; otherwise the examples are clustered. The topics' names and centroids are published.
     #[arg(long, value_name = "PATH", conflicts_with_all = ["ratings", "no_conditions"], hide_short_help = true)]
     pub(crate) topics: Option<PathBuf>,
-    /// Sign --topics and --public-rows even if they come from records of a registered dataset
+    /// Publish the categories, split points and target range of your restricted model, so that its columns are tested
+    #[arg(long, conflicts_with = "ratings", hide_short_help = true)]
+    pub(crate) publish_levels: bool,
+    /// Sign levels, --topics and --public-rows even if they come from records of a registered dataset
     #[arg(long, hide_short_help = true)]
     pub(crate) allow_private_data: bool,
     /// Number of windows
@@ -292,9 +295,9 @@ pub(crate) struct RequestSeries {
     /// Most windows that one person may enter [default: 1]
     #[arg(long, value_name = "N", requires = "per_person", hide_short_help = true)]
     pub(crate) windows_per_person: Option<u32>,
-    /// Maximum number of requests in a company's report
-    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = text::record_count)]
-    pub(crate) records_max: u32,
+    /// Maximum number of requests in a company's report [default: 1000 to 10000, by the models' speed]
+    #[arg(long, value_name = "N", value_parser = text::record_count)]
+    pub(crate) records_max: Option<u32>,
     /// Truncate texts to this many bytes in isolated mode, which shortens the wait for a report
     #[arg(
         long,
@@ -320,7 +323,7 @@ pub(crate) struct RequestSeries {
     /// Measure users' ratings instead of accuracy
     #[arg(long)]
     pub(crate) ratings: bool,
-    /// Metric that ranks, such as auroc or log-loss [default: accuracy]
+    /// Metric that ranks, such as auroc or log-loss [default: accuracy, or mae for a regressor]
     #[arg(long, value_name = "NAME", conflicts_with = "ratings")]
     pub(crate) metric: Option<String>,
     /// Positive class
@@ -329,7 +332,7 @@ pub(crate) struct RequestSeries {
     /// Probability from which the positive class is predicted
     #[arg(long, value_name = "P", value_parser = text::finite, conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) threshold: Option<f64>,
-    /// Public rows that place the bin edges of a binned metric, such as auroc
+    /// Public rows that give the levels of a table's columns, and the bin edges of a metric such as auroc
     #[arg(long, value_name = "FILE", conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) public_rows: Option<PathBuf>,
     /// Classes of the models [default: those of the first release, or else the positive class and one other]
@@ -356,7 +359,7 @@ pub(crate) struct RequestSeries {
     /// Spoken language, for speech models that would otherwise detect it
     #[arg(long, value_name = "CODE", conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) language: Option<String>,
-    /// Range of a regression's target
+    /// Range of a regression's target [default: from the model]
     #[arg(long, value_name = "LOW,HIGH", value_parser = range, allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["ratings", "classes", "positive", "threshold"])]
     pub(crate) target_range: Option<[f64; 2]>,

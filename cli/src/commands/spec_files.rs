@@ -74,7 +74,7 @@ pub(super) fn public_rows(path: &Path, out: &Output) -> anyhow::Result<String> {
         .canonicalize()
         .with_context(|| format!("{}: cannot read the public rows", path.display()))?;
     out.note(&format!(
-        "the rows of {} get no privacy protection: quantiles of their scores are published as bin edges",
+        "the rows of {} get no privacy protection: their quantiles and frequent values are published as bin edges or levels",
         path.display()
     ));
     Ok(found.to_string_lossy().into_owned())

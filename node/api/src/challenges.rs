@@ -9,6 +9,7 @@ use crate::runs::Progress;
 
 mod entering;
 mod modes;
+mod own_scores;
 mod plan;
 mod preview;
 mod receipt;
@@ -21,6 +22,7 @@ pub use entering::{
     SubmitModel,
 };
 pub use modes::{Allowance, LocalCounts, Mode, ModelFailures, RunTime, RunTimeWith, ScoredSums};
+pub use own_scores::{OwnScore, OwnScores, ScoreScope};
 pub use plan::{
     DesignRow, EpsilonRow, GroupsCost, Neighbours, PerSiteCost, Plan, PlanRow, PlannedSites, PositivesCost,
     Similarity, SiteFlaw, SiteSpec, SmallestGap, StatisticRow, Verdict,
@@ -31,7 +33,8 @@ pub use preview::{
 pub use receipt::{Included, Proof, ShownReceipt};
 pub use sites::{OwnSite, PerSite};
 pub use spec::{
-    ChallengeMistakes, ChallengeSpec, FeedbackSpec, InputsSpec, Mistake, PinSpec, SliceSpec, Span, TopicsSpec,
+    ChallengeMistakes, ChallengeSpec, FeedbackSpec, InputsSpec, LevelsSpec, Mistake, PinSpec, SliceSpec,
+    Span, TopicsSpec,
 };
 pub use speed::{ModelSpeed, ModelSpeeds, Speed};
 
@@ -356,6 +359,9 @@ pub struct CreatedChallenge {
     /// For a feedback series, what to expect if every report is full.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast: Option<crate::feedback::Forecast>,
+    /// The conditions that are tested and the columns that are not, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conditions: Option<String>,
     /// Warnings for the operator, such as an unreachable aggregator.
     #[serde(default)]
     pub notes: Vec<String>,

@@ -307,6 +307,18 @@ pub struct Forecast {
     /// The traffic from which `records` follows. Absent if every report is assumed to be full.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<ForecastTraffic>,
+    /// The same for smaller reports, if few companies could fill one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub smaller: Option<SmallerReports>,
+}
+
+/// What to expect of reports that are not full.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SmallerReports {
+    /// Number of labelled requests in each report.
+    pub records: u32,
+    /// As the forecast's `half_width`.
+    pub half_width: Option<f64>,
 }
 
 /// What a forecast assumes of each company's traffic in one period.

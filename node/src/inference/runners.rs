@@ -387,6 +387,13 @@ impl Runners {
         Ok(signature)
     }
 
+    /// What the files of a release show about its table; `None` unless they are here. It blocks.
+    pub(crate) fn table_facts(&self, release: &Release) -> Option<fieldmark_package::inspect::TableFacts> {
+        let manifest = self.manifest(release)?;
+        let artifact = self.file_of(release, &manifest.model.artifact)?;
+        Some(fieldmark_package::inspect::table_facts(&manifest, &artifact))
+    }
+
     fn manifest(&self, release: &Release) -> Option<Manifest> {
         Manifest::parse(&self.text(release, MANIFEST_FILE)?).ok()
     }

@@ -61,7 +61,9 @@ pub(crate) async fn place_edges(
     rows: Option<String>,
     allow_private_data: bool,
 ) -> Result<Option<Similarity>, CommandError> {
-    let Some(path) = rows else { return Ok(None) };
+    let Some(path) = rows.filter(|path| !is_for_levels_only(task, path)) else {
+        return Ok(None);
+    };
     let (found, fixed) = scored(node, task, path, allow_private_data).await?;
     if let Some(ranking) = &mut task.statistics.extra.ranking {
         // External models cannot be run, and keep their edges.
@@ -69,6 +71,13 @@ pub(crate) async fn place_edges(
     }
     postpone(task);
     Ok(found.similarity(&task.statistics.extra))
+}
+
+/// Whether public rows have given a first window its levels, and there are no edges to place.
+fn is_for_levels_only(task: &Task, path: &str) -> bool {
+    let extra = &task.statistics.extra;
+    let has_edges = edges::bins(extra).is_some() && !task.statistics.releases.is_empty();
+    !has_edges && task.window == 0 && !extra.conditions.is_empty() && Path::new(path).is_absolute()
 }
 
 /// Moves a window that has opened while its task was prepared, so that it keeps its length.
@@ -101,13 +110,14 @@ async fn scored(
     allow_private_data: bool,
 ) -> Result<(PublicScores, u16), CommandError> {
     let extra = &task.statistics.extra;
-    let bins =
-        edges::bins(extra).ok_or_else(|| invalid("only a binned metric, such as auroc, uses public rows"))?;
     if !Path::new(&path).is_absolute() {
         return Err(invalid(format!(
             "public_rows: expected an absolute path, found '{path}'"
         )));
     }
+    let bins = edges::bins(extra).ok_or_else(|| {
+        invalid("only a binned metric, such as auroc, and the conditions of a first window use public rows")
+    })?;
     let mut entrants = Vec::new();
     for id in &task.statistics.releases {
         entrants.push(Entrant {
@@ -123,14 +133,8 @@ async fn scored(
         node.clone(),
     );
     let open = move || {
-        let file = open_public_rows(
-            &path,
-            &Vec::from_iter(signatures.iter().map(|signature| &**signature)),
-        )?;
-        if allow_private_data {
-            return Ok(file);
-        }
-        check_public(&owner, &file).map(|()| file)
+        let models = Vec::from_iter(signatures.iter().map(|signature| &**signature));
+        open_checked(&owner, &path, &models, allow_private_data)
     };
     // Training moves the scores, so half of a campaign's edges stay the default ones.
     let fixed = if task.training.is_some() {
@@ -181,13 +185,22 @@ fn without_options(message: &str) -> String {
     }
 }
 
-/// Refuses a registered file, and one that shares records with a registered source.
-fn check_public(node: &NodeHandle, file: &DatasetFile) -> Result<(), CommandError> {
-    let Some(source) = fingerprint::source_of_file(&node.store, &node.home, file)? else {
-        return Ok(());
+/// Opens public rows. Unless that is allowed, it refuses a registered file, and one that shares records with a registered source.
+pub(super) fn open_checked(
+    node: &NodeHandle,
+    path: &str,
+    models: &[&Signature],
+    allow_private_data: bool,
+) -> Result<DatasetFile, CommandError> {
+    let file = open_public_rows(path, models)?;
+    if allow_private_data {
+        return Ok(file);
+    }
+    let Some(source) = fingerprint::source_of_file(&node.store, &node.home, &file)? else {
+        return Ok(file);
     };
     let message = format!(
-        "public_rows: {} has records of the private data source '{source}', and bin edges are published without noise; use \
+        "public_rows: {} has records of the private data source '{source}', and levels and bin edges are published without noise; use \
          public or synthetic rows, or leave them out for the default edges. If they may be disclosed, a challenge file takes \
          `allow_private_data = true`",
         file.path().display()

@@ -14,7 +14,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ScoreKind, Statistic, TASK_VERSION_MAX, Task};
 
 use super::judge::Question;
-use super::{invalid, storage};
+use super::{invalid, levels, storage};
 use crate::services::handle::NodeHandle;
 
 /// The specification with the defaults that depend on its models, and the models that nobody could run. Other mistakes are left to
@@ -43,10 +43,15 @@ pub(crate) fn runnable(
             // Released nodes would take its classes from their data.
             Ok(Some(Decoder::Labels(_))) if spec.feedback.is_none() => collect_failures(&mut spec),
             Ok(_) => {}
-            Err(Unrunnable::Outputs(Unfit::PossibleRegressor(_))) => mistakes.push(Mistake::new(
-                "target_range",
-                format!("'{name}' has no classes; if it predicts a number, state the range of its target"),
-            )),
+            Err(Unrunnable::Outputs(Unfit::PossibleRegressor(_))) => {
+                let mut message = format!(
+                    "'{name}' has no classes; if it predicts a number, state the range of its target"
+                );
+                let withheld =
+                    levels::release(node, name).and_then(|view| levels::withheld(node, &spec, &view));
+                message.extend(withheld.map(|why| format!(". {why}")));
+                mistakes.push(Mistake::new("target_range", message));
+            }
             Err(error) => mistakes.push(Mistake {
                 at: Some(at),
                 ..Mistake::new("models", format!("no company could run '{name}': {error}"))
@@ -92,9 +97,13 @@ fn completed(node: &NodeHandle, mut spec: ChallengeSpec) -> Result<ChallengeSpec
             .and_then(kind_of)
             .map(|info| info.metric.name.to_owned());
     }
-    if Draft(&spec).lacks_inputs() {
-        spec.inputs = first.as_deref().map(inputs_of);
+    if let Some(first) = &first {
+        levels::add_target_range(node, &mut spec, first);
     }
+    if Draft(&spec).lacks_inputs() {
+        spec.inputs = prompt_inputs(&spec).or_else(|| first.as_deref().map(inputs_of));
+    }
+    levels::add_levels(node, &mut spec, first.as_deref())?;
     let mut spec = Draft(&spec).completed(&node.store).map_err(storage)?;
     let has_default = spec
         .feedback
@@ -111,9 +120,18 @@ fn completed(node: &NodeHandle, mut spec: ChallengeSpec) -> Result<ChallengeSpec
     Ok(spec)
 }
 
+/// Prompted models get texts, and their classes are the prompt's labels.
+fn prompt_inputs(spec: &ChallengeSpec) -> Option<InputsSpec> {
+    let prompt = SignedPrompt::parse(Draft(spec).extra().ok()?.prompt.as_ref()?).ok()?;
+    Some(InputsSpec {
+        kind: "text".to_owned(),
+        columns: Vec::new(),
+        classes: prompt.labels().to_vec(),
+    })
+}
+
 /// What a model takes, for the choice of conditions.
-#[must_use]
-pub fn inputs_of(signature: &Signature) -> InputsSpec {
+fn inputs_of(signature: &Signature) -> InputsSpec {
     let columns = ColumnSpec::of_inputs(&signature.inputs).into_iter();
     let (kind, columns) = match conditions::inputs_of(signature) {
         Some(inputs) => (inputs.name(), Vec::new()),

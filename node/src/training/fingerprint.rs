@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
+use fieldmark_api::challenges::LevelsSpec;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_fl::head::Head;
 use fieldmark_node_core::io::{CommandError, Dataset, DatasetSketch};
@@ -189,6 +190,18 @@ pub(crate) fn check_examples(store: &dyn Read, home: &Home, task: &Task) -> Resu
         Some(source) => Err(Failure::refused(format!(
             "task: a few-shot example is a record of the private data source '{source}', and the task is published with the \
              challenge; use public or invented examples or, if it may be disclosed, set `allow_private_data = true` in the challenge file"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses levels that single out registered records, as the categories of a column of email addresses do.
+pub(crate) fn check_levels(store: &dyn Read, home: &Home, levels: &[LevelsSpec]) -> Result<(), Failure> {
+    match source_with(store, home, &Probe::of_levels(levels, &home.dataset_secret))? {
+        Some(source) => Err(Failure::refused(format!(
+            "levels: the categories of a column single out records of the private data source '{source}', and the task publishes \
+             them; pass --no-conditions or, if they may be disclosed, --allow-private-data (in a file: `conditions = false`, \
+             `allow_private_data = true`, or other [[levels]])"
         ))),
         None => Ok(()),
     }

@@ -10,6 +10,7 @@ use crate::modes::relay::joined;
 use crate::modes::{mentions, refused};
 
 mod codes;
+mod levels;
 mod restricted;
 mod shares;
 

@@ -27,30 +27,67 @@ pub(in crate::commands) fn refusals(client: &Client, spec: &ChallengeSpec) -> an
     Ok(found.into_read().mistakes)
 }
 
-/// Sets the metric that follows from the kind of the models, if the file states none and a running node knows them.
-pub(in crate::commands) fn default_metric(global: &Global, spec: &mut ChallengeSpec, out: &Output) {
-    if spec.metric.is_none()
-        && let Ok(found) = Client::connect(global)
-            .and_then(|client| client.post::<ChallengeMistakes>("challenge-checks", &*spec))
-        && let Some(metric) = found.into_read().metric
-    {
+/// What a running node makes of a specification, once it has the table models whose levels it reads.
+pub(in crate::commands) fn checked(
+    global: &Global,
+    spec: &ChallengeSpec,
+    out: &Output,
+) -> Option<ChallengeMistakes> {
+    let client = Client::connect(global).ok()?;
+    let check = || {
+        client
+            .post::<ChallengeMistakes>("challenge-checks", spec)
+            .ok()
+            .map(Answer::into_read)
+    };
+    let found = check()?;
+    // The node's notes name a model that stays missing.
+    if found.missing_models.is_empty() || run_time::fetch(&client, &found.missing_models, out).is_err() {
+        return Some(found);
+    }
+    check()
+}
+
+/// Sets the metric, the target range and `plans_by_size` that a running node would choose, and returns all its defaults.
+pub(in crate::commands) fn set_defaults(
+    global: &Global,
+    spec: &mut ChallengeSpec,
+    out: &Output,
+) -> Option<ChallengeMistakes> {
+    let found = checked(global, spec, out)?;
+    if let Some(metric) = found.metric.as_ref().filter(|_| spec.metric.is_none()) {
         out.note(&format!(
             "using metric = \"{metric}\", the default for these models"
         ));
-        spec.metric = Some(metric);
+        spec.metric = Some(metric.clone());
     }
-}
-
-/// Sets `plans_by_size` if the file does not, and a running node would. Plans then have the noise of the signed task.
-pub(in crate::commands) fn default_send_time(global: &Global, spec: &mut ChallengeSpec, out: &Output) {
-    let check = |client: Client| client.post::<ChallengeMistakes>("challenge-checks", &*spec);
-    if spec.plans_by_size.is_none()
-        && Client::connect(global)
-            .and_then(check)
-            .is_ok_and(|found| found.plans_by_size)
-    {
+    let range = found
+        .completed
+        .as_ref()
+        .and_then(|completed| completed.target_range);
+    if let Some([low, high]) = range.filter(|_| spec.target_range.is_none()) {
+        out.note(&format!("using target_range = [{low}, {high}], estimated from the model; state another range if labels can lie outside it"));
+        spec.target_range = range;
+    }
+    if spec.plans_by_size.is_none() && found.plans_by_size {
         out.note("using plans_by_size = true, the default for large models: reports leave sooner, the noise is 5.4% larger, and nodes of 0.4.0 or older cannot take part");
         spec.plans_by_size = Some(true);
+    }
+    Some(found)
+}
+
+/// Also sets the inputs and levels, so that a plan has the conditions and the noise of the signed task.
+pub(in crate::commands) fn set_conditions(
+    spec: &mut ChallengeSpec,
+    found: Option<ChallengeMistakes>,
+    out: &Output,
+) {
+    let Some(found) = found else { return };
+    super::tell(&found.notes, out);
+    let are_models_known = !found.mistakes.iter().any(|mistake| mistake.key == "models");
+    if let Some(completed) = found.completed.filter(|_| are_models_known) {
+        spec.inputs = completed.inputs;
+        spec.levels = completed.levels;
     }
 }
 
@@ -120,8 +157,7 @@ pub(super) fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Resu
         *rows = public_rows(&path.with_file_name(&*rows), out)?;
     }
     pin(file.spec_mut(), out);
-    default_metric(global, file.spec_mut(), out);
-    default_send_time(global, file.spec_mut(), out);
+    set_defaults(global, file.spec_mut(), out);
     fetch_ranked(global, file.spec(), out);
     tell_withdrawn(global, file.spec(), out);
     let spec = file.spec();
@@ -166,6 +202,9 @@ pub(in crate::commands) fn announce(
             "\n{gap}\nThat assumes full reports{}.",
             assumed.unwrap_or_default()
         );
+    }
+    if let Some(conditions) = &created.conditions {
+        outlook.insert_str(0, &format!("\n\n{}", text::plain(conditions)));
     }
     out.result(&value, || {
         format!(

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::contract::ColumnSpec;
-use fieldmark_fl::registry::{Definition, KindInfo};
+use fieldmark_fl::registry::{Definition, KindInfo, MAE};
 use fieldmark_node::home::Home;
-use fieldmark_node::private_eval::{draft_shares, inputs_of, kind_of};
+use fieldmark_node::private_eval::{draft_shares, kind_of};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::{Spec as _, SpecFile};
 use fieldmark_node_data::boolean;
@@ -17,6 +17,7 @@ use fieldmark_protocol::task::CLASSES_MAX;
 use serde_json::json;
 use toml::Value;
 
+use super::create;
 use crate::args::Global;
 use crate::args::challenges::New;
 use crate::client::data_dir;
@@ -34,7 +35,7 @@ records_max = 5000               # most records in one report
 window_seconds = 604800          # one week
 min_batch = 2                    # fewest reports for a result
 ";
-const CONDITIONS: &str = "conditions = true                # also find where each model fails; nodes up to version 0.3.0 need false\n";
+const CONDITIONS: &str = "conditions = true                # also find where each model fails; nodes up to version 0.4.0 need false\n";
 const INVITED: &str = "eligible = [\"@invited\"]          # whom you invite with `fieldmark invite`, and any names; without this key: anyone\n";
 const CONTRACT: &str = "
 # The data contract. Describe the label, the classes and the columns, so that all companies mean the same by them.
@@ -55,6 +56,7 @@ const CATEGORIES_MAX: usize = 250;
 pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<()> {
     let models = contract::signatures(global, &args.models, out)
         .map_err(|error| access::challenges::explain(error, global, &args.models, &args.name))?;
+    let args = &with_regression_defaults(global, args, &models, out);
     let kind = match &args.metric {
         Some(name) => Definition::named(name).and_then(Definition::structured),
         None => models
@@ -64,18 +66,8 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
     };
     // A structured kind fixes its inputs and targets, so its models add nothing to a contract.
     let models = if kind.is_some() { Vec::new() } else { models };
-    let mut columns = fieldmark_node::datasets::model_inputs::columns_of(&models);
     let mut notes = Vec::new();
-    for column in columns
-        .iter_mut()
-        .filter(|column| column.categories.len() > CATEGORIES_MAX)
-    {
-        let count = std::mem::take(&mut column.categories).len();
-        notes.push(format!(
-            "column '{}' has {count} categories, which are not listed",
-            column.name
-        ));
-    }
+    let columns = columns(&models, &mut notes);
     if columns.is_empty() && kind.is_none() {
         notes.push(
             "the models name no columns; for a table, add a [[column]] for each, in the order of their input"
@@ -86,7 +78,10 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
     let shares = shares(global, args, &models, &classes, &mut notes)?;
     let defaults = TaskDefaults::resolve(global, &args.committee, args.open, out)?;
     let sections = sections(kind, &classes, &shares, &columns)?;
-    let text = assemble(settings(args, kind, &classes, &defaults)?, &sections, &models)?;
+    let mut text = settings(args, kind, &defaults);
+    text += &condition_keys(global, args, check(&format!("{text}{sections}"))?, out)?;
+    text += &sections;
+    check(&text)?;
     let path = args
         .out
         .clone()
@@ -123,6 +118,40 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
             )
         },
     )
+}
+
+/// A regressor gets the range that its model shows, and a metric in the target's unit.
+fn with_regression_defaults(global: &Global, args: &New, models: &[Signature], out: &Output) -> New {
+    let mut args = args.clone();
+    if args.target_range.is_none() && matches!(models.first().map(Decoder::of), Some(Decoder::Value(_))) {
+        let mut spec = ChallengeSpec {
+            models: args.models.clone(),
+            metric: args.metric.clone(),
+            ..ChallengeSpec::example()
+        };
+        create::set_defaults(global, &mut spec, out);
+        args.target_range = spec.target_range;
+    }
+    if args.target_range.is_some() {
+        args.metric.get_or_insert_with(|| MAE.name.to_owned());
+    }
+    args
+}
+
+/// The columns that the models read.
+fn columns(models: &[Signature], notes: &mut Vec<String>) -> Vec<ColumnSpec> {
+    let mut columns = fieldmark_node::datasets::model_inputs::columns_of(models);
+    for column in columns
+        .iter_mut()
+        .filter(|column| column.categories.len() > CATEGORIES_MAX)
+    {
+        let count = std::mem::take(&mut column.categories).len();
+        notes.push(format!(
+            "column '{}' has {count} categories, which are not listed",
+            column.name
+        ));
+    }
+    columns
 }
 
 /// The classes that all models predict.
@@ -211,25 +240,8 @@ fn shares(
 }
 
 /// The keys at the top of the file.
-fn settings(
-    args: &New,
-    kind: Option<&KindInfo>,
-    classes: &[String],
-    defaults: &TaskDefaults,
-) -> anyhow::Result<String> {
-    // The key is for bin edges. Rows that serve neither purpose stay in the file, whose check then refuses them.
-    let is_binned = args
-        .metric
-        .as_deref()
-        .and_then(Definition::named)
-        .is_some_and(Definition::is_binned);
-    let rows = args
-        .public_rows
-        .as_deref()
-        .filter(|_| is_binned || classes.is_empty())
-        .map(crate::commands::absolute)
-        .transpose()?;
-    let keys: [(&str, Option<Value>); 9] = [
+fn settings(args: &New, kind: Option<&KindInfo>, defaults: &TaskDefaults) -> String {
+    let keys: [(&str, Option<Value>); 8] = [
         ("name", Some(args.name.clone().into())),
         ("scenario", Some("".into())),
         ("models", Some(args.models.clone().into())),
@@ -247,7 +259,6 @@ fn settings(
             "target_range",
             args.target_range.map(|range| range.to_vec().into()),
         ),
-        ("public_rows", rows.map(|path| path.display().to_string().into())),
     ];
     let mut text: String = keys
         .into_iter()
@@ -260,7 +271,7 @@ fn settings(
     } else if !args.open {
         text += INVITED;
     }
-    Ok(text)
+    text
 }
 
 /// The data contract.
@@ -300,14 +311,37 @@ fn class_sections(classes: &[String], shares: &[[f64; 2]]) -> String {
     text
 }
 
-/// The checked file. It asks for conditions if they suit the first model and cost the ranking little.
-fn assemble(mut settings: String, sections: &str, models: &[Signature]) -> Result<String, Failure> {
-    let mut spec = check(&format!("{settings}{sections}"))?;
-    spec.inputs = models.first().map(inputs_of);
-    if Draft(&spec).suits_conditions() {
-        settings += CONDITIONS;
+/// The keys `conditions`, if they suit the models and cost the ranking little, and `public_rows`.
+fn condition_keys(
+    global: &Global,
+    args: &New,
+    mut spec: ChallengeSpec,
+    out: &Output,
+) -> anyhow::Result<String> {
+    spec.conditions = Some(true);
+    let found = create::checked(global, &spec, out);
+    create::set_conditions(&mut spec, found, out);
+    let has_conditions = Draft(&spec).suits_conditions();
+    let mut keys = if has_conditions { CONDITIONS } else { "" }.to_owned();
+    let has_shares = spec.class.iter().any(|class| class.share.is_some());
+    let gives_levels = has_conditions && has_shares && Draft(&spec).may_test_columns();
+    let is_binned = args
+        .metric
+        .as_deref()
+        .and_then(Definition::named)
+        .is_some_and(Definition::is_binned);
+    // Rows that serve no purpose stay in the file, whose check then refuses them.
+    if let Some(rows) = args
+        .public_rows
+        .as_deref()
+        .filter(|_| gives_levels || is_binned || spec.class.is_empty())
+    {
+        keys += &format!(
+            "public_rows = {}\n",
+            Value::from(crate::commands::absolute(rows)?.display().to_string())
+        );
     }
-    Ok(settings + sections)
+    Ok(keys)
 }
 
 /// Refuses what `challenge create` would refuse, except for a committee that is left to fill in.

@@ -12,7 +12,7 @@ use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::ranking::half_width_text;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions};
 
-use super::create::{default_metric, default_send_time, read, refusals, tell_withdrawn};
+use super::create::{read, refusals, set_conditions, set_defaults, tell_withdrawn};
 use super::{run_time, sites};
 use crate::args::Global;
 use crate::args::challenges::{Assumptions, ChallengePlan};
@@ -83,8 +83,8 @@ impl Assumptions {
 pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyhow::Result<()> {
     let path = &args.spec.spec;
     let mut file = read(path)?;
-    default_metric(global, file.spec_mut(), out);
-    default_send_time(global, file.spec_mut(), out);
+    let found = set_defaults(global, file.spec_mut(), out);
+    set_conditions(file.spec_mut(), found, out);
     let spec = file.spec();
     out.observe(&[
         (Fact::SeveralModels, spec.models.len() > 1),
@@ -188,6 +188,7 @@ fn similarity(
     (spec, path): (&ChallengeSpec, &Path),
     out: &Output,
 ) -> Option<Similarity> {
+    fieldmark_fl::registry::Definition::named(spec.metric.as_deref()?).filter(|metric| metric.is_binned())?;
     let rows = path.with_file_name(spec.public_rows.as_ref().filter(|_| spec.models.len() > 1)?);
     let ask = || {
         let client = client.context("that needs a running node that knows the models")?;

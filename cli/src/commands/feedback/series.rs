@@ -7,7 +7,7 @@ use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_fl::registry::Definition;
 use fieldmark_node::home::Home;
 use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
-use fieldmark_node_core::series::feedback::offers;
+use fieldmark_node_core::series::feedback::{offers, records_allowed};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_prediction::Signature;
@@ -92,8 +92,17 @@ pub(super) fn precision(forecast: &Forecast) -> String {
     } else {
         ""
     };
+    let smaller = forecast.smaller.map(|smaller| {
+        let interval = match smaller.half_width {
+            Some(half_width) if forecast.assumptions.is_some() => format!("± {half_width:.3}"),
+            Some(half_width) => format!("± {:.1} points", half_width * 100.0),
+            None => "too few records".to_owned(),
+        };
+        format!(" With {} each: {interval}.", smaller.records)
+    });
+    let smaller = smaller.unwrap_or_default();
     format!(
-        "{}Expected interval {assumed}: {interval}.{more}\n\
+        "{}Expected interval {assumed}: {interval}.{smaller}{more}\n\
          To show scores, a window needs at least {} {} in all reports together.",
         labels_per_report(forecast),
         forecast.records_needed,
@@ -228,18 +237,35 @@ pub(super) fn create(
         .as_deref()
         .map(|path| super::spec::topics(home.as_ref(), path, out));
     let topics = topics.transpose()?.unwrap_or_default();
-    let mut series = Series::read(super::spec::file(args, rows.as_deref()) + &topics)?;
-    create::default_send_time(global, &mut series.spec, out);
+    let file = |args: &RequestSeries| super::spec::file(args, rows.as_deref()) + &topics;
+    let mut spec = SpecFile::<ChallengeSpec>::read(file(args).as_bytes())
+        .map_err(|mistakes| Failure::usage(format!("cannot create the series: {}", mistakes.join("; "))))?
+        .spec;
+    let found = create::set_defaults(global, &mut spec, out);
+    refuse(&Draft(&spec).mistakes())?;
+    let mut series = Series { spec, run_time: None };
     if is_plan {
-        let client = Client::connect(global).ok();
-        series.run_time = client.and_then(|client| run_time::of_series(&client, &series.spec, out));
-        return series.print_plan(out);
+        if let Ok(client) = Client::connect(global) {
+            series.time(&client, args, out);
+        }
+        create::set_conditions(&mut series.spec, found, out);
+        let text = file(&RequestSeries {
+            records_max: Some(series.spec.records_max),
+            metric: series.spec.metric.clone(),
+            target_range: series.spec.target_range,
+            ..args.clone()
+        });
+        return series.print_plan(&(text + &super::spec::levels(&series.spec.levels)?), out);
     }
+    sign(global, args, series, out)
+}
+
+fn sign(global: &Global, args: &RequestSeries, mut series: Series, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     create::fetch_ranked(global, &series.spec, out);
     refuse(&create::refusals(&client, &series.spec)?)?;
     create::tell_withdrawn(global, &series.spec, out);
-    series.run_time = run_time::of_series(&client, &series.spec, out);
+    series.time(&client, args, out);
     let created = client.post::<CreatedChallenge>("challenges", &series.spec)?;
     let unstated = [(&args.purpose, "--purpose"), (&args.contact, "--contact")];
     let unstated = Vec::from_iter(
@@ -258,36 +284,40 @@ pub(super) fn create(
 
 /// A series that is not signed yet.
 struct Series {
-    file: String,
     spec: ChallengeSpec,
     run_time: Option<RunTime>,
 }
 
 impl Series {
-    fn read(file: String) -> Result<Self, Failure> {
-        let spec = SpecFile::<ChallengeSpec>::read(file.as_bytes())
-            .map_err(|mistakes| Failure::usage(format!("cannot create the series: {}", mistakes.join("; "))))?
-            .spec;
-        refuse(&Draft(&spec).mistakes())?;
-        Ok(Self {
-            file,
-            spec,
-            run_time: None,
-        })
+    /// Times a report and, unless `--records-max` is given, raises that limit as far as the time allows.
+    fn time(&mut self, client: &Client, args: &RequestSeries, out: &Output) {
+        self.run_time = run_time::of_series(client, &self.spec, out);
+        if args.records_max.is_none()
+            && let Some(time) = &self.run_time
+            && let Some(Ok(first)) = (self.spec.models.first())
+                .map(|name| client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name))))
+        {
+            let allowed = records_allowed(&self.spec, time, &first.inputs);
+            if allowed > self.spec.records_max {
+                self.spec.records_max = allowed;
+                self.run_time = run_time::of_series(client, &self.spec, out);
+            }
+        }
     }
 
-    fn print_plan(&self, out: &Output) -> anyhow::Result<()> {
+    fn print_plan(&self, file: &str, out: &Output) -> anyhow::Result<()> {
         let forecast = offers::planned(&self.spec)?;
         out.result(
-            &json!({ "file": self.file, "forecast": forecast, "run_time": self.run_time }),
-            || self.file.clone(),
+            &json!({ "file": file, "forecast": forecast, "run_time": self.run_time }),
+            || file.to_owned(),
         )?;
         if let Some(forecast) = &forecast {
             out.note(&format!("\n{}", outlook(forecast, self.run_time.as_ref())));
         }
         if let Some(conditions) = Draft(&self.spec).describe_conditions() {
             out.note(&format!(
-                "{conditions} Use --no-conditions to measure the overall scores only."
+                "{} Use --no-conditions to measure the overall scores only.",
+                text::plain(&conditions)
             ));
         }
         Ok(())
@@ -373,6 +403,7 @@ mod tests {
                 delta,
                 has_ratings: true,
                 traffic: None,
+                smaller: None,
             };
             assert_eq!(
                 join_command("s", &forecast, false),

@@ -2,8 +2,11 @@
 
 use std::path::Path;
 
+use fieldmark_api::challenges::LevelsSpec;
+use fieldmark_fl::registry::MAE;
 use fieldmark_node::home::Home;
 use fieldmark_node::training::fingerprint::record_topics;
+use fieldmark_node_core::series::feedback::RECORDS_DEFAULT;
 use fieldmark_node_core::series::feedback::offers::Statement;
 use fieldmark_protocol::task::{ExternalModel, FIELD_SLICE};
 use serde_json::{Value, json};
@@ -44,7 +47,6 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
     } else {
         &args.slices
     };
-    let metric = args.ratings.then_some("rating").or(args.metric.as_deref());
     let statement = Statement {
         purpose: args.purpose.clone(),
         contact: args.contact.clone(),
@@ -64,7 +66,7 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("delta", json!(1e-6)),
         ("per_person", json!(args.per_person.then_some(true))),
         ("windows_per_person", json!(args.windows_per_person)),
-        ("records_max", json!(args.records_max)),
+        ("records_max", json!(args.records_max.unwrap_or(RECORDS_DEFAULT))),
         ("text_bytes_max", json!(args.text_bytes_max)),
         ("min_batch", json!(REPORTS_MIN)),
         ("window_seconds", json!(args.every.min(WINDOW_SECONDS_MAX))),
@@ -75,7 +77,7 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
             "endorsed_by",
             json!((!args.endorsed_by.is_empty()).then_some(&args.endorsed_by)),
         ),
-        ("metric", json!(metric)),
+        ("metric", json!(metric(args))),
         ("positive", json!(args.positive)),
         ("classes", json!(classes(args))),
         ("target_range", json!(args.target_range)),
@@ -89,6 +91,7 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("language", json!(args.language)),
         ("threshold", json!(args.threshold)),
         ("conditions", json!(conditions(args))),
+        ("publish_levels", json!(args.publish_levels.then_some(true))),
     ]);
     file += "\n[feedback]\n";
     file += &feedback_keys(args);
@@ -96,6 +99,24 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         file += &format!("\n[[slice]]\nname = {}\n", json!(slice));
     }
     file
+}
+
+/// A regressor is scored in its target's unit, unless an option keeps the series open to older nodes.
+fn metric(args: &RequestSeries) -> Option<&str> {
+    let is_regression = args.target_range.is_some() && !args.no_logs && !args.no_label_check;
+    let stated = args.ratings.then_some("rating").or(args.metric.as_deref());
+    stated.or(is_regression.then_some(MAE.name))
+}
+
+/// A section `[[levels]]` for each column.
+pub(super) fn levels(columns: &[LevelsSpec]) -> Result<String, toml::ser::Error> {
+    let section = |levels| {
+        Ok(format!(
+            "\n[[levels]]\n{}",
+            toml::to_string::<LevelsSpec>(levels)?
+        ))
+    };
+    columns.iter().map(section).collect()
 }
 
 fn conditions(args: &RequestSeries) -> Option<bool> {
@@ -245,7 +266,9 @@ mod tests {
             "external:m --metric auroc --positive fraud",
             "m --no-logs --default-label legit --label-wait 3d",
         ];
-        assert_eq!(options.map(version), [1, 9, 10, 11, 11, 11]);
+        assert_eq!(options.map(version), [1, 9, 10, 12, 12, 12]);
+        assert_eq!(version("m --no-conditions"), 11);
+        assert_eq!(spec("m --target-range -5,5").metric.as_deref(), Some("mae"));
     }
 
     #[test]

@@ -30,6 +30,12 @@ impl Terms<'_> {
                 ("data", self.data(found)),
                 ("models", models(found)),
                 ("mode", self.mode()),
+            ]);
+            let conditions = found.leaves.conditions.as_deref().map(text::plain);
+            rows.extend(
+                conditions.map(|names| ("what is tested", format!("the score overall, and by {names}"))),
+            );
+            rows.extend([
                 ("what leaves", leaves(found)),
                 ("who can read it", readers(found)),
                 (

@@ -53,8 +53,7 @@ pub(super) fn is_challenge(path: &Path) -> bool {
 /// `simulate --from`
 pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Output) -> anyhow::Result<()> {
     let mut file = create::read(from)?;
-    create::default_metric(global, file.spec_mut(), out);
-    create::default_send_time(global, file.spec_mut(), out);
+    create::set_defaults(global, file.spec_mut(), out);
     let mistakes = Draft(file.spec()).mistakes();
     if mistakes.iter().any(|mistake| !mistake.is_unknown) {
         file.refused(&mistakes, "invalid")?;

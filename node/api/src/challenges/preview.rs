@@ -165,6 +165,9 @@ pub struct ReportSize {
     pub bytes: usize,
     /// Breakdown of the sums.
     pub parts: Vec<ReportPart>,
+    /// The conditions by which scores are broken down, in a few words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conditions: Option<String>,
 }
 
 /// A group of related sums.

@@ -159,11 +159,11 @@ section! {
         /// The probability from which every model predicts the positive class. Default: each model's own threshold.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub threshold: Option<f64>,
-        /// For a binned metric such as AUROC: public rows on whose scores the bin edges are placed. A path relative to this file; in
-        /// the API, an absolute path. Default: fixed edges.
+        /// Public rows that give the levels of a table's conditions, and the bin edges of a metric such as AUROC. A path relative to this
+        /// file; in the API, an absolute path. Default: the models' own levels, and fixed edges.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub public_rows: Option<String>,
-        /// Allows `public_rows`, topics and few-shot examples that match registered records, although they are disclosed without noise.
+        /// Allows `public_rows`, levels, topics and few-shot examples that match registered records, although they are disclosed without noise.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub allow_private_data: bool,
         /// Whether `classes` are the labels of multi-label models, for a ranking metric. Default: as the first model declares.
@@ -175,7 +175,7 @@ section! {
         /// Number of histogram bins, 2 to 50. Default: 32 for a ranking metric, and 10 for statistics that use bins.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub bins: Option<u32>,
-        /// Minimum and maximum regression target.
+        /// Minimum and maximum regression target. Default: the range that the first model shows, with `mae` as the default metric.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub target_range: Option<[f64; 2]>,
         /// For rmse, mae, log-loss or brier: the most that one record's error counts. It changes the metric, and narrows its
@@ -197,16 +197,22 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub calibration: Option<bool>,
         /// Whether scores are also measured under conditions, such as dark images or long texts, to find where a model fails. It
-        /// needs task version 11, and adds noise. Default: true for a feedback series with `score_logs`, a label check or paired
+        /// needs task version 12, and adds noise. Default: true for a feedback series with `score_logs`, a label check or paired
         /// sums, if `epsilon` × `records_max` is at least 1000.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub conditions: Option<bool>,
+        /// Confirms that the task may publish the categories, split points and target range of your own restricted models. Default: false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub publish_levels: bool,
         /// Makes the challenge a series of feedback windows on production traffic.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub feedback: Option<FeedbackSpec>,
         /// What the models take, which selects the conditions. Default: as the first release states.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub inputs: Option<InputsSpec>,
+        /// The levels of a table's columns, the most important first. Other columns get theirs from `public_rows` or the models.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub levels: Vec<LevelsSpec>,
         /// Topics from public examples, as further conditions. It needs `conditions = true`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub topics: Option<TopicsSpec>,
@@ -240,6 +246,20 @@ section! {
         /// The true classes that the inputs can have, unless `classes` or a data contract lists them.
         #[serde(default)]
         pub classes: Vec<String>,
+    }
+}
+
+section! {
+    /// The conditions of one column (`[[levels]]`), unless a data contract lists its categories.
+    pub struct LevelsSpec {
+        /// Column name.
+        pub column: String => r#""amount""#,
+        /// The values that are tested one by one.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub categories: Vec<String>,
+        /// Instead of `categories`: the ascending edges of the ranges that are tested.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub edges: Vec<f64>,
     }
 }
 
@@ -393,7 +413,7 @@ impl fmt::Display for Mistake {
 }
 
 /// All validation errors that prevent a node from signing a challenge.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeMistakes {
     /// The errors; empty if the specification is valid.
     pub mistakes: Vec<Mistake>,
@@ -403,6 +423,15 @@ pub struct ChallengeMistakes {
     /// Whether the task would plan by size, as stated or as follows from the models.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub plans_by_size: bool,
+    /// The specification with all defaults that follow from the models.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completed: Option<Box<ChallengeSpec>>,
+    /// The table models that would add levels or a target range, once they are downloaded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_models: Vec<String>,
+    /// Why the levels of a model are left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 const fn one() -> u32 {

@@ -46,7 +46,7 @@ mod series;
 mod source;
 
 pub(crate) use following::{agreed, with_new_releases};
-pub use forecast::{Traffic, forecast};
+pub use forecast::{RECORDS_DEFAULT, Traffic, forecast, records_allowed};
 pub use history::{SETTLE_MS, due_at_ms, has_nothing_to_report};
 pub use population::{excludes_persons, lacks_persons};
 pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, left_out, reports_at_ms};

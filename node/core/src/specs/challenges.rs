@@ -47,6 +47,8 @@ pub mod submissions;
 mod topics;
 mod window;
 
+pub use conditions::{describe_tested, name_conditions};
+pub(crate) use feedback::recurrence;
 pub(crate) use measures::target_range;
 pub(crate) use next::amend;
 pub use next::{Next, NextError, next};
@@ -252,7 +254,7 @@ impl Draft<'_> {
         };
         let metric = statistics.extra.score.name().to_owned();
         let opens_at_ms = now_ms.saturating_add(self.opens_in_seconds.saturating_mul(1_000));
-        let recurrence = self.feedback.as_ref().map(feedback::recurrence);
+        let recurrence = self.feedback.as_ref().map(recurrence);
         let task = Task {
             version: recurrence
                 .map_or(1, |series| {

@@ -15,7 +15,7 @@ use fieldmark_node_core::aggregation::committee::key_error;
 use fieldmark_node_core::io::{SeriesCommand, phase_name};
 use fieldmark_node_core::kernel::{coverage, names};
 use fieldmark_node_core::registry::lifecycle;
-use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, to_join};
+use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, describe_tested, to_join};
 use fieldmark_node_core::specs::challenges::{edges, ranking};
 use fieldmark_node_core::specs::spec_file::Refused;
 use fieldmark_node_core::views::board;
@@ -28,10 +28,11 @@ use fieldmark_protocol::trust::TrustPolicy;
 use super::committee;
 use super::extract::{Json, JsonResult, Path, Query};
 pub(super) use crate::home::now_ms;
-use crate::private_eval;
+use crate::private_eval::{self, levels};
 use crate::services::cards::Audience;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::training::fingerprint;
 
 const OPEN_EARLY_CLOSE: &str = "Anyone may contribute, so one party with made-up identities could fill `reports_expected` and close the \
     window to others. The leaderboard will carry this warning. To prevent it, set `eligible` or `endorsed_by`; to accept it, set \
@@ -152,8 +153,11 @@ pub(crate) async fn check(
         mistakes.extend(unrunnable);
         Ok(Json(ChallengeMistakes {
             mistakes,
-            metric: spec.metric,
+            metric: spec.metric.clone(),
             plans_by_size: spec.plans_by_size == Some(true),
+            missing_models: levels::missing_models(node, &spec),
+            notes: levels::notes(node, &spec),
+            completed: Some(Box::new(spec)),
         }))
     })
     .await
@@ -198,6 +202,13 @@ fn open_early_close(task: &Task) -> &'static str {
     }
 }
 
+/// Refuses a task that would publish something of a registered record.
+fn check_public(node: &NodeHandle, spec: &ChallengeSpec, task: &Task) -> Result<(), Failure> {
+    fingerprint::check_examples(&node.store, &node.home, task)?;
+    fingerprint::check_topics(&node.store, &node.home, task)?;
+    fingerprint::check_levels(&node.store, &node.home, &spec.levels)
+}
+
 /// Creates and signs a challenge.
 #[utoipa::path(post, path = "/challenges", responses((status = OK, body = CreatedChallenge), Failure))]
 pub(crate) async fn create(
@@ -220,8 +231,7 @@ pub(crate) async fn create(
             return Err(Refused::Mistakes(unrunnable).into());
         }
         if !spec.allow_private_data {
-            crate::training::fingerprint::check_examples(store, &node.home, &task)?;
-            crate::training::fingerprint::check_topics(store, &node.home, &task)?;
+            check_public(node, &spec, &task)?;
         }
         Ok((task, challenge, spec))
     })
@@ -238,15 +248,16 @@ pub(crate) async fn create(
     if let Some(found) = public_rows {
         options.assumed = Draft(&spec).informed(options.assumed, found);
     }
-    let plan = super::read(&handle, move |_| {
-        Ok(Draft(&spec).plan(&options).map_err(Refused::from)?)
+    let (plan, mut notes) = super::read_with(&handle, move |node, _| {
+        let plan = Draft(&spec).plan(&options).map_err(Refused::from)?;
+        Ok((plan, levels::notes(node, &spec)))
     })
     .await?;
     let plan = Plan { public_rows, ..plan };
     if public_rows.is_some() {
         private_eval::postpone(&mut task);
     }
-    let mut notes = committee::for_operator(&handle, &task).await?;
+    notes.extend(committee::for_operator(&handle, &task).await?);
     notes.extend(plan.gap_warning().filter(|_| task.recurrence.is_none()));
     notes.extend(crate::home::Config::beyond_defaults(&task));
     notes.extend(edges::has_default(&task.statistics).then(|| DEFAULT_EDGES.to_owned()));
@@ -254,12 +265,9 @@ pub(crate) async fn create(
         notes.push(open_early_close(&task).to_owned());
     }
     let forecast = traffic.forecast(&task, now_ms);
-    notes.extend(
-        forecast
-            .iter()
-            .filter(|forecast| forecast.half_width.is_none())
-            .map(super::windows::too_few),
-    );
+    let hopeless = forecast.iter().filter(|forecast| forecast.half_width.is_none());
+    notes.extend(hopeless.map(super::windows::too_few));
+    let conditions = describe_tested(&task.statistics.extra.conditions);
     let command = SeriesCommand::CreateChallenge { task, challenge };
     let challenge = super::models::sign(&handle, command).await?;
     let view = super::read(&handle, move |store| Ok(tasks::challenge(store, &challenge)?)).await?;
@@ -269,6 +277,7 @@ pub(crate) async fn create(
         task: view.challenge.task,
         plan,
         forecast,
+        conditions,
         notes,
     }))
 }

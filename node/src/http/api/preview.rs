@@ -363,6 +363,9 @@ fn leaves(task: &Task) -> Result<ReportSize, Failure> {
         numbers: vdaf.schema().map_or(length, |schema| schema.len()),
         bytes: vdaf.report_bytes_max(),
         parts,
+        conditions: fieldmark_node_core::specs::challenges::name_conditions(
+            &task.statistics.extra.conditions,
+        ),
     })
 }
 

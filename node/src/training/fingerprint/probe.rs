@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::challenges::LevelsSpec;
 use fieldmark_node_data::{
     DataError, DatasetFile, Source, View, alike, cell_number, in_utc, is_gap, is_spelling,
 };
@@ -80,12 +81,32 @@ pub(super) struct Probe {
     /// Whether it has every row of a file, rather than a sample.
     #[serde(default)]
     pub(super) is_complete: bool,
+    /// Whether each row is one category of a column.
+    #[serde(skip)]
+    pub(super) has_categories: bool,
 }
 
 impl Probe {
     /// The number of values in all rows.
     pub(super) fn values(&self) -> usize {
         self.values
+    }
+
+    /// The categories of a task's columns.
+    pub(super) fn of_levels(levels: &[LevelsSpec], secret: &[u8; 32]) -> Self {
+        let mut probe = Self {
+            has_categories: true,
+            ..Self::default()
+        };
+        for LevelsSpec {
+            column, categories, ..
+        } in levels
+        {
+            for category in categories {
+                probe.add_cells(std::iter::once((column.as_str(), category.as_str())), secret);
+            }
+        }
+        probe
     }
 
     /// The records of a file, without their labels, which copies often recode.

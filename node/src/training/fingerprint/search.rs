@@ -17,6 +17,8 @@ use super::{PERSONS_MIN, again};
 const MARGIN_BITS: f64 = 10.0;
 /// The number of values by which a row is looked up without its column names.
 const ANCHORS: usize = 3;
+/// A column is taken for identifiers if so many of its categories are rare, and none is common.
+const IDENTIFIERS_MIN: usize = 3;
 
 /// Whether `file` has any distinctive row of `probe`, or more of its ordinary rows than chance explains.
 pub(super) fn finds(probe: &Probe, file: DatasetFile, secret: &[u8; 32]) -> Result<bool, DataError> {
@@ -29,7 +31,7 @@ pub(super) fn finds(probe: &Probe, file: DatasetFile, secret: &[u8; 32]) -> Resu
         .named
         .keys()
         .any(|key| search.occurrences(*key).persons >= PERSONS_MIN);
-    Ok(search.finds_by_name() || search.finds_by_value(file)?)
+    Ok(search.finds_identifiers() || search.finds_by_name() || search.finds_by_value(file)?)
 }
 
 /// How often a value or a row occurs in the dataset.
@@ -161,6 +163,20 @@ impl<'a> Search<'a> {
             }
         });
         bits.sum::<f64>() >= (records * self.probe.values() as f64).log2() + MARGIN_BITS
+    }
+
+    /// In a tiny dataset all categories are rare, but then they cover most records.
+    fn finds_identifiers(&self) -> bool {
+        let are_identifiers = |column: &usize| {
+            let cells = self.probe.rows.iter().flatten().filter(|(own, _)| own == column);
+            let counts = cells.map(|(_, value)| self.occurrences(key_in(*column, *value)));
+            let found = Vec::from_iter(counts.filter(|count| count.records > 0));
+            let covered: usize = found.iter().map(|count| count.records).sum();
+            found.len() >= IDENTIFIERS_MIN
+                && found.iter().all(Occurrences::is_rare)
+                && 2 * covered < self.records
+        };
+        self.probe.has_categories && self.shared.values().any(are_identifiers)
     }
 
     fn finds_by_name(&self) -> bool {

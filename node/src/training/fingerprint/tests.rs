@@ -104,3 +104,19 @@ fn an_unreadable_sample_does_not_stand_for_a_models_training_rows() {
         assert_eq!(has_searchable_rows(&path, SECRET), expected);
     }
 }
+
+#[test]
+fn categories_are_recognised_if_they_are_identifiers() {
+    let mut private = rows(1, 200, 50);
+    private.extend(["ada", "bob", "eve"].map(|name| format!("1,2.5,{name}")));
+    let found = |categories: [&str; 3]| {
+        let levels = LevelsSpec {
+            column: "ward".to_owned(),
+            categories: categories.map(String::from).into(),
+            edges: Vec::new(),
+        };
+        is_found(&Probe::of_levels(&[levels], SECRET), &private)
+    };
+    assert!(found(["ada", "bob", "eve"]));
+    assert!(!found(["north", "south", "eve"]) && !found(["x", "y", "z"]));
+}

@@ -1,8 +1,14 @@
 //! The conditions of a new task: whether it has any, and which families fit its models.
 
-use fieldmark_api::challenges::InputsSpec;
+use fieldmark_api::boards::Fixed;
+use fieldmark_api::challenges::{InputsSpec, LevelsSpec};
+use fieldmark_fl::findings::{RESIDUAL_SCALE_MICRO, affordable_columns};
 use fieldmark_fl::schema::Schema;
-use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions, ContractColumn, Extra};
+use fieldmark_protocol::record::PAYLOAD_BYTES_MAX;
+use fieldmark_protocol::task::{
+    CATEGORIES_MAX, ColumnLevels, ConditionFamily, ConditionInputs, Conditions, ContractColumn, Extra,
+    LossEncoding, Statistics,
+};
 
 use super::ranking::placeholder_classes;
 use super::scoring::invalid;
@@ -16,13 +22,26 @@ mod tests;
 const EPSILON_RECORDS_MIN: f64 = 1000.0;
 /// The most that conditions may widen an interval by, unless they were asked for.
 const WIDENING_MAX: f64 = 1.25;
+/// A window that follows releases has at most so many of each model.
+const RELEASES_PER_MODEL: u16 = 3;
+/// The bytes of a task's record that are left for its committee, its releases, and those of later windows with their bin edges.
+const RECORD_RESERVE_BYTES: usize = 4096;
+/// The bytes of each listed participant in that record.
+const PARTICIPANT_BYTES: usize = 35;
+/// The number of tested columns that a summary names.
+const NAMED_COLUMNS_MAX: usize = 3;
 
 /// Adds the conditions. It comes last, because by default they only take the room that is left in a report.
 pub(super) fn choose(draft: Draft<'_>, extra: &mut Extra) -> Result<(), SpecError> {
     let families = families(draft, extra)?;
-    if draft.inputs.is_some() && draft.conditions.is_none() && draft.feedback.is_none() {
+    let is_selected = draft.inputs.is_some() || !draft.levels.is_empty();
+    if is_selected && draft.conditions.is_none() && draft.feedback.is_none() {
         return invalid(
-            "inputs",
+            if draft.inputs.is_some() {
+                "inputs"
+            } else {
+                "levels"
+            },
             "this section selects conditions; add `conditions = true`, or remove it",
         );
     }
@@ -37,14 +56,45 @@ pub(super) fn choose(draft: Draft<'_>, extra: &mut Extra) -> Result<(), SpecErro
         return invalid("conditions", message);
     }
     extra.conditions = families;
-    if draft.conditions.is_none() && !is_affordable(draft, extra) {
-        extra.conditions = Conditions::default();
-    }
     if draft.conditions.is_some() && extra.conditions.is_empty() {
         let message = "neither the models' inputs nor their classes are known; state them in [inputs], or remove this line";
         return invalid("conditions", message);
     }
-    super::topics::add(draft, extra)
+    if let Some(positive) = &draft.positive {
+        extra.conditions.set_positive(positive);
+    }
+    if extra.target_range.is_some() {
+        extra.conditions.loss = LossEncoding::Residual {
+            scale_micro: RESIDUAL_SCALE_MICRO,
+        };
+    }
+    extra
+        .conditions
+        .keep_columns(affordable_columns(draft.epsilon, draft.records_max));
+    super::topics::add(draft, extra)?;
+    while !fits(draft, extra) && extra.conditions.shrink() {}
+    if extra.conditions.is_empty() || draft.conditions.is_none() && !is_affordable(draft, extra) {
+        extra.conditions = Conditions::default();
+    }
+    Ok(())
+}
+
+/// Whether the task fits its record, and its sums fit a report, in later windows too.
+fn fits(draft: Draft<'_>, extra: &Extra) -> bool {
+    let statistics = Statistics {
+        releases: Vec::new(),
+        slices: draft.slice.iter().map(|slice| slice.name.clone()).collect(),
+        records_max: draft.records_max,
+        paired: false,
+        calibration: false,
+        extra: extra.clone(),
+    };
+    let participants = draft.eligible.iter().chain(&draft.endorsed_by).flatten().count();
+    statistics.encoded_len() + participants * PARTICIPANT_BYTES + RECORD_RESERVE_BYTES <= PAYLOAD_BYTES_MAX
+        && draft.has_room_for(
+            extra,
+            draft.params(extra).models.saturating_mul(RELEASES_PER_MODEL),
+        )
 }
 
 /// A challenge file keeps its meaning unless it asks for conditions, and a series that is kept open to older nodes stays so.
@@ -59,9 +109,10 @@ fn is_default(draft: Draft<'_>, extra: &Extra) -> bool {
 }
 
 /// Whether a series can take these conditions by default. The interval of a ranking metric may be mostly noise, so that is bounded.
+/// A regressor's is mostly sampling error.
 fn is_affordable(draft: Draft<'_>, extra: &Extra) -> bool {
     let is_cheap = || noise_factor(draft, extra).is_some_and(|factor| factor <= WIDENING_MAX);
-    draft.has_room(extra) && (extra.ranking.is_none() || is_cheap())
+    fits(draft, extra) && (extra.ranking.is_none() || extra.target_range.is_some() || is_cheap())
 }
 
 /// The factor by which the conditions multiply the noise in all other sums.
@@ -79,17 +130,23 @@ fn noise_factor(draft: Draft<'_>, extra: &Extra) -> Option<f64> {
 
 /// Until the inputs are known, where a file is checked or planned, the most families that any model gets stand in for them.
 fn families(draft: Draft<'_>, extra: &Extra) -> Result<Conditions, SpecError> {
+    let columns = draft
+        .levels
+        .iter()
+        .map(column_levels)
+        .collect::<Result<Vec<_>, _>>()?;
     if let Some(info) = draft.kind() {
         if draft.inputs.is_some() {
             let message = format!("the inputs of {} are fixed; remove this section", info.name);
             return invalid("inputs", message);
         }
-        return Ok(Conditions::for_inputs(info.inputs.clone(), &[]));
+        return Ok(Conditions::for_model(info.inputs.clone(), &[], &columns));
     }
     let Some(stated) = &draft.inputs else {
-        return Ok(Conditions::for_inputs(
+        return Ok(Conditions::for_model(
             ConditionInputs::Image,
             &placeholder_classes(None),
+            &columns,
         ));
     };
     let contract = extra.contract.as_deref().cloned().unwrap_or_default();
@@ -124,7 +181,62 @@ fn families(draft: Draft<'_>, extra: &Extra) -> Result<Conditions, SpecError> {
             );
         }
     };
-    Ok(Conditions::for_inputs(inputs, &classes.unwrap_or_default()))
+    Ok(Conditions::for_model(
+        inputs,
+        &classes.unwrap_or_default(),
+        &columns,
+    ))
+}
+
+fn column_levels(spec: &LevelsSpec) -> Result<ColumnLevels, SpecError> {
+    let are_edges_valid = spec.edges.is_sorted() && spec.edges.iter().all(|edge| edge.is_finite());
+    if spec.categories.is_empty() == spec.edges.is_empty()
+        || spec.categories.len() + spec.edges.len() > CATEGORIES_MAX
+        || !are_edges_valid
+    {
+        let column = &spec.column;
+        return invalid(
+            "levels",
+            format!("'{column}' needs either `categories` or ascending `edges`, at most {CATEGORIES_MAX}"),
+        );
+    }
+    Ok(ColumnLevels {
+        name: spec.column.clone(),
+        categories: spec.categories.clone(),
+        edges_micro: spec.edges.iter().map(|edge| Fixed::from_f64(*edge).0).collect(),
+    })
+}
+
+/// The families in a few words, such as "true class, 19 columns (contract, tenure, age, …)"; `None` without any.
+#[must_use]
+pub fn name_conditions(conditions: &Conditions) -> Option<String> {
+    let columns = Vec::from_iter(conditions.families.iter().filter_map(ConditionFamily::column));
+    let first = columns
+        .get(..NAMED_COLUMNS_MAX)
+        .filter(|first| first.len() < columns.len());
+    let is_named = |family: &&ConditionFamily| first.is_none() || family.column().is_none();
+    let mut names = Vec::from_iter(
+        conditions
+            .families
+            .iter()
+            .filter(is_named)
+            .map(ConditionFamily::name),
+    );
+    names.extend(first.map(|first| format!("{} columns ({}, …)", columns.len(), first.join(", "))));
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// A sentence on the families, and one on the columns that have none; `None` without conditions.
+#[must_use]
+pub fn describe_tested(conditions: &Conditions) -> Option<String> {
+    let mut text = format!("Scores are also measured by {}.", name_conditions(conditions)?);
+    let mut untested = conditions.untested.clone();
+    let unnamed = (conditions.untested_count as usize).saturating_sub(untested.len());
+    untested.extend((unnamed > 0).then(|| format!("{unnamed} more")));
+    if !untested.is_empty() {
+        text += &format!(" Columns whose values are not tested: {}.", untested.join(", "));
+    }
+    Some(text)
 }
 
 /// What is known of the inputs without a manifest: only the first release's classes.
@@ -150,6 +262,13 @@ impl Draft<'_> {
         self.input_kind().is_none() && self.has_conditions()
     }
 
+    /// Whether nothing that it states rules out conditions on the columns of a table.
+    #[must_use]
+    pub fn may_test_columns(&self) -> bool {
+        let is_table = |inputs: &InputsSpec| matches!(inputs.kind.as_str(), "table" | "");
+        self.conditions.unwrap_or(self.feedback.is_some()) && self.inputs.as_ref().is_none_or(is_table)
+    }
+
     /// What its models take, such as `text`, if the metric or `[inputs]` states it.
     pub(super) fn input_kind(&self) -> Option<&str> {
         let stated = || self.inputs.as_ref().map(|inputs| inputs.kind.as_str());
@@ -171,7 +290,7 @@ impl Draft<'_> {
                 ..self.0.clone()
             };
             let draft = Draft(&spec);
-            draft.extra().ok().filter(|extra| draft.has_room(extra))?;
+            draft.extra().ok().filter(|extra| fits(draft, extra))?;
             draft
                 .rehearsed(&sites, &PlanOptions::default())
                 .ok()?
@@ -190,20 +309,16 @@ impl Draft<'_> {
     #[must_use]
     pub fn describe_conditions(&self) -> Option<String> {
         let extra = self.extra().ok().filter(|extra| !extra.conditions.is_empty())?;
-        let families = &extra.conditions.families;
-        let (names, bound) = match self.input_kind() {
-            Some(_) => (
-                Vec::from_iter(families.iter().map(ConditionFamily::name)).join(", "),
-                "",
-            ),
+        let (tested, bound) = match self.input_kind() {
+            Some(_) => (describe_tested(&extra.conditions)?, ""),
             None => (
-                "the conditions that fit the models' inputs and classes".to_owned(),
+                "Scores are also measured by the conditions that fit the models' inputs and classes."
+                    .to_owned(),
                 "up to ",
             ),
         };
         Some(format!(
-            "Scores are also measured by {names}. That multiplies the noise in the overall scores by {bound}{:.1}, \
-             which the expected intervals include.",
+            "{tested} The conditions multiply the noise in the overall scores by {bound}{:.1}, which the expected intervals include.",
             noise_factor(*self, &extra)?
         ))
     }

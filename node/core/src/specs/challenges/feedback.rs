@@ -12,7 +12,7 @@ use super::{ChallengeSpec, Draft, FeedbackSpec, SpecError};
 const RATING: &str = "rating";
 
 /// How the window recurs, in a task, which checks the bounds.
-pub(super) fn recurrence(spec: &FeedbackSpec) -> Recurrence {
+pub(crate) fn recurrence(spec: &FeedbackSpec) -> Recurrence {
     let rate_ppm = to_u32((spec.rate.clamp(0.0, 2.0) * 1e6).round());
     let delay = spec.label_delay.as_ref().and_then(|delay| delay.seconds());
     Recurrence {
@@ -180,7 +180,7 @@ fn check_logs(spec: &ChallengeSpec, series: &FeedbackSpec) -> Result<(), SpecErr
                 "requests cannot be replayed on {title}; measure its ratings, or write external:{name} to score its logged predictions"
             ),
         )
-    } else if spec.public_rows.is_some() && external.len() == spec.models.len() {
+    } else if Draft(spec).keys().has_public_rows && external.len() == spec.models.len() {
         invalid(
             "public_rows",
             "only releases can be run on public rows, and this series has none",

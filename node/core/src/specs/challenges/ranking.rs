@@ -14,6 +14,9 @@ use super::scoring::invalid;
 use super::{Draft, SpecError, edges, structure};
 use crate::aggregation::params::{noises, noises_of, schema_params};
 
+/// The number of models for which a series that gains models by itself keeps room.
+const MODELS_EXPECTED: u16 = 8;
+
 /// The keys that challenge and campaign files share.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Keys<'s> {
@@ -21,6 +24,7 @@ pub(crate) struct Keys<'s> {
     pub(crate) threshold: Option<f64>,
     pub(crate) bins: Option<u32>,
     pub(crate) multi_label: bool,
+    /// Whether there are public rows that can only serve as bin edges.
     pub(crate) has_public_rows: bool,
 }
 
@@ -63,7 +67,7 @@ impl Keys<'_> {
         if self.has_public_rows && !is_binned {
             return invalid(
                 "public_rows",
-                "only a binned metric, such as auroc, uses public rows",
+                "only a binned metric, such as auroc, and the conditions of a table use public rows",
             );
         }
         let Some(metric) = self.definition() else {
@@ -132,7 +136,7 @@ impl Draft<'_> {
             threshold: self.threshold,
             bins: self.bins,
             multi_label: self.multi_label,
-            has_public_rows: self.public_rows.is_some(),
+            has_public_rows: self.public_rows.is_some() && !self.may_test_columns(),
         }
     }
 
@@ -215,14 +219,20 @@ impl Draft<'_> {
 
     /// Whether a report has room for these sums. Later windows keep them, so a series that gains models by itself needs spare room.
     pub(super) fn has_room(&self, extra: &Extra) -> bool {
-        const MODELS_EXPECTED: u16 = 8;
-        let follows = self
+        self.has_room_for(extra, MODELS_EXPECTED)
+    }
+
+    /// The same, if following releases leads to at most `followed` models.
+    pub(super) fn has_room_for(&self, extra: &Extra, followed: u16) -> bool {
+        let mut params = self.params(extra);
+        if self.rule().admits != Admission::default() {
+            params.models = params.models.max(MODELS_EXPECTED);
+        } else if self
             .feedback
             .as_ref()
-            .is_some_and(|series| super::feedback::recurrence(series).follows_releases);
-        let mut params = self.params(extra);
-        if follows || self.rule().admits != Admission::default() {
-            params.models = params.models.max(MODELS_EXPECTED);
+            .is_some_and(|series| series.follow_releases)
+        {
+            params.models = params.models.max(followed.min(MODELS_EXPECTED));
         }
         fits(&params, self.groups_max())
     }

@@ -44,7 +44,7 @@ fn a_series_gets_the_families_of_its_inputs_and_a_challenge_only_on_request() {
     let contract = "[[column]]\nname = 'age'\ntype = 'integer'\nmin = 0\nmax = 100\n";
     assert_eq!(
         names(&spec("", &[SERIES, TABLE, contract])),
-        ["true class", "missing values", "column age"]
+        ["true class", "column age"]
     );
     let auroc = "metric = 'auroc'\nclasses = ['no', 'yes']\npositive = 'yes'";
     assert_eq!(
@@ -76,6 +76,79 @@ fn a_series_gets_the_families_of_its_inputs_and_a_challenge_only_on_request() {
     );
 }
 
+/// A table of so many columns, each with these levels.
+fn table(columns: usize, levels: &str) -> String {
+    let sections = (0..columns).map(|at| format!("[[levels]]\ncolumn = 'c{at}'\n{levels}\n"));
+    format!(
+        "[inputs]\nclasses = ['no', 'yes']\n{}",
+        Vec::from_iter(sections).concat()
+    )
+}
+
+#[test]
+fn every_column_is_tested_unless_the_budget_the_report_or_the_record_is_too_small() {
+    let tested = |keys: &str, columns: usize, levels: &str| {
+        let spec = spec(keys, &[SERIES, &table(columns, levels)]);
+        assert_eq!(Draft(&spec).mistakes(), []);
+        let conditions = Draft(&spec).extra().unwrap().conditions;
+        let count = conditions
+            .families
+            .iter()
+            .filter_map(ConditionFamily::column)
+            .count();
+        assert_eq!(
+            conditions.untested,
+            Vec::from_iter((count..columns).map(|at| format!("c{at}")))
+        );
+        let text = describe_tested(&conditions).unwrap();
+        assert_eq!(
+            text.contains(&format!("not tested: c{count}")),
+            count < columns,
+            "{text}"
+        );
+        count
+    };
+    let quartiles = "edges = [1, 2, 3]";
+    for keys in [
+        "",
+        "metric = 'auroc'\nclasses = ['no', 'yes']\npositive = 'yes'",
+        "metric = 'mae'\ntarget_range = [0, 9]",
+    ] {
+        assert_eq!(tested(keys, 19, quartiles), 19, "{keys}");
+    }
+    assert_eq!(tested("", 60, quartiles), affordable_columns(2.0, 1_000));
+    let many = format!("edges = {:?}", Vec::from_iter(0..30));
+    assert!((2..19).contains(&tested("", 19, &many)));
+    let long = format!(
+        "categories = {:?}",
+        Vec::from_iter((0..6).map(|at| format!("{at:x>250}")))
+    );
+    let eligible = format!(
+        "eligible = {:?}",
+        Vec::from_iter((0..250).map(|at| format!("e{at}")))
+    );
+    assert!(tested(&eligible, 19, &long) < tested("", 19, &long));
+}
+
+#[test]
+fn the_loss_has_the_direction_of_the_positive_class_or_of_the_residual() {
+    let loss = |keys| {
+        Draft(&spec(keys, &[SERIES, &table(1, "edges = [1]")]))
+            .extra()
+            .unwrap()
+            .conditions
+            .loss
+    };
+    assert_eq!(
+        loss("classes = ['no', 'yes']\npositive = 'no'"),
+        LossEncoding::Binary { positive: 0 }
+    );
+    assert!(matches!(
+        loss("target_range = [0, 9]"),
+        LossEncoding::Residual { .. }
+    ));
+}
+
 #[test]
 fn conditions_that_cannot_be_measured_are_named() {
     for (keys, inputs, expected) in [
@@ -91,6 +164,11 @@ fn conditions_that_cannot_be_measured_are_named() {
             "inputs of speech are fixed",
         ),
         ("", TEXTS, "add `conditions = true`"),
+        (
+            "conditions = true",
+            "[[levels]]\ncolumn = 'a'\nedges = [2, 1]\n",
+            "ascending `edges`",
+        ),
         ("", "[inputs]\nkind = 'video'\n", "unknown kind 'video'"),
         (
             "",
