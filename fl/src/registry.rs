@@ -33,7 +33,7 @@ pub use curve::{BINS_DEFAULT, Curves, Histogram, balanced_edges, default_edges, 
 pub use definitions::*;
 pub use observation::{ClassObservation, LABELS_MAX, LabelSet, Observation};
 pub use structured::*;
-pub use tally::{Comparison, PerPerson, Tally};
+pub use tally::{Comparison, Tally};
 
 pub(crate) use contrasts::{Contrasts, Placement, product_weight, quantised};
 #[cfg(test)]

@@ -191,11 +191,11 @@ impl Verdict {
 
     /// How to widen the interval of a metric; `None` if the labels do not identify it.
     pub fn margin(&self, metric: &Definition, positive: Option<usize>) -> Option<Margin> {
-        self.margin_of_any_model(metric, positive, positive)
+        self.directed_margin(metric, positive, positive)
     }
 
-    /// The same for predictions that need not be those that were counted. `counted` is the `positive` class only if they are.
-    pub(crate) fn margin_of_any_model(
+    /// The same for the positive class `counted`. Overdue labels widen only upwards if they are of the class `positive`.
+    pub(crate) fn directed_margin(
         &self,
         metric: &Definition,
         counted: Option<usize>,

@@ -25,15 +25,10 @@ impl Widening {
     }
 
     /// The same by name. A score that is not in the registry is a mean from 0 to 1, as accuracy is.
-    /// `counted` is the `positive` class if the metric is measured on the predictions that were counted.
-    pub fn named(
-        verdict: &Verdict,
-        name: &str,
-        counted: Option<usize>,
-        positive: Option<usize>,
-    ) -> Option<Self> {
+    /// Overdue labels widen both sides, so that the interval does not depend on whose predictions were counted.
+    pub fn named(verdict: &Verdict, name: &str, positive: Option<usize>) -> Option<Self> {
         let metric = Definition::named(name).unwrap_or(&ACCURACY);
-        let margin = verdict.margin_of_any_model(metric, counted, positive)?;
+        let margin = verdict.directed_margin(metric, positive, None)?;
         Some(Self { metric, margin })
     }
 

@@ -103,17 +103,6 @@ impl Scores {
         Some((value, influences, all))
     }
 
-    /// As [`Self::area`], if the `rows` of each record share the weight of one.
-    pub(super) fn averaged_area(&mut self, area: &Area, rows: &[f64]) -> Option<(f64, Vec<f32>, Pair)> {
-        let weight = |row: u64| rows.get(record(row)).map_or(0.0, |rows| rows.recip());
-        let all = self.sort(weight)?;
-        let factors = all.map(|all| libm::sqrt(all / (all - 1.0).max(1.0)).max(1.0));
-        let share = |row: u64, _: f64| (record(row), weight(row) * of_class(row, factors));
-        let (value, influences) =
-            self.influences(area, (u32::try_from(rows.len()).ok()?, all), weight, share);
-        Some((value, influences, all))
-    }
-
     /// As [`Self::area`], if each score has the index of its record and weight in `rows` in place of the record. The sizes of the
     /// classes are Kish's. The last result is how much [`UNSEEN_NEGATIVES`] would lower the area.
     pub(super) fn weighted_area(

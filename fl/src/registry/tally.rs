@@ -21,33 +21,25 @@ use crate::paired::{
 use libm::sqrt;
 
 mod effects;
-mod per_person;
-#[cfg(test)]
-mod tests;
 mod weights;
 
-pub use per_person::PerPerson;
 use weights::Weights;
 
 /// Fewest and most groups. With 1,024, a standard error is accurate to 2%.
 const GROUPS: (usize, usize) = (64, 1024);
 /// Models with many classes get fewer groups, to stay near this many sums.
 const SUMS_MAX: usize = 1 << 19;
-/// Most records that [`Tally::ungrouped`] keeps apart.
-const UNGROUPED_MAX: usize = 1 << 14;
 
 /// The sums of several metrics and models.
 #[derive(Clone, Debug)]
 pub struct Tally {
     setting: Setting,
-    /// One layout for each shape, with its sums by group, model and cell.
+    /// One layout for each shape, with its sums by model, group and cell.
     sums: Vec<(Layout, Vec<f64>)>,
     /// By model; empty unless a metric needs them.
     pub(super) scores: Vec<Scores>,
     models: usize,
     groups: usize,
-    /// The number of groups once there are too many records to keep apart.
-    merged_groups: Option<usize>,
     group: usize,
     /// Persons, and records without one; and the number of the current one.
     records: u32,
@@ -104,7 +96,7 @@ impl Tally {
             if metric.is_binned() {
                 scores.resize(models, Scores::default());
             } else if sums.iter().all(|(other, _)| other.shape != layout.shape) {
-                sums.push((layout, Vec::new()));
+                sums.push((layout, vec![0.0; models * groups * width(&layout)]));
             }
         }
         Self {
@@ -113,7 +105,6 @@ impl Tally {
             scores,
             models,
             groups,
-            merged_groups: None,
             group: 0,
             records: 0,
             record: 0,
@@ -135,65 +126,6 @@ impl Tally {
             caps,
             ..Self::new(setting, metric, models)
         }
-    }
-
-    /// Gives each of up to 16,384 records its own group, so that their order changes no interval. More records are grouped, but the
-    /// variance of a mean over single rows stays exact. Call it before the first row.
-    #[must_use]
-    pub fn ungrouped(self) -> Self {
-        let widest = self
-            .sums
-            .iter()
-            .map(|(layout, _)| width(layout))
-            .fold(1, usize::max);
-        Self {
-            groups: (4 * SUMS_MAX / widest).clamp(self.groups, UNGROUPED_MAX),
-            merged_groups: Some(self.groups),
-            ..self
-        }
-    }
-
-    /// Makes a known record, or the next one, current.
-    fn select(&mut self, record: u32) {
-        let number = record as usize;
-        if record == self.records && number < self.groups {
-            for (layout, sums) in &mut self.sums {
-                sums.resize((number + 1) * self.models * width(layout), 0.0);
-            }
-        } else if let Some(groups) = self
-            .merged_groups
-            .filter(|groups| number == self.groups && *groups < number)
-        {
-            self.merge_into(groups);
-        }
-        self.record = record;
-        self.group = self.group_of(number);
-        self.records = self.records.max(record.saturating_add(1));
-    }
-
-    fn merge_into(&mut self, groups: usize) {
-        self.groups = groups;
-        for (layout, apart) in std::mem::take(&mut self.sums) {
-            let size = self.models * width(&layout);
-            let mut merged = vec![0.0; groups * size];
-            for (record, own) in apart.chunks(size.max(1)).enumerate() {
-                let group = merged.iter_mut().skip(self.group_of(record) * size);
-                group.zip(own).for_each(|(total, sum)| *total += sum);
-            }
-            self.sums.push((layout, merged));
-        }
-    }
-
-    /// The standard error of a function of one mean, from its sum of squares. `None` unless independent rows were merged.
-    fn exact_deviation(&self, layout: &Layout, totals: &[f64]) -> Option<f64> {
-        let ([Term::Mean { .. }], &[count, sum, squares]) = (layout.terms(), totals) else {
-            return None;
-        };
-        let is_merged = self.merged_groups.is_some() && self.records as usize > self.groups;
-        let of_sum = sqrt((squares - sum * sum / count) * count / (count - 1.0));
-        let moved = |by: f64| value(layout, &[count, sum + by * of_sum, squares]);
-        let deviation = (moved(0.01)? - moved(-0.01)?).abs() / 0.02;
-        (is_merged && self.weights.is_none() && self.rows == u64::from(self.records)).then_some(deviation)
     }
 
     /// Each pass over the groups starts elsewhere, so that periodic data is spread evenly.
@@ -236,7 +168,9 @@ impl Tally {
             *record
         });
         if std::mem::take(&mut self.starts_record) {
-            self.select(known.unwrap_or(self.records));
+            self.record = known.unwrap_or(self.records);
+            self.group = self.group_of(self.record as usize);
+            self.records = self.records.max(self.record.saturating_add(1));
             self.sources += 1;
         }
         self.rows += 1;
@@ -254,7 +188,7 @@ impl Tally {
                 scores.push(class.score, key, Some(class.truth) == self.setting.positive);
             }
             for (layout, sums) in &mut self.sums {
-                let start = (self.group * self.models + model) * width(layout);
+                let start = (model * self.groups + self.group) * width(layout);
                 let mut sums = sums.get_mut(start..start + width(layout)).unwrap_or_default();
                 if self.caps.person_rows.is_some() && matches!(layout.shape, Shape::Binary(_)) {
                     self.tables.resize(self.records as usize * self.models, [0.0; 4]);
@@ -347,15 +281,12 @@ impl Tally {
         }
         let (_, sums) = self.sums.iter().find(|(other, _)| other.shape == layout.shape)?;
         let weighted = self.weighted_tables(model);
-        let groups = match &weighted {
-            Some(own) => own.chunks(width(layout)).step_by(1),
-            None => sums
-                .get(model * width(layout)..)
-                .unwrap_or_default()
-                .chunks(width(layout))
-                .step_by(self.models),
-        };
-        let groups = groups.take(self.records as usize);
+        let sums = weighted
+            .as_deref()
+            .or(sums.get(model * self.groups * width(layout)..))?;
+        let groups = sums
+            .chunks(width(layout))
+            .take(self.groups.min(self.records as usize));
         let mut totals = vec![0.0; width(layout)];
         for group in groups.clone() {
             totals
@@ -370,12 +301,7 @@ impl Tally {
         };
         let changes: Vec<f64> = groups.map(without).collect();
         let count = changes.len() as f64;
-        let mean = changes.iter().sum::<f64>() / count;
-        let spread = sqrt(changes.iter().map(|change| (change - mean).powi(2)).sum());
-        let scale = match self.exact_deviation(layout, &totals) {
-            Some(deviation) if spread > 1e-9 => deviation / spread,
-            _ => sqrt((count - 1.0) / count),
-        };
+        let (mean, scale) = (changes.iter().sum::<f64>() / count, sqrt((count - 1.0) / count));
         #[expect(
             clippy::cast_possible_truncation,
             reason = "single precision suffices for a variance"

@@ -21,8 +21,6 @@ pub struct LabelMargins {
     /// The positive class, if the checks counted the very predictions that are scored. Labels on a random sample of one predicted
     /// class then identify its precision.
     pub positive: Option<String>,
-    /// The positive class of the metrics. Its missing labels can only raise the precision of any model.
-    pub(crate) scored_class: Option<String>,
     /// If set, every metric but these is hidden, whatever the checks found.
     pub only: Option<Vec<&'static str>>,
 }
@@ -128,11 +126,12 @@ impl LabelMargins {
 
     fn widening(&self, source: &Source, metric: &str) -> Option<Widening> {
         let Source { verdict, classes, .. } = source;
-        let index = |name: Option<&String>| classes.iter().position(|class| Some(class) == name);
+        let positive = classes
+            .iter()
+            .position(|class| Some(class) == self.positive.as_ref());
         // Selection that leaves out only a few rows widens by all of them, whichever predictions are scored.
         let lacks_few = verdict.cause.is_some() && verdict.identifies(&RECALL, None);
-        let counted = index(self.positive.as_ref()).filter(|_| !lacks_few);
-        Widening::named(verdict, metric, counted, index(self.scored_class.as_ref()))
+        Widening::named(verdict, metric, positive.filter(|_| !lacks_few))
     }
 
     /// Moves each bound by the mean of what the sources add to it.
@@ -155,12 +154,7 @@ impl LabelMargins {
     }
 
     fn difference(&self, metric: &str, level: f64, difference: f64, bounds: Bounds) -> Bounds {
-        // Missing labels can favour either model.
-        let two_sided = Self {
-            scored_class: None,
-            ..self.clone()
-        };
-        two_sided.widened(metric, bounds, |widening| {
+        self.widened(metric, bounds, |widening| {
             widening.difference(level, difference, bounds)
         })
     }

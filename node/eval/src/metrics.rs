@@ -1,9 +1,10 @@
 //! The part of an analysis that computes the metrics of a [`MetricPlan`].
 
-use fieldmark_fl::registry::{ACCURACY, AUROC, Caps, Definition, Needs, Observation, PerPerson, Tally};
+use fieldmark_fl::registry::{ACCURACY, AUROC, Caps, Definition, Needs, Observation, Tally};
 use fieldmark_protocol::PersonId;
 use fieldmark_results::{AnalysisWarning, Compared, Curves, MetricInfo, MetricSummary, MetricValue, Sample};
 
+use crate::persons::OneRowEach;
 use crate::{LabelMargins, MetricPlan, RecordInfo, Slice};
 
 /// The sums of all metrics over all rows, and of the requested metric by slice.
@@ -15,9 +16,9 @@ pub(crate) struct Metrics {
     capped: Option<Tally>,
     /// `None` for a slice of all rows. Empty unless a metric is requested.
     slices: Vec<Option<Tally>>,
-    /// The person of the current record, if the requested metric is also computed per person.
+    /// The person of the current record, if the requested metric needs a row of theirs.
     person: Option<PersonId>,
-    per_person: Option<PerPerson>,
+    chosen: OneRowEach,
 }
 
 /// All models by one metric. Lists are by model; only the metric of the overall scores has values per person and by slice.
@@ -49,11 +50,11 @@ impl Metrics {
                 .filter(|_| plan.ranking.is_some())
                 .map(of_slice)
                 .collect(),
-            overall: Tally::new(plan.setting, plan.metrics(), plan.models.len()).ungrouped(),
+            overall: Tally::new(plan.setting, plan.metrics(), plan.models.len()),
             capped: (plan.caps != Caps::default()).then(|| plan.tally()),
             plan,
             person: None,
-            per_person: None,
+            chosen: OneRowEach::default(),
         }
     }
 
@@ -71,10 +72,9 @@ impl Metrics {
         if !is_generated {
             self.overall.add(row);
             self.capped.iter_mut().for_each(|tally| tally.add(row));
-            if let Some(person) = self.person {
-                let empty = || PerPerson::new(self.plan.tally());
-                self.per_person.get_or_insert_with(empty).add(person, row);
-            }
+            self.person
+                .into_iter()
+                .for_each(|person| self.chosen.offer(person, row));
         }
         for slice in slices {
             if let Some(Some(tally)) = self.slices.get_mut(*slice) {
@@ -83,8 +83,8 @@ impl Metrics {
         }
     }
 
-    /// Computes one metric at a time, because the comparison by an area takes memory for each record. Accuracy has the intervals
-    /// of the `mean` score, and so has R² unless a metric is requested.
+    /// Computes one metric at a time, because the comparison by an area takes memory for each record. Unless another metric is
+    /// requested, accuracy and R² have the intervals of the `mean` score.
     pub(crate) fn finish(
         mut self,
         mean: &Measured,
@@ -92,17 +92,16 @@ impl Metrics {
         sample: &mut Sample,
     ) -> MetricResults {
         sample.notes.extend(self.plan.notes());
-        if self.per_person.is_none() && self.plan.caps.person_rows.take().is_some() {
+        if self.chosen.is_empty() && self.plan.caps.person_rows.take().is_some() {
             sample.warn(AnalysisWarning::UncappedRows);
         }
         let mut results = MetricResults::default();
         let mut metrics = Vec::new();
         for metric in Vec::from_iter(self.plan.metrics()) {
             let (mut measured, mut info) = self.measure(metric, margins);
-            let leads = !self.plan.replaces_mean_score();
-            if metric.name == mean.metric && (leads || *metric == ACCURACY) {
+            if metric.name == mean.metric && !self.plan.replaces_mean_score() {
                 measured.values.clone_from(&mean.values);
-                if leads && *metric == ACCURACY {
+                if *metric == ACCURACY {
                     measured.comparisons.clone_from(&mean.comparisons);
                 }
             }
@@ -117,10 +116,8 @@ impl Metrics {
                 let values =
                     |own: &Vec<Option<MetricValue>>| own.iter().map(|slice| Some((*slice)?.value)).collect();
                 measured.slices = results.slices.iter().map(values).collect();
-                if let Some(persons) = self.per_person.take().map(|own| own.compare(metric)) {
-                    let estimate = |model| margins.estimate(metric.name, persons.estimate(model));
-                    measured.per_person = (0..self.plan.models.len()).map(estimate).collect();
-                }
+                let per_person = self.chosen.measure(&self.plan, metric).into_iter();
+                measured.per_person = per_person.map(|own| margins.estimate(metric.name, own)).collect();
             }
             info.comparisons.clone_from(&measured.comparisons);
             metrics.push(info);

@@ -200,7 +200,7 @@ impl MetricPlan {
 
     /// An empty tally of the requested metric.
     pub(crate) fn tally(&self) -> Tally {
-        Tally::capped(self.setting, self.ranking, self.models.len(), self.caps).ungrouped()
+        Tally::capped(self.setting, self.ranking, self.models.len(), self.caps)
     }
 
     /// How a metric is displayed.

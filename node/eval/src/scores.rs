@@ -80,8 +80,8 @@ impl MeanScores {
             weight: 1.0,
             weighted: is_weighted.then(|| Weighted {
                 tally: match is_regression {
-                    true => Tally::new(setting, [&R2, &MAE], models).ungrouped(),
-                    false => Tally::new(setting, [&MEAN_SCORE], models).ungrouped(),
+                    true => Tally::new(setting, [&R2, &MAE], models),
+                    false => Tally::new(setting, [&MEAN_SCORE], models),
                 },
                 unit: None,
                 sum: 0.0,

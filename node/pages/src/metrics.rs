@@ -29,7 +29,7 @@ pub fn title(metric: &MetricInfo) -> String {
 #[must_use]
 pub fn per_person_title(scoring: Option<&MetricSummary>) -> &'static str {
     match scoring.and_then(MetricSummary::ranking) {
-        Some(metric) if metric.name != "accuracy" => "weighted by person",
+        Some(metric) if metric.name != "accuracy" => "one row per person",
         _ => "mean over persons",
     }
 }

@@ -253,7 +253,7 @@ impl Release {
         Ok(())
     }
 
-    /// Replaces the bounds that a release got wrong: a second interval for one accuracy, and those that depended on the order of rows.
+    /// Replaces the bounds that a release got wrong: a second interval for one accuracy, and those that followed the order of the store.
     fn corrected(&self, mut output: Value, file: &str) -> Result<Value> {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/released/corrected.json");
         let all: Value = serde_json::from_slice(&fs::read(path)?)?;

@@ -75,7 +75,7 @@ impl SiteTallies {
             models: plan.models.iter().map(|model| model.name.clone()).collect(),
             positive: plan.setting.positive,
             empty: SiteTally {
-                tally: Tally::capped(plan.setting, Some(metric), plan.models.len(), plan.caps).ungrouped(),
+                tally: Tally::capped(plan.setting, Some(metric), plan.models.len(), plan.caps),
                 records: 0,
                 labelled: Vec::new(),
                 predicted: vec![Vec::new(); plan.models.len()],

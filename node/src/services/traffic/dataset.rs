@@ -359,7 +359,7 @@ fn selected_labels(model: &ServedModel, check: &CheckedLabels) -> CommandError {
     CommandError::new("insufficient-data", message)
 }
 
-/// The requests that form a table, newest first.
+/// The requests that form a table. They are collected newest first.
 #[derive(Default)]
 struct Rows {
     names: Vec<String>,
@@ -628,6 +628,10 @@ pub fn open(
     )?;
     let converter = Converter::new(store, selection, purpose).context("there are no labelled requests")?;
     let mut rows = converter.rows(name)?;
+    // Oldest first, as in a log and in `feedback show`. A limit selects from the newest first.
+    if request.limit.is_none() {
+        rows.requests.reverse();
+    }
     let selection = &converter.selection;
     let mut sample = selection.sample.clone();
     sample.notes.append(&mut rows.notes);

@@ -18,6 +18,7 @@ use fieldmark_node_data::DataKind;
 use fieldmark_prediction::{Decoder, Measured, Recorded, Settings, Signature, Structured};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::Manifest;
+use fieldmark_protocol::{PersonId, ServedId};
 use fieldmark_results::traffic::{ServedModel, ServedOutput};
 use fieldmark_results::{CommandError, MetricOptions};
 use fieldmark_scorers::{ABSOLUTE_ERROR, Target};
@@ -26,6 +27,9 @@ use fieldmark_tensors::packed;
 use super::labelling::Labels;
 use super::structured;
 use crate::services::failure::Failure;
+
+/// Most scored requests that are held in memory to be sorted by time: about 18 MB.
+const SORTED_MAX: usize = 1 << 17;
 
 /// Why the feedback on a structured prediction counts towards no metric.
 const MARKED: &str =
@@ -208,16 +212,26 @@ impl Scorer {
             labels: fieldmark_eval::Labels::Checked(margins.clone()),
         };
         let mut analysis = Analysis::new(scope, requests.check.sample.clone())?;
+        let mut scored = Vec::new();
         if self.plan.is_some() {
             requests.labels.scope.each(store, &model.id, |kept| {
                 if kept.at_ms >= requests.since_ms
                     && let Some(measured) = self.measure(store, &kept)?
                 {
-                    add(&mut analysis, &kept, &measured, &parts.of(&kept));
+                    scored.push(ScoredRequest {
+                        order: (kept.at_ms, kept.request_id),
+                        person: kept.person,
+                        slices: parts.of(&kept),
+                        measured,
+                    });
+                }
+                if scored.len() == SORTED_MAX {
+                    add_oldest_first(&mut analysis, &mut scored);
                 }
                 Ok(())
             })?;
         }
+        add_oldest_first(&mut analysis, &mut scored);
         analysis.sample.unlabelled = report.unlabelled();
         let notes = &mut analysis.sample.notes;
         notes.extend(report.notes().into_iter().chain(self.notes.drain(..)));
@@ -279,7 +293,21 @@ impl Scorer {
     }
 }
 
-fn add(analysis: &mut Analysis, kept: &Prediction, measured: &Measured, slices: &[usize]) {
+struct ScoredRequest {
+    order: (u64, ServedId),
+    person: Option<PersonId>,
+    slices: [usize; 2],
+    measured: Measured,
+}
+
+/// The store is ordered by a hash, but the order of rows decides the jackknife's groups and which row stands for a person.
+fn add_oldest_first(analysis: &mut Analysis, scored: &mut Vec<ScoredRequest>) {
+    scored.sort_unstable_by_key(|request| request.order);
+    scored.drain(..).for_each(|request| add(analysis, &request));
+}
+
+fn add(analysis: &mut Analysis, request: &ScoredRequest) {
+    let ScoredRequest { measured, slices, .. } = request;
     let (label, prediction) = match measured.observation {
         Observation::Class(class) => {
             let predicted = class
@@ -292,7 +320,7 @@ fn add(analysis: &mut Analysis, kept: &Prediction, measured: &Measured, slices: 
     };
     // Only sites can make this fail, and traffic has none.
     let _ = analysis.begin(RecordInfo {
-        person: kept.person,
+        person: request.person,
         ..RecordInfo::default()
     });
     analysis.add(&Row {
