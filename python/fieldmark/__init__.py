@@ -53,6 +53,7 @@ __all__ = [
     "model_index",
     "network_defaults",
     "new_challenge",
+    "own_scores",
     "plan_campaign",
     "plan_challenge",
     "predict",
@@ -119,6 +120,7 @@ log = _here.log
 model_index = _here.model_index
 network_defaults = _here.network_defaults
 new_challenge = _here.new_challenge
+own_scores = _here.own_scores
 plan_campaign = _here.plan_campaign
 plan_challenge = _here.plan_challenge
 predict = _here.predict

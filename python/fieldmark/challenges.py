@@ -72,6 +72,20 @@ class Challenges(Connection):
         """Returns the challenges that this node knows, each with the state of its latest window."""
         return series_table(self._ask("challenge", "list", *options(include_unvetted=include_unvetted))["series"])
 
+    def own_scores(self, challenge: str, *, latest: bool = True) -> Table:
+        """Returns your exact scores beside the other contributors', for each model overall and by slice and condition.
+
+        `challenge` is a challenge or feedback series that counted your report. With `latest=False`, it names one window.
+        """
+        found = self._ask("leaderboard", "--own", *options(latest=latest), "--", challenge)
+        warned({"warnings": [warning["message"] for warning in found["warnings"]]})
+        for row in found["scores"]:
+            for side in ("own", "others"):
+                score = row.pop(side) or {}
+                row.update({side: score.get("value"), f"{side}_lo": score.get("lo"), f"{side}_hi": score.get("hi")})
+        first = ("model", "condition", "metric", "own", "others", "is_worse", "is_shared_weakness")
+        return Table(found["scores"], columns=first)
+
     def stop_challenge(self, challenge: str, reason: str) -> None:
         """Stops one of your challenges with a public reason, and aborts its unfinished windows."""
         self._ask("challenge", "stop", f"--reason={reason}", "--", challenge)

@@ -22,6 +22,9 @@ pub(crate) struct Leaderboard {
     /// Show the latest result of the series, with its trend
     #[arg(long, conflicts_with = "wait")]
     pub(crate) latest: bool,
+    /// Compare your own exact scores with the other contributors', overall and by condition
+    #[arg(long, conflicts_with_all = ["wait", "html", "proof", "trust_policy", "speed", "trend", "weights", "format"])]
+    pub(crate) own: bool,
     /// Also show the differences, other metrics, all plots and the privacy terms
     #[arg(long, hide_short_help = true)]
     pub(crate) verbose: bool,

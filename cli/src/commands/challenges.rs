@@ -91,6 +91,13 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
     parts.extend(super::approvers::table(&challenge.approvals));
     parts.extend(challenge.consent.as_ref().map(entering::consent_text));
     parts.extend(challenge.contribution.iter().flat_map(own_counts));
+    let counted = challenge.contribution.iter().filter(|own| own.state == "counted");
+    let name = text::plain(&challenge.row.name);
+    parts.extend(
+        counted.map(|_| {
+            format!("Compare your scores with the others': fieldmark leaderboard {name} --own{data}")
+        }),
+    );
     parts.extend(preview::terms(challenge));
     parts.push(text::table(&["slice", "description"], &slices));
     parts.push(text::columns(challenge.committee.iter().map(seat)));

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fieldmark_api::boards::{Board, BoardWithSpeed, Disclosures, Trend};
-use fieldmark_api::challenges::ModelSpeeds;
+use fieldmark_api::challenges::{ModelSpeeds, OwnScores};
 use fieldmark_node::home;
 use fieldmark_protocol::trust::TrustPolicy;
 
@@ -18,6 +18,7 @@ use crate::output::Output;
 use crate::text;
 
 pub(super) mod class_shares;
+pub(super) mod own;
 mod speed;
 pub(super) mod table;
 pub(super) mod trend;
@@ -70,6 +71,10 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
             "challenges/{}",
             latest.map_or(found.challenge, |window| window.challenge)
         );
+    }
+    if args.own {
+        let found = client.get::<OwnScores>(&format!("{challenge}/own-scores"))?;
+        return out.result(&found, || own::own_text(&found, args.verbose));
     }
     if args.speed {
         let found = client.get::<ModelSpeeds>(&format!("{challenge}/speed"))?;

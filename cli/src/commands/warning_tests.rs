@@ -209,7 +209,7 @@ fn parquet_cells(table: &Table) -> String {
 /// The outputs of a news item. Each receiver of a webhook reads another field of its body.
 fn of_news(warnings: &[Warning]) -> Outputs {
     let item = json!({
-        "id": fieldmark_protocol::ContentHash::of(b"a"), "kind": "aggregate", "model": "a", "owner": sample::key("a"),
+        "id": fieldmark_protocol::id::ContentHash::of(b"a"), "kind": "aggregate", "model": "a", "owner": sample::key("a"),
         "release": sample::id("a"), "version": "1.0.0", "at_ms": 0, "title": "a", "path": "", "records": [],
         "detail": warning_text("digits", warnings), "warnings": warnings,
     });
@@ -278,7 +278,11 @@ fn of_quoted_scores(warnings: &[Warning]) -> Outputs {
     let verdict = trained.overview.release.verdict.as_mut().unwrap();
     verdict.warnings = warnings.to_vec();
     verdict.doubts = warnings.iter().map(Warning::to_string).collect();
+    let own = json!({ "challenge": sample::id("a"), "name": "a", "records": 9, "other_contributors": 2, "scores": [], "warnings": warnings });
+    let own = serde_json::from_value(own).unwrap();
     vec![
+        ("own scores", leaderboard::own::own_text(&own, false)),
+        ("own scores page", format!("{:?}", pages::console::scores(&[own]))),
         ("show", models::show_text(&model.overview, None, false)),
         (
             "search",

@@ -5,6 +5,7 @@ pub mod budgets;
 pub mod datasets;
 pub mod exposure;
 pub mod identities;
+pub(crate) mod own_sums;
 pub mod persons;
 pub mod populations;
 pub mod spending;

@@ -38,6 +38,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::kernel::context::{CommandResult, Context, not_found, refuse};
 use crate::kernel::output::Reply;
 use crate::kernel::table::Table;
+use crate::privacy::own_sums;
 use entry::Windows;
 use keep::Counts;
 
@@ -224,6 +225,9 @@ pub enum ServedCommand {
 
 impl ServedCommand {
     pub(crate) fn run(self, ctx: &mut Context<'_>, windows: Windows<'_>) -> CommandResult {
+        if matches!(self, Self::Erase(_) | Self::Forget { .. }) {
+            own_sums::erase_traffic(ctx)?;
+        }
         match self {
             Self::Serve { release, requests } => serve(ctx, release, requests, windows),
             Self::Record(recorded, matcher) => traffic::record(ctx, (recorded, &[]), matcher, windows),

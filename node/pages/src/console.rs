@@ -14,7 +14,7 @@ use maud::{Markup, PreEscaped, Render, html};
 
 use crate::layout::{self, Document, PageHost};
 use crate::{identity, site};
-pub use company::{Inbox, audit, budgets, consents, inbox, production};
+pub use company::{Inbox, audit, budgets, consents, inbox, production, scores};
 pub use decisions::{InvitationPage, invitation, request};
 pub use operator::{SeriesProgress, leaderboard, participants, series};
 pub use vendor::{access, results};
@@ -30,6 +30,7 @@ const NAVIGATION: [(&str, &[(&str, &str)]); 3] = [
         &[
             ("", "Requests"),
             ("consents", "Consents"),
+            ("scores", "Your scores"),
             ("budgets", "Budgets"),
             ("production", "Production"),
             ("audit", "Audit log"),

@@ -180,6 +180,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(preview::preview))
         .routes(routes!(preview::campaign))
         .routes(routes!(receipts::receipt))
+        .routes(routes!(receipts::own_scores))
         .routes(routes!(next::next))
         .routes(routes!(submissions::list, submissions::submit))
         .routes(routes!(submissions::decide))

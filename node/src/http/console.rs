@@ -50,6 +50,7 @@ const PAGES: &[(&str, Handler<Page>)] = &[
     ("production", |visit| Box::pin(views::production(visit))),
     ("audit", |visit| Box::pin(views::audit(visit))),
     ("access", |visit| Box::pin(views::access(visit))),
+    ("scores", |visit| Box::pin(views::scores(visit))),
     ("results", |visit| Box::pin(views::results(visit))),
     ("participants", |visit| Box::pin(views::participants(visit))),
     ("participants/{id}", |visit| Box::pin(views::series(visit))),

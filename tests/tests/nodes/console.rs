@@ -117,6 +117,7 @@ fn the_console_works_by_keyboard_on_a_narrow_screen() -> Result<()> {
         ("consents", "payments"),
         ("budgets", "payments"),
         ("production", "No alert"),
+        ("scores", "Your exact scores"),
         ("audit", "approval-given"),
     ] {
         activate(page, &format!("nav a[href$={path}]"), expected)?;

@@ -27,7 +27,7 @@ use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse
 use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::budgets::{self, SourceBudget};
-use crate::privacy::populations;
+use crate::privacy::{own_sums, populations};
 
 mod copies;
 
@@ -226,6 +226,7 @@ pub(crate) fn remove(ctx: &mut Context<'_>, name: &str) -> CommandResult {
         DATASETS.delete(writes, name.as_bytes());
         populations::remember(writes, &removed);
     });
+    own_sums::erase(ctx, |origin| origin.dataset.as_deref() == Some(name))?;
     let what = format!(
         "removed dataset '{name}'; the spending of '{}' remains",
         removed.source

@@ -12,6 +12,7 @@ mod charge;
 mod inclusion;
 mod index;
 mod measure;
+pub mod own_scores;
 mod parallel;
 pub mod persons;
 mod preview;
@@ -50,6 +51,7 @@ use crate::kernel::context::{CommandResult, Context, Work, not_found, or_refuse}
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::datasets::Dataset;
+use crate::privacy::own_sums;
 use crate::registry::blobs::Blobs;
 use crate::series::consent::Consent;
 
@@ -236,6 +238,9 @@ impl Contribution {
     pub(super) fn put(&self, writes: &mut Batch) {
         CONTRIBUTIONS.put(writes, &self.batch().key(), self);
         index::put(writes, self);
+        if self.state.ended() && self.state != State::Counted {
+            own_sums::delete(writes, self.batch());
+        }
     }
 
     /// Name of its state in output.
@@ -607,6 +612,7 @@ impl Contributor {
         let report = Report::sign(&ctx.keys().node, metadata, public_share, sealed);
         let mut writes = Batch::new();
         writes.put(Column::Contributions, key(batch, OUTBOX), report.encode());
+        own_scores::keep_sums(&ctx.view, &mut writes, &contribution)?;
         contribution.state = State::Outbox;
         self.save(ctx, contribution, writes);
         self.advance(ctx, blobs, batch)

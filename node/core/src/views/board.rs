@@ -27,6 +27,7 @@ mod in_use;
 mod labelling;
 mod metrics;
 mod origin;
+pub(crate) mod own;
 mod provenance;
 mod ranked;
 mod sampling;

@@ -3,7 +3,7 @@
 use fieldmark_api::approvals::{ApprovalRequest, ApprovalState};
 use fieldmark_api::audit::{AuditEntry, AuditPage};
 use fieldmark_api::budgets::{BudgetView, Budgets, format_epsilon};
-use fieldmark_api::challenges::OwnContribution;
+use fieldmark_api::challenges::{OwnContribution, OwnScore, OwnScores};
 use fieldmark_api::consents::ConsentRow;
 use fieldmark_api::health::HealthProblem;
 use fieldmark_api::invites::Invitation;
@@ -151,6 +151,27 @@ pub fn consents(all: &[(ConsentRow, Option<OwnContribution>)], visitor: &Visitor
     );
     let lead = "What this node has agreed to report to. Withdrawing stops every unsent report; one that was sent cannot be recalled.";
     Page::new("consents", "Consents", lead, body)
+}
+
+/// This node's latest scores in each series, beside those of the other contributors.
+#[must_use]
+pub fn scores(all: &[OwnScores]) -> Page {
+    let cells = |row: &OwnScore| row.cells().map(|cell| html! { bdi { (cell) } });
+    let body = html! {
+        @for window in all {
+            h2 { a href={ "/challenges/" (window.challenge) } { bdi { (window.name) } } }
+            @for warning in &window.warnings { p.banner.warn { bdi { (warning) } } }
+            p { (window.summary()) }
+            @let highlights = window.highlights();
+            (table(OwnScores::HEADER, highlights.iter().copied().map(cells), ""))
+            @if highlights.len() < window.scores.len() {
+                details { summary { "All scores" } (table(OwnScores::HEADER, window.scores.iter().map(cells), "")) }
+            }
+        }
+        @if all.is_empty() { p.empty { "Scores appear here once a result includes a report of this node." } }
+    };
+    let lead = "Your exact scores beside those of the other contributors, with 95% confidence intervals. They stay on this node and cost no privacy budget.";
+    Page::new("scores", "Your scores", lead, body)
 }
 
 /// The privacy budgets.

@@ -1,6 +1,6 @@
-//! What a contributor can show for its report: the leader's receipt and the proof that it was counted.
+//! What a contributor can show for its report: the leader's receipt, the proof that it was counted, and its own scores.
 
-use fieldmark_api::challenges::{OwnSite, ShownReceipt};
+use fieldmark_api::challenges::{OwnScores, OwnSite, ShownReceipt};
 use fieldmark_ledger::batch;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::series::contributor;
@@ -34,6 +34,30 @@ pub(crate) async fn receipt(handle: NodeHandle, Path(reference): Path<String>) -
             detail: own.explained(),
             site: own_site(store, &found.task)?,
             proof,
+        }))
+    })
+    .await
+}
+
+/// Returns this node's exact scores in a window, beside those of the other contributors. Spends no privacy budget.
+#[utoipa::path(
+    get, path = "/challenges/{reference}/own-scores", responses((status = OK, body = OwnScores), Failure)
+)]
+pub(crate) async fn own_scores(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<OwnScores> {
+    let trust = handle.trust()?;
+    super::read(&handle, move |store| {
+        let found = find(store, &reference)?;
+        if let Some(scores) = contributor::own_scores::of_window(store, &found.challenge.id, &trust)? {
+            return Ok(Json(scores));
+        }
+        let name = &found.challenge.challenge.name;
+        Err(Failure::not_found(match contributor::kept(store, found.task.batch())? {
+            None => format!("this node has no report for '{name}'"),
+            Some(own) if own.state == contributor::State::Counted => format!(
+                "the exact sums of your report for '{name}' are not stored: they expire, are erased with their data, and are not kept \
+                 for campaigns or in backups; score your data with `fieldmark evaluate`"
+            ),
+            Some(own) => format!("your scores need a result that includes your report; {}", own.describe(name)),
         }))
     })
     .await

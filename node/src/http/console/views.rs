@@ -7,6 +7,7 @@ use fieldmark_api::marketplace::Listing;
 use fieldmark_api::series::JoinKind;
 use fieldmark_api::traffic::AskTraffic;
 use fieldmark_node_core::kernel::audit::stored_head;
+use fieldmark_node_core::series::contributor::own_scores;
 use fieldmark_node_core::views::board;
 use fieldmark_pages::console::{self as pages, Inbox, Page, SeriesProgress};
 
@@ -197,6 +198,14 @@ pub(super) async fn series(visit: &Visit) -> Result<Page, Failure> {
         &progress.unwrap_or_default(),
         &invited.invites,
     ))
+}
+
+pub(super) async fn scores(visit: &Visit) -> Result<Page, Failure> {
+    let trust = visit.handle.trust()?;
+    read(&visit.handle, move |store| {
+        Ok(pages::scores(&own_scores::latest(store, &trust)?))
+    })
+    .await
 }
 
 pub(super) async fn leaderboard(visit: &Visit) -> Result<Page, Failure> {

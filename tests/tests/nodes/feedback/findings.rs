@@ -73,6 +73,24 @@ fn serve_and_label(network: &Consortium, name: &str) -> Result<()> {
         .map(drop)
 }
 
+/// Both companies served the same requests, so neither is worse. Erasing a request erases the sums.
+fn check_own_scores(network: &Consortium, company: &str) -> Result<()> {
+    let command = format!("leaderboard {} --own", SERIES.name);
+    let own = network.ask(company, &command)?;
+    ensure!((number(&own, "/scores/0/own/value")? - 0.8).abs() < 1e-6, "{own}");
+    ensure!(
+        (number(&own, "/scores/0/others/value")? - 0.8).abs() < 0.1,
+        "{own}"
+    );
+    let shown = printed(network.people.named(company)?, &command)?;
+    mentions(&shown, &["dark images", "shared weakness", "1 other report"])?;
+    ensure!(!shown.stdout.contains("worse for you"), "{}", shown.stdout);
+    ensure!(network.ask(OPERATOR, &command).is_err());
+    network.ask(company, "feedback forget --id r7")?;
+    ensure!(network.ask(company, &command).is_err());
+    Ok(())
+}
+
 #[test]
 #[ignore = "slow: waits for a window"]
 fn a_researcher_learns_that_a_model_fails_on_dark_images() -> Result<()> {
@@ -110,6 +128,7 @@ fn a_researcher_learns_that_a_model_fails_on_dark_images() -> Result<()> {
         "{finding}"
     );
 
+    check_own_scores(&network, isolated)?;
     until("the researcher to see the finding", LIMIT, || {
         let shown = network.ask(OPERATOR, "show arrows")?;
         Ok(shown.pointer("/results/0/findings/0").map(drop))

@@ -6,6 +6,7 @@ use fieldmark_protocol::machine::{Column, Read, StoreError};
 use super::{INPUT, QUEUE, TRAFFIC, Traffic, decode, stored};
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
+use crate::privacy::own_sums;
 use crate::served::totals::{HOUR_MS, TOTALS, hour_in};
 use crate::served::{COUNTS, early, entry, read, sources, time_in, write};
 
@@ -147,6 +148,7 @@ pub(in crate::served) fn expire(ctx: &mut Context<'_>) -> CommandResult {
     let before_ms = ctx
         .confirmed_now()
         .saturating_sub(ctx.shared.policy.keeping.age_ms_max);
+    own_sums::erase(ctx, |origin| origin.closes_at_ms < before_ms)?;
     let count = Traffic::read(&ctx.view)?.evict(ctx, AT_ONCE)? + early::expire(ctx, before_ms)?;
     Ok(Ok(Reply::Forgotten {
         count: count as u64,

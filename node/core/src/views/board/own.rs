@@ -1,0 +1,205 @@
+//! One contributor's exact scores beside those of the others, whose sum is the released one without that contributor's report.
+//!
+//! The two have no record in common, so their confidence intervals combine as independent ones (Newcombe 1998).
+
+use fieldmark_api::boards::score_label;
+use fieldmark_api::challenges::{Included, OwnScore, OwnScores, ScoreScope};
+use fieldmark_eval::{conditions_tested, named_score};
+use fieldmark_fl::board::{ModelScores, is_lower_better};
+use fieldmark_fl::findings::{self, ConditionScore, FALSE_FINDING_RATE};
+use fieldmark_fl::interval::{Release, Score};
+use fieldmark_fl::normal::{Z95, upper_quantile};
+use fieldmark_fl::schema::{Measurement, Schema};
+use fieldmark_ledger::batch::Phase;
+use fieldmark_ledger::board::BoardInputs;
+use fieldmark_protocol::task::Statistics;
+use fieldmark_results::number::significant;
+use fieldmark_results::{MetricValue, Warning};
+
+use super::findings::record_score;
+use super::{model_name, release};
+use crate::aggregation::params::schema_params;
+use crate::aggregation::reveal;
+use crate::specs::challenges::ranking;
+
+/// `None` unless the window has a result, and `sums` is a measurement of its task.
+pub(crate) fn scores(
+    inputs: &BoardInputs,
+    sums: Vec<u64>,
+    included: &Included,
+    warnings: Vec<Warning>,
+) -> Option<OwnScores> {
+    let task = &inputs.task.task;
+    let schema = Schema::new(&schema_params(task)).ok()?;
+    let measurement = Measurement::new(&schema, sums).ok()?;
+    let own = schema.release(&measurement);
+    let mut groups =
+        reveal::group_sums(task, &inputs.batch).filter(|_| inputs.batch.phase == Phase::Released)?;
+    if task.is_per_site() {
+        let site = usize::try_from(included.group?).ok()?.checked_sub(1);
+        let site = site.filter(|site| *site < groups.len())?;
+        groups.remove(site);
+    } else {
+        groups.push(own.iter().map(|sum| -sum).collect());
+    }
+    let sides = Sides {
+        statistics: &task.statistics,
+        own: Release::with_noise(&schema, &own, 0).ok()?,
+        others: release(task, &schema, &groups).ok()?,
+    };
+    let mut scores = Vec::new();
+    for (model, id) in (0..).zip(task.statistics.models()) {
+        let name = model_name(inputs, &id);
+        let mut rows = sides.by_slice(model, &name);
+        rows.extend(sides.by_condition(model, &name).unwrap_or_default());
+        mark_worse(&mut rows);
+        scores.append(&mut rows);
+    }
+    Some(OwnScores {
+        challenge: inputs.challenge.id,
+        name: inputs.challenge.challenge.name.clone(),
+        records: measurement.records(),
+        other_contributors: included.count.saturating_sub(1),
+        scores,
+        warnings,
+    })
+}
+
+struct Sides<'t> {
+    statistics: &'t Statistics,
+    own: Release,
+    others: Release,
+}
+
+impl Sides<'_> {
+    /// The field score, and that of each of several slices.
+    fn by_slice(&self, model: u16, name: &str) -> Vec<OwnScore> {
+        let Statistics { extra, slices, .. } = self.statistics;
+        let metric = ranking::describe(extra)
+            .map_or_else(|| score_label(extra.metric()).to_owned(), |metric| metric.label);
+        let row = |scope, condition: &str, own: Score, others: Score| OwnScore {
+            model: name.to_owned(),
+            scope,
+            condition: condition.to_owned(),
+            metric: metric.clone(),
+            lower_is_better: is_lower_better(&self.own),
+            own: estimate(own),
+            others: estimate(others),
+            ..OwnScore::default()
+        };
+        let [own, others] = [&self.own, &self.others].map(|side| ModelScores::of(side, model));
+        let mut rows = vec![row(ScoreScope::Overall, "overall", own.field, others.field)];
+        if slices.len() > 1 {
+            let named = slices.iter().zip(own.slices).zip(others.slices);
+            rows.extend(named.map(|((slice, own), others)| row(ScoreScope::Slice, slice, own, others)));
+        }
+        rows
+    }
+
+    /// The findings of either side, then every other condition with a score of this contributor.
+    fn by_condition(&self, model: u16, name: &str) -> Option<Vec<OwnScore>> {
+        let extra = &self.statistics.extra;
+        let own = findings::of_release(&self.own, model)?;
+        let others = findings::of_release(&self.others, model);
+        let weaknesses = others
+            .as_ref()
+            .map(|others| others.findings.as_slice())
+            .unwrap_or_default();
+        let tested = conditions_tested(&own, extra, record_score(extra));
+        let cap = tested
+            .error_cap
+            .map(|cap| format!(", capped at {}", significant(cap, 3)));
+        let value = |score: &ConditionScore| {
+            named_score(score, extra).map(|named| MetricValue {
+                value: named.value,
+                lo: named.lo,
+                hi: named.hi,
+            })
+        };
+        let mut seen = std::collections::BTreeSet::new();
+        let mut rows = Vec::new();
+        for (at, condition) in weaknesses
+            .iter()
+            .chain(&own.findings)
+            .chain(&own.estimates)
+            .enumerate()
+        {
+            if !seen.insert((condition.family, condition.level, condition.last())) {
+                continue;
+            }
+            let here = own.matching(condition);
+            // The others' records chose the condition, so this test needs no correction for the search.
+            let is_weak_here = here
+                .and_then(|score| score.gap)
+                .is_some_and(|gap| gap.value.to_f64() < -Z95 * gap.deviation.to_f64());
+            rows.push(OwnScore {
+                model: name.to_owned(),
+                scope: ScoreScope::Condition,
+                condition: named_score(condition, extra)?.condition,
+                metric: format!("{}{}", tested.metric, cap.as_deref().unwrap_or_default()),
+                lower_is_better: tested.in_target_units,
+                own: here.and_then(value),
+                others: others
+                    .as_ref()
+                    .and_then(|others| others.matching(condition))
+                    .and_then(value),
+                is_worse: false,
+                is_shared_weakness: at < weaknesses.len() && is_weak_here,
+            });
+        }
+        Some(rows)
+    }
+}
+
+fn estimate(score: Score) -> Option<MetricValue> {
+    let interval = score.full()?;
+    Some(MetricValue {
+        value: score.value()?.to_f64(),
+        lo: interval.low.to_f64(),
+        hi: interval.high.to_f64(),
+    })
+}
+
+/// Tests the rows of one model, one-sided. The overall score has half of the error rate, and the other rows share the rest.
+fn mark_worse(rows: &mut [OwnScore]) {
+    let parts = rows.len().saturating_sub(1) as f64;
+    for row in rows {
+        let tests = if row.scope == ScoreScope::Overall {
+            1.0 + parts.min(1.0)
+        } else {
+            2.0 * parts
+        };
+        row.is_worse = Z95 * row.shortfall() > upper_quantile(FALSE_FINDING_RATE / tests);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn worse_follows_the_direction_of_the_metric_and_the_number_of_conditions() {
+        let around = |value: f64| {
+            Some(MetricValue {
+                value,
+                lo: value - 0.02,
+                hi: value + 0.02,
+            })
+        };
+        let is_worse = |own: f64, lower_is_better: bool, conditions: usize| {
+            let row = OwnScore {
+                scope: ScoreScope::Condition,
+                own: around(own),
+                others: around(0.8),
+                lower_is_better,
+                ..OwnScore::default()
+            };
+            let mut rows = [vec![OwnScore::default()], vec![row; conditions]].concat();
+            mark_worse(&mut rows);
+            assert!(!rows[0].is_worse);
+            rows[1].is_worse
+        };
+        assert!(is_worse(0.76, false, 1) && is_worse(0.84, true, 1) && is_worse(0.7, false, 50));
+        assert!(!is_worse(0.84, false, 1) && !is_worse(0.76, true, 1) && !is_worse(0.76, false, 50));
+    }
+}
