@@ -6,14 +6,14 @@ use anyhow::Context as _;
 use fieldmark_api::challenges::{ChallengeDetail, Mode, PerSite};
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::datasets::Dataset;
-use fieldmark_node::private_eval::conformance::{Findings, note};
+use fieldmark_node::private_eval::conformance::{Findings, large_images, note};
 use fieldmark_node_core::registry::blobs::NO_ACCESS;
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{ReadOptions, Report, TargetKind, alike, boolean, column_names};
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_pipeline::models::Models;
 use fieldmark_prediction::{Signature, class_of_column};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{COLUMNS_VERSION, ColumnKind, Task};
 use fieldmark_results::traffic::ServedModel;
 
 use super::challenges::run_time;
@@ -108,6 +108,27 @@ pub(super) fn signatures(global: &Global, names: &[String], out: &Output) -> any
     Ok(models?.signatures().into_iter().cloned().collect())
 }
 
+/// The models of a task whose data contract has numeric columns. They decide whether rows with missing numbers are kept.
+pub(super) fn table_models(global: &Global, task: &Task, out: &Output) -> Vec<Signature> {
+    let mut columns = task
+        .statistics
+        .extra
+        .contract
+        .iter()
+        .flat_map(|contract| &contract.columns);
+    let has_numbers = columns.any(|column| matches!(column.kind, ColumnKind::Number | ColumnKind::Integer));
+    if !has_numbers || task.version < COLUMNS_VERSION || task.training.is_some() {
+        return Vec::new();
+    }
+    Check::new(task, Mode::Isolated).with_models(global, out).models
+}
+
+/// The columns of a dataset whose missing values were kept without `--fill`.
+pub(super) fn incomplete_columns(dataset: &Dataset) -> Vec<String> {
+    let reading = ReadOptions::of_note(&dataset.reading).unwrap_or_default();
+    reading.incomplete_columns().to_vec()
+}
+
 /// A warning if a served model has the classes 0 and 1, but gets named labels. No positive class is known when labels are stored.
 pub(super) fn unnamed_classes<'l>(
     model: &ServedModel,
@@ -180,6 +201,7 @@ impl<'a> Check<'a> {
         let models = Vec::from_iter(&self.models);
         let mut found = Findings::of((self.task, self.mode), &models, data);
         found.warnings.extend(self.skipped.clone());
+        found.warnings.extend(large_images(self.task, self.mode, data));
         if let Err(error) = found.check_values(self.task, &models, (home, data)) {
             found
                 .warnings

@@ -106,6 +106,26 @@ pub fn has_encoded_images(path: &Path, options: &ReadOptions) -> bool {
     Folder::find(path).is_ok_and(|folder| folder.parts.first().is_none_or(|part| has_image_column(part)))
 }
 
+/// The image of a dataset whose header declares the most pixels.
+#[derive(Debug, Clone)]
+pub struct LargestImage {
+    /// The id of its record.
+    pub record: String,
+    /// Its width times its height.
+    pub pixels: usize,
+}
+
+/// Reads every image without decoding it. `options` are those of an opened dataset. `None` for other data, and for a structured kind.
+#[must_use]
+pub fn largest_image(path: &Path, options: &ReadOptions) -> Option<LargestImage> {
+    if options.target.kind().is_some() || !has_encoded_images(path, options) {
+        return None;
+    }
+    let mut rows = rows(path, options, None, Decoding::Skipped).ok()?;
+    while let Some(Ok(_)) = rows.next_row() {}
+    rows.largest_image()
+}
+
 fn rows(
     path: &Path,
     options: &ReadOptions,

@@ -9,13 +9,14 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 use std::vec::IntoIter;
 
-use fieldmark_images::{Decoded, Picture, PictureError, Shaping, decode};
+use fieldmark_images::{Decoded, Header, Picture, PictureError, Shaping, decode};
 
 use crate::columns::Columns;
 use crate::csv_file::CsvTable;
 use crate::decoder::{Decoder, ImageLimits};
 use crate::error::{DataError, Location, io_error, shortened};
 use crate::folder::{Folder, is_litter};
+use crate::format::LargestImage;
 use crate::layout::Layout;
 use crate::options::{ImageShape, Range, ReadOptions};
 use crate::persons::RecordSet;
@@ -58,6 +59,7 @@ pub(crate) struct ImageRows {
     hasher: blake3::Hasher,
     /// Width, height and channels of the pictures so far; `None` once they differ.
     shape: Option<Option<[usize; 3]>>,
+    largest: Option<LargestImage>,
     turned: Count,
     reduced: Count,
     transparent: Count,
@@ -198,6 +200,7 @@ impl ImageRows {
             only: None,
             hasher: blake3::Hasher::new(),
             shape: None,
+            largest: None,
             turned: Count::default(),
             reduced: Count::default(),
             transparent: Count::default(),
@@ -262,6 +265,17 @@ impl ImageRows {
             self.hasher.update(blake3::hash(&bytes).as_bytes());
             (path, Cow::Owned(bytes))
         };
+        let pixels = Header::read(&bytes).map_or(0, |header| header.size.0 * header.size.1);
+        if self
+            .largest
+            .as_ref()
+            .is_none_or(|largest| largest.pixels < pixels)
+        {
+            self.largest = Some(LargestImage {
+                record: record.to_owned(),
+                pixels,
+            });
+        }
         let found = match &mut self.decoding {
             _ if self.only.as_ref().is_some_and(|only| !only.contains(record)) => {
                 return Ok(View::Picture(Picture::EMPTY));
@@ -553,6 +567,10 @@ impl Rows for ImageRows {
             Decoding::InProcess => self.shape.flatten(),
             Decoding::Limited(_) | Decoding::Skipped => Some([width?, height?, channels?]),
         }
+    }
+
+    fn largest_image(&self) -> Option<LargestImage> {
+        self.largest.clone()
     }
 
     fn notes(&self) -> Vec<String> {

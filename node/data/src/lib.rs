@@ -111,7 +111,7 @@ pub use fieldmark_images::Picture;
 pub use fields::Fields;
 pub use file::{DatasetFile, NumericRow, Records};
 pub use form::Form;
-pub use format::has_encoded_images;
+pub use format::{LargestImage, has_encoded_images, largest_image};
 pub use image_times::{ImageTimes, deriving_time, image_times, image_unit_time, thread_time};
 pub use images::{Planes, picture, picture_file, picture_within};
 pub use json_file::Members;

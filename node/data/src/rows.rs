@@ -77,6 +77,10 @@ pub(crate) trait Rows {
     fn image(&self) -> Option<[usize; 3]> {
         None
     }
+    /// The encoded image with the most pixels so far.
+    fn largest_image(&self) -> Option<crate::LargestImage> {
+        None
+    }
     /// What was done without being asked, told after the last row.
     fn notes(&self) -> Vec<String>;
     /// What should be looked at, told after the last row.

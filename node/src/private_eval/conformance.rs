@@ -11,11 +11,12 @@ use fieldmark_node_data::{
     DataError, DatasetFile, Profile, ReadOptions, Source, Summary, View, alike, as_written, boolean, is_gap,
 };
 use fieldmark_prediction::{Decoder, Signature};
-use fieldmark_protocol::task::{ColumnKind, Contract, Task};
+use fieldmark_protocol::task::{ColumnKind, Contract, PIXELS_DEFAULT, Task};
 use serde::Serialize;
 
 use super::declared::{Declared, label_notes, listed};
 use super::judge::Question;
+use super::media::DECODING_MARGIN;
 use super::structured::Bounds;
 use crate::support::invalid;
 
@@ -98,6 +99,10 @@ impl Findings {
                 .errors
                 .extend(fits.filter_map(Result::err).map(|error| error.message));
         }
+        // As when a file is registered, this refuses only the owner's own command: the node's joins pass no models.
+        let reading = ReadOptions::of_note(&data.reading).unwrap_or_default();
+        let refusal = |model: &&Signature| model.missing_refusal(&data.columns, reading.incomplete_columns());
+        found.errors.extend(models.iter().filter_map(refusal));
         found.lacks_labels = knows_no_label(&question, models, data);
         found.data = Some(Box::new(data.clone()));
         found
@@ -127,6 +132,22 @@ impl Findings {
         }
         if let Some(bounds) = Bounds::of_inputs(&task.statistics.extra).filter(|_| self.errors.is_empty()) {
             return self.check_structured(task, bounds, open()?).map_err(invalid);
+        }
+        // A model may impute only some columns.
+        if let Some(Ok(file)) = (self.errors.is_empty() && Signature::accept_missing(models)).then(open) {
+            let is_passed = file.reading().fill.is_some_and(f64::is_nan);
+            let incomplete = file
+                .profile()
+                .features
+                .iter()
+                .filter(|column| is_passed && column.missing > 0);
+            let incomplete = Vec::from_iter(incomplete.map(|column| column.name.clone()));
+            let columns = models
+                .iter()
+                .filter_map(|model| Some((&model.title, model.needs_values(&data.columns, &incomplete)?)));
+            self.warnings.extend(columns.map(|(model, column)| {
+                format!("{model} may fail on the records that lack a value in column '{column}'; replace missing values with --fill NUMBER")
+            }));
         }
         let schema = Declared::of(data).schema;
         let fit = |model: &&Signature| {
@@ -266,6 +287,26 @@ impl Findings {
             .flat_map(|(prefix, lines)| lines.iter().map(move |line| format!("{prefix}{line}")))
             .collect()
     }
+}
+
+/// The warning about images that isolated mode may not decode within its time limit. It reads all their files.
+#[must_use]
+pub fn large_images(task: &Task, mode: Mode, data: &Dataset) -> Option<String> {
+    let options = ReadOptions::of_note(&data.reading)
+        .ok()
+        .filter(|_| mode == Mode::Isolated && data.snapshot.is_none())?;
+    let largest = fieldmark_node_data::largest_image(data.path.as_ref(), &options)?;
+    let pixels_max = Some(task.statistics.extra.pixels_max)
+        .filter(|pixels| *pixels > 0)
+        .unwrap_or(PIXELS_DEFAULT);
+    let limit = u64::from(pixels_max) * u64::from(DECODING_MARGIN);
+    (largest.pixels as u64 > limit).then(|| {
+        format!(
+            "images of more than {limit} pixels may exceed the task's time limit for decoding, and then count as failures of the \
+             model; the largest, '{}', has {}. Scale the files down, or ask the operator for a higher `pixels_max`",
+            largest.record, largest.pixels
+        )
+    })
 }
 
 /// The description of a file that is not registered, as far as a task needs it.

@@ -38,7 +38,7 @@ const CLASSES: [u32; 7] = [
 const SHORT_WINDOW_PIXELS: [u32; 2] = [512 * 512, 128 * 128];
 /// The highest time limit for decoding an image, in multiples of a generated one of the largest size. It lets a photo of
 /// 12 megapixels be scaled down to the default size.
-const DECODING_MARGIN: u32 = 6;
+pub(super) const DECODING_MARGIN: u32 = 6;
 /// The time limit for a smaller image: so many times the estimate from its header, and some time for interrupts and page faults.
 const ESTIMATE_MARGIN: u32 = 3;
 const DECODING_BASE: Duration = Duration::from_millis(10);

@@ -66,33 +66,15 @@ const REPORT_ROOM_MIN: Duration = Duration::from_secs(15);
 const REPORT_ROOM_MAX: Duration = Duration::from_secs(120);
 /// In a window of a few minutes, it takes at most one in so many parts.
 const WINDOW_PARTS: u32 = 10;
-/// Version 0.4.0 lets the time limits of a report fill one in so many parts of its window.
-const DECODING_WINDOW_PARTS: u32 = 50;
 
 /// How long each of so many steps may take for one record, however fast it was in the trial. It does not depend on the clock, so an
 /// estimate and a later plan agree.
 pub(super) fn room(task: &Task, steps: usize) -> Duration {
-    let steps = report_steps(task, steps);
+    let steps = u32::try_from(steps).unwrap_or(u32::MAX);
+    let steps = task.statistics.scored_max().saturating_mul(steps).max(1);
     let report = (RECORD_ROOM * steps).clamp(REPORT_ROOM_MIN, REPORT_ROOM_MAX);
-    report.min(window(task) / WINDOW_PARTS) / steps
-}
-
-/// The same for decoding an image. Unless a task plans by size, nodes of 0.4.0 take part in it, and a photo that they decode must
-/// not fail here.
-pub(super) fn decoding_room(task: &Task, steps: usize) -> Duration {
-    match task.statistics.extra.plans_by_size {
-        true => room(task, steps),
-        false => room(task, steps).max(window(task) / DECODING_WINDOW_PARTS / report_steps(task, steps)),
-    }
-}
-
-fn report_steps(task: &Task, record_steps: usize) -> u32 {
-    let record_steps = u32::try_from(record_steps).unwrap_or(u32::MAX);
-    task.statistics.scored_max().saturating_mul(record_steps).max(1)
-}
-
-fn window(task: &Task) -> Duration {
-    Duration::from_millis(task.closes_at_ms.saturating_sub(starts_at_ms(task)))
+    let window = Duration::from_millis(task.closes_at_ms.saturating_sub(starts_at_ms(task)));
+    report.min(window / WINDOW_PARTS) / steps
 }
 
 /// When the work on a report is scheduled to start. Traffic waits for its labels.
@@ -349,15 +331,6 @@ mod tests {
             );
         }
         assert_eq!(room_ms(1_000, 1), 3);
-    }
-
-    #[test]
-    fn a_photo_has_the_time_that_released_nodes_give_it_in_their_tasks() {
-        let mut task = Task::example().with_window(0, 86_400_000);
-        task.statistics.records_max = 200;
-        assert_eq!(decoding_room(&task, 2).as_millis(), 4_320);
-        task.statistics.extra.plans_by_size = true;
-        assert_eq!(decoding_room(&task, 2), room(&task, 2));
     }
 
     #[test]

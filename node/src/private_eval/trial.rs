@@ -182,7 +182,7 @@ pub(super) async fn prepare(
     let steps = statistics.releases.len() + usize::from(has_images.is_some());
     let room = pace::room(task, steps);
     let images = match has_images {
-        Some(options) => Some(Images::timed(options, Some(task), pace::decoding_room(task, steps)).await?),
+        Some(options) => Some(Images::timed(options, Some(task), room).await?),
         None => None,
     };
     let first = fits

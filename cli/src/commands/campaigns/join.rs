@@ -7,7 +7,7 @@ use fieldmark_api::datasets::Dataset;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::home::{Home, read_policy};
-use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_node::private_eval::conformance::{Findings, large_images};
 use fieldmark_node::training::features::{self, Features};
 use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_data::ReadOptions;
@@ -77,6 +77,15 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     }
     let dataset = named.register(&joining.client, &joining.task, &data, out)?;
     let dataset = dataset.map_or_else(|| registered(&joining.client, named.name()), Ok)?;
+    if let Some(column) = contract::incomplete_columns(&dataset)
+        .first()
+        .filter(|_| !joining.kind.is_table())
+    {
+        let message = format!(
+            "column '{column}' has missing values, on which this campaign cannot train; add the dataset again with --fill NUMBER"
+        );
+        return Err(Failure::new("refused", message).into());
+    }
     submit(&joining, &dataset, mode)
 }
 
@@ -308,6 +317,7 @@ impl<'a> Joining<'a> {
             }
         } else {
             self.note_labels(dataset);
+            found.warnings.extend(large_images(task, mode, dataset));
         }
         // Only for a user who can be asked, and for a campaign that the node would join.
         if self.has_scores() && self.out.can_ask() && !self.args.yes && self.post(dataset, mode, true).is_ok()

@@ -11,8 +11,9 @@ use fieldmark_api::datasets::Dataset;
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::sample::is_needed;
 use fieldmark_node::private_eval::Trusted;
-use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_node::private_eval::conformance::{Findings, large_images};
 use fieldmark_pipeline::{Prompting, Request};
+use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
 use fieldmark_supervisor::IsolationLevel;
 
@@ -46,6 +47,8 @@ pub(super) struct Joining<'a> {
     pub(super) challenge: ChallengeDetail,
     pub(super) task: Task,
     pub(super) mode: Mode,
+    /// The task's models, if they decide how a file is read.
+    models: Vec<Signature>,
 }
 
 /// `challenge join`
@@ -68,7 +71,17 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         fieldmark_node_core::series::contributor::supports(&joining.task, joining.mode)?;
     }
     let dataset = named.register(&joining.client, &joining.task, &joining.data(), out)?;
-    submit(&joining, dataset.as_ref(), found.lines())?;
+    let mut shown = found.lines();
+    if let Some(unchecked) = dataset
+        .as_ref()
+        .filter(|_| found.data.is_none() && joining.is_new())
+        && let Some(warning) = large_images(&joining.task, joining.mode, unchecked)
+    {
+        out.warning(&warning);
+        contract::ask("Join anyway?", args.yes, out)?;
+        shown.push(format!("warning: {warning}"));
+    }
+    submit(&joining, dataset.as_ref(), shown)?;
     let reference = &args.challenge.reference;
     let advice =
         dataset.and_then(|data| dataset::label_advice(&data, JoinKind::Challenge, reference, &found));
@@ -88,6 +101,7 @@ fn submit(joining: &Joining<'_>, dataset: Option<&Dataset>, mut shown: Vec<Strin
             let releases = &joining.task.statistics.releases;
             access::challenges::obtain(&joining.client, joining.challenge.row.id, releases, out)?;
         }
+        joining.check_missing(dataset)?;
         shown.extend(joining.confirm_sample(dataset)?);
     }
     let remote = joining.remote_scoring()?.filter(|_| is_new);
@@ -184,7 +198,13 @@ impl<'a> Joining<'a> {
             (Fact::Server, !extra.external.is_empty()),
             (Fact::Runner, !task.statistics.releases.is_empty()),
         ]);
+        let reads_file = challenge.protected && std::path::Path::new(&args.dataset).exists();
+        let models = match reads_file {
+            true => contract::table_models(global, &task, out),
+            false => Vec::new(),
+        };
         Ok(Self {
+            models,
             global,
             args,
             out,
@@ -246,6 +266,20 @@ impl<'a> Joining<'a> {
         Ok(found)
     }
 
+    /// Refuses missing values that a model does not accept, unless the dataset's owner asked to pass them.
+    fn check_missing(&self, dataset: &Dataset) -> anyhow::Result<()> {
+        let incomplete = contract::incomplete_columns(dataset);
+        if incomplete.is_empty() || !self.challenge.protected {
+            return Ok(());
+        }
+        let check = Check::new(&self.task, self.mode).with_models(self.global, self.out);
+        let refusal = check
+            .models()
+            .iter()
+            .find_map(|model| model.missing_refusal(&dataset.columns, &incomplete));
+        refusal.map_or(Ok(()), |refusal| Err(Failure::new("refused", refusal).into()))
+    }
+
     /// Whether the models first run on a sample: only for a user who can be asked, and for a challenge that the node would join.
     fn tries_models(&self, named: &Named) -> bool {
         let is_admitted = || match named {
@@ -273,7 +307,7 @@ impl<'a> Joining<'a> {
         (self.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed")
     }
 
-    fn data(&self) -> DataChoice<'a> {
+    fn data(&self) -> DataChoice<'_> {
         DataChoice {
             dataset: &self.args.dataset,
             registration: &self.args.registration,
@@ -281,7 +315,7 @@ impl<'a> Joining<'a> {
             cost: self.task.privacy.epsilon(),
             has_scores: !self.args.scores.is_empty(),
             may_remap: self.is_new(),
-            models: &[],
+            models: &self.models,
             refreshes: false,
         }
     }

@@ -64,3 +64,29 @@ async fn a_checked_image_graph_has_the_exact_sums_of_evaluate() {
     let data = Lone::added(&root, TargetKind::Class);
     Box::pin(assert_equal_sums(&lone, image_classifier(&lone).await, &data)).await;
 }
+
+#[test]
+fn an_image_that_may_not_be_decoded_in_time_is_named_to_its_owner() {
+    use fieldmark_api::challenges::Mode::{Isolated, Trusted};
+    let root = tempfile::tempdir().unwrap();
+    for (class, side) in [("no", 60), ("yes", 8)] {
+        std::fs::create_dir(root.path().join(class)).unwrap();
+        std::fs::write(root.path().join(class).join("a.bmp"), image(side, side, 0)).unwrap();
+    }
+    let data = Lone::added(root.path(), TargetKind::Class);
+    let warning = |pixels_max, mode| {
+        let mut task = Task::example();
+        task.statistics.extra.pixels_max = pixels_max;
+        crate::private_eval::conformance::large_images(&task, mode, &data)
+    };
+    let found = warning(599, Isolated).unwrap();
+    assert!(found.contains("'no/a.bmp', has 3600"), "{found}");
+    assert_eq!(
+        [
+            warning(600, Isolated),
+            warning(0, Isolated),
+            warning(599, Trusted)
+        ],
+        [None, None, None]
+    );
+}
