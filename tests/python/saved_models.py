@@ -52,7 +52,7 @@ class SavedModels(unittest.TestCase):
 
     def assert_auroc(self, file: str, scores: numpy.ndarray) -> None:
         self.rows.assign(label=self.truth).to_csv("data.csv", index=False)
-        [found] = fieldmark.evaluate("data.csv", f"./{file}", label="label", fill="nan", metric="auroc", positive="yes")
+        [found] = fieldmark.evaluate("data.csv", f"./{file}", label="label", metric="auroc", positive="yes")
         self.assertAlmostEqual(found["auroc"], roc_auc_score(self.yes, scores), places=4)
 
     def test_a_text_classifier_states_its_task(self) -> None:

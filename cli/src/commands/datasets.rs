@@ -13,9 +13,11 @@ use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::{AddedDataset, Dataset as Row, Datasets};
 use fieldmark_api::persons::Period;
 use fieldmark_node::datasets::identifiers;
+use fieldmark_node::datasets::model_inputs::with_missing;
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_data::{DataKind, Range, ReadOptions, Report, views};
+use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
 use serde_json::json;
 
@@ -54,8 +56,9 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     let path = super::absolute(piped.as_ref().map_or(&args.file, |piped| &piped.path))?;
     if let Some(name) = &args.task {
         let task = contract::task_named(&client, name)?;
-        check_for(&task, &path, args, out)?;
-        options = contract::reading(&task, &path, options)?;
+        let models = contract::table_models(global, &task, out);
+        check_for(&task, &models, &path, args, out)?;
+        options = with_missing(&task, &models, contract::reading(&task, &path, options)?);
     }
     let copies = piped_copies(&client, &kept)?;
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
@@ -81,7 +84,13 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
 }
 
 /// Refuses a file that could not join a task, and warns of values that do not fit it.
-fn check_for(task: &Task, path: &Path, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
+fn check_for(
+    task: &Task,
+    models: &[Signature],
+    path: &Path,
+    args: &DatasetAdd,
+    out: &Output,
+) -> anyhow::Result<()> {
     let choice = joining::DataChoice {
         dataset: &args.name,
         registration: &args.registration,
@@ -89,7 +98,7 @@ fn check_for(task: &Task, path: &Path, args: &DatasetAdd, out: &Output) -> anyho
         cost: 0.0,
         has_scores: false,
         may_remap: false,
-        models: &[],
+        models,
         refreshes: false,
     };
     let found = joining::findings(&Check::new(task, mode_for(task)), path, &choice);
@@ -256,13 +265,18 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
         .as_ref()
         .map(|name| contract::task_named(&Client::connect(global)?, name));
     let task = task.transpose()?;
+    let models = Vec::from_iter(
+        task.iter()
+            .flat_map(|task| contract::table_models(global, task, out)),
+    );
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
     let piped = Piped::read(&args.file, &std::env::temp_dir())?;
     let path = piped.as_ref().map_or(&args.file, |piped| &piped.path);
     if let Some(task) = &task {
-        options = contract::reading(task, path, options)?;
+        options = with_missing(task, &models, contract::reading(task, path, options)?);
     }
     options.by_row |= options.person.is_some() && options.corruptions.is_empty();
+    let options = options.inferring();
     let mut report = fieldmark_node_data::check(path, &options)?;
     let persons = persons(path, &options, &mut report)?;
     spinner.finish_and_clear();

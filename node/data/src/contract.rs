@@ -16,7 +16,7 @@ use crate::predicate::Predicate;
 use crate::roles::alike;
 use crate::survey::may_be_index;
 use crate::table::{Declared, Table};
-use crate::value::{Decimal, is_no_number, number, whole_number};
+use crate::value::{Decimal, number, whole_number};
 
 pub(crate) mod json;
 pub(crate) mod notation;
@@ -185,9 +185,7 @@ impl Dropped {
         let cause = cause.unwrap_or_else(|| "other errors".to_owned());
         self.causes.entry(cause).or_insert((0, error.location())).0 += 1;
         self.rows += 1;
-        if let DataError::Value { expected, found, .. } = error {
-            self.incomplete += u64::from(*expected == "a number" && is_no_number(found.trim()));
-        }
+        self.incomplete += u64::from(error.is_missing_number());
     }
 
     /// One sentence for each cause, given the number of valid rows.

@@ -396,6 +396,17 @@ pub enum DataError {
 }
 
 impl DataError {
+    /// Whether a row lacks the value of a feature.
+    pub(crate) fn is_missing_number(&self) -> bool {
+        match self {
+            Self::Value { expected, found, .. } => {
+                *expected == "a number" && crate::value::is_no_number(found.trim())
+            }
+            Self::Repeated { first, .. } => first.is_missing_number(),
+            _ => false,
+        }
+    }
+
     pub(crate) fn options(path: &Path, detail: String) -> Self {
         let (path, detail) = (path.to_owned(), detail.into());
         Self::Options { path, detail }

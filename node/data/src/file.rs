@@ -30,6 +30,7 @@ use crate::spool::{self, Ordered, Replay, Unordered};
 use crate::summary::Summary;
 use crate::truth;
 
+mod inferred;
 mod numeric;
 mod snapshots;
 
@@ -40,7 +41,7 @@ const START_ROWS: usize = 4096;
 
 /// Reads a dataset, to its end whatever is wrong with its rows, and gives the options with all that was found.
 pub(crate) fn examine(path: &Path, options: &ReadOptions) -> Result<(Scanned, ReadOptions), DataError> {
-    examine_decoding(path, options, Decoding::InProcess)
+    inferred::examine(path, options, Decoding::InProcess)
 }
 
 fn examine_decoding(
@@ -281,7 +282,7 @@ impl DatasetFile {
         decoding: Decoding<&ImageLimits>,
     ) -> Result<Self, DataError> {
         let stamp = stamp(path);
-        let (mut scanned, options) = examine_decoding(path, options, decoding)?;
+        let (mut scanned, options) = inferred::examine(path, options, decoding)?;
         if !scanned.errors.is_empty() {
             return Err(scanned.errors.swap_remove(0));
         }

@@ -43,6 +43,9 @@ pub struct Layout {
     pub(crate) encoding: Option<String>,
     /// The sign between the values of a text file.
     pub(crate) separator: Option<char>,
+    /// The features with missing values, if those were kept although no fill value was stated.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) incomplete: Vec<String>,
     /// The sheet of a workbook.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sheet: Option<String>,

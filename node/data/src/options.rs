@@ -144,6 +144,12 @@ pub struct ReadOptions {
     /// Reads a table that has no column with the truth: all its records then have one and the same label, which means nothing.
     #[serde(skip)]
     pub may_lack_label: bool,
+    /// Without [`Self::fill`] or a contract, keeps missing features instead of refusing them; see [`Self::incomplete_columns`].
+    #[serde(skip)]
+    pub keeps_missing: bool,
+    /// Sets [`Self::by_row`] for a table without ids, and [`Self::target`] for labels that are amounts.
+    #[serde(skip)]
+    pub infers_roles: bool,
     /// The columns that the models at hand read.
     #[serde(skip)]
     pub used: UsedColumns,
@@ -171,7 +177,10 @@ impl ReadOptions {
         let Some(layout) = known.layout.as_ref().filter(|layout| !layout.is_released()) else {
             return self;
         };
+        // A fill value that nobody stated is inferred again.
+        self.fill = self.stated_fill();
         self.layout = Some(Layout {
+            incomplete: Vec::new(),
             settled: false,
             ..layout.clone()
         });
@@ -190,6 +199,26 @@ impl ReadOptions {
             (image.width, image.height) = (known.width, known.height);
         }
         self
+    }
+
+    /// These options for registering a dataset, which infers what they leave open.
+    #[must_use]
+    pub const fn inferring(mut self) -> Self {
+        self.keeps_missing = true;
+        self.infers_roles = true;
+        self
+    }
+
+    /// The features whose missing values were kept without being asked to. Only models that accept them should get them.
+    #[must_use]
+    pub fn incomplete_columns(&self) -> &[String] {
+        self.layout.as_ref().map_or(&[], |layout| &layout.incomplete)
+    }
+
+    /// The fill value, unless it was inferred.
+    fn stated_fill(&self) -> Option<f64> {
+        self.fill
+            .filter(|fill| !fill.is_nan() || self.incomplete_columns().is_empty())
     }
 
     /// The classes that the file names, in the order of their numbers; empty until the file has been opened.

@@ -34,6 +34,10 @@ use explain::explained;
 use grouped::{Grouped, identical};
 pub(crate) use numeric::scan_numeric;
 
+/// What [`DataError::TooMany`] counts if the labels cannot be classes.
+pub(crate) const TOO_MANY_LABELS: &str =
+    "distinct labels; for regression use --target value, for expected answers in free text --target text";
+
 /// Most distinct slices of a file.
 const SLICES_MAX: usize = 1024;
 /// Most rows that are compared at a time, and bytes of views from which on no further one is taken.
@@ -287,8 +291,7 @@ impl Scan {
                     target => target.class().unwrap_or_default(),
                 };
                 let label = self.labels.number(label, LABELS_MAX);
-                let what = "distinct labels; for regression use --target value, for expected answers in free text --target text";
-                label.ok_or_else(|| self.too_many(what, LABELS_MAX))?
+                label.ok_or_else(|| self.too_many(TOO_MANY_LABELS, LABELS_MAX))?
             }
         };
         let group = match &row.group {

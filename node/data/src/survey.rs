@@ -242,7 +242,7 @@ impl Seen {
     fn kind_in(&self, at: usize, name: &str, roles: &Roles, options: &ReadOptions) -> Kind {
         match self.filled == 0 && self.rows > 0 {
             true if self.gaps && !roles.spells_gaps => Kind::Words,
-            true if options.fill.is_none() => Kind::Empty,
+            true if options.fill.is_none() || options.keeps_missing => Kind::Empty,
             _ => match self.kind(at, name) {
                 Kind::Numbers if self.is_mixed(name, options) => Kind::Words,
                 kind => kind,

@@ -48,6 +48,8 @@ pub(crate) fn visiting(
     let person_key = PersonKey::new(secret);
     let row_key = blake3::derive_key("fieldmark person v1 row", secret);
     let columns = possible_features(&file)?;
+    let layout = file.reading().layout.as_ref();
+    let has_row_numbers = file.reading().by_row && layout.is_some_and(|layout| layout.id().is_none());
     for source in file.records_with(secret)? {
         let mut source = source?;
         visit(&source);
@@ -82,6 +84,7 @@ pub(crate) fn visiting(
         cells: cells.finish(),
         persons,
         identities,
+        has_row_numbers,
     })
 }
 

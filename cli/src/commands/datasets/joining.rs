@@ -311,7 +311,7 @@ pub(in crate::commands) fn remapped_findings(
     options: &ReadOptions,
 ) -> Findings {
     let path = Path::new(&dataset.path);
-    let report = fieldmark_node_data::check(path, options).map_err(anyhow::Error::from);
+    let report = fieldmark_node_data::check(path, &options.clone().inferring()).map_err(anyhow::Error::from);
     compare(check, path, report)
 }
 
@@ -452,6 +452,13 @@ fn read_for<T>(
     (task, args): (&Task, &DataChoice<'_>),
     read: impl Fn(&ReadOptions) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
+    let read = |options: &ReadOptions| {
+        read(&model_inputs::with_missing(
+            task,
+            args.models,
+            options.clone().inferring(),
+        ))
+    };
     let mut stated = args.options()?;
     stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
     let options = contract::reading(task, path, stated.clone())?;

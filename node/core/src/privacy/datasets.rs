@@ -306,6 +306,8 @@ pub struct DatasetSketch {
     pub persons: RecordSketch,
     /// Of which person has which identifier and row.
     pub identities: super::identities::Identities,
+    /// Whether its ids are row numbers, which unrelated tables share.
+    pub has_row_numbers: bool,
 }
 
 #[cfg(test)]

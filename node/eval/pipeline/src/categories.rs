@@ -50,14 +50,17 @@ pub fn inferred_roles(manifest: &Manifest, artifact: &Path) -> inspect::Roles {
 pub fn string_inputs(release: &Release, artifact: &Path) -> StringInputs {
     let is_tabular = release.inputs.iter().all(|input| input.shape.len() <= 2);
     let encoded = match release.runtime {
-        Runtime::Onnx if is_tabular => inspect::categories(artifact),
-        _ => Some(BTreeMap::new()),
+        Runtime::Onnx if is_tabular => inspect::encoders(artifact),
+        _ => Some(inspect::Encoders::default()),
     };
     let takes_strings = release.inputs.iter().any(|input| input.datatype == "BYTES");
+    // Heads are trained on normalised strings.
+    let as_written = (encoded.is_some() || !takes_strings) && !release.has_head();
+    let encoders = encoded.unwrap_or_default();
     StringInputs {
-        // Heads are trained on normalised strings.
-        as_written: (encoded.is_some() || !takes_strings) && !release.has_head(),
-        encoded: encoded.unwrap_or_default(),
+        as_written,
+        encoded: encoders.categories,
+        nullable: encoders.nullable,
     }
 }
 

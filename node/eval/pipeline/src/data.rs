@@ -38,6 +38,7 @@ pub fn open(
         .into());
     }
     let file = dataset.open(|options| open_with(&dataset.path, options))?;
+    check_missing(name, &file, models)?;
     let sample = describe(&file, models, dataset.sample);
     Ok((file, sample))
 }
@@ -77,6 +78,7 @@ pub fn found(
     }
     let is_stated = stated.label.is_some();
     let (file, mut notes) = file(&located(name, &stated)?, stated, models)?;
+    check_missing(name, &file, models)?;
     if !is_stated {
         models.iter().try_for_each(|model| check_indices(&file, model))?;
     }
@@ -90,6 +92,15 @@ pub fn found(
         },
     );
     Ok((file, sample))
+}
+
+/// Refuses missing values that a model does not accept, unless the user asked to pass them.
+fn check_missing(name: &str, file: &DatasetFile, models: &[&Signature]) -> Result<(), CommandError> {
+    let incomplete = file.reading().incomplete_columns();
+    let refusal = models
+        .iter()
+        .find_map(|model| model.missing_refusal(&file.summary().columns, incomplete));
+    refusal.map_or(Ok(()), |refusal| Err(invalid(format!("{name}: {refusal}"))))
 }
 
 /// The absolute path of a file, or the name of rows that are in none.
@@ -221,6 +232,7 @@ fn file(
         features,
         ignores_copies: true,
         expects_valid_rows: true,
+        keeps_missing: Signature::accept_missing(models),
         used: Signature::used_columns(models),
         ..stated
     };

@@ -2,18 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_node_data::{UsedColumns, is_gap, shortest_form};
+use fieldmark_node_data::{UsedColumns, alike, is_gap, shortest_form};
 use fieldmark_protocol::manifest::Input;
 
 use crate::Signature;
 
-/// How a model gets strings. The default is that of tasks before version 9.
+/// How a model gets strings and missing values. The default is that of tasks before version 9.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StringInputs {
     /// Whether cells are passed as written. Otherwise `01067` becomes `1067`, and dates are normalised.
     pub as_written: bool,
     /// The categories that the model's own encoders know, by the name of an input and the index of its column.
     pub encoded: BTreeMap<(String, usize), BTreeSet<String>>,
+    /// The numeric columns in which its graph handles missing values, by the same keys.
+    pub nullable: BTreeSet<(String, usize)>,
 }
 
 /// A column of a table that a model reads by name.
@@ -66,6 +68,38 @@ impl Signature {
             strings,
             numbers: is_named.then_some(numbers),
         }
+    }
+
+    /// Whether there are models, and each accepts missing numbers in some column.
+    #[must_use]
+    pub fn accept_missing(models: &[&Self]) -> bool {
+        !models.is_empty() && models.iter().all(|model| !model.strings.nullable.is_empty())
+    }
+
+    /// The first of a table's `incomplete` features in which the model is not known to accept missing values.
+    #[must_use]
+    pub fn needs_values<'c>(&self, features: &[String], incomplete: &'c [String]) -> Option<&'c String> {
+        let mut numeric = self.inputs.iter().filter(|input| input.datatype != "BYTES");
+        numeric.find_map(|input| {
+            let names = Some(self.column_names(input)).filter(|names| !names.is_empty());
+            let needs_value = |(at, name): &(usize, &String)| {
+                !input.categories.contains_key(*name)
+                    && !self.strings.nullable.contains(&(input.name.clone(), *at))
+            };
+            let mut needed = names.unwrap_or(features).iter().enumerate().filter(needs_value);
+            needed.find_map(|(_, name)| incomplete.iter().find(|column| alike(column, name)))
+        })
+    }
+
+    /// The refusal for such a column.
+    #[must_use]
+    pub fn missing_refusal(&self, features: &[String], incomplete: &[String]) -> Option<String> {
+        let column = self.needs_values(features, incomplete)?;
+        Some(format!(
+            "column '{column}' has missing values, and {} is not known to accept them there; pass the file, or add it again, with --fill NUMBER to \
+             replace them, or with --fill nan to pass them anyway",
+            self.title
+        ))
     }
 
     pub(crate) fn known_categories<'s>(
@@ -159,6 +193,23 @@ impl Vocabulary {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn missing_values_are_refused_only_in_columns_that_need_a_number() {
+        let features = ["a", "b", "unused"].map(str::to_owned);
+        for (columns, refused) in [("columns = ['B', 'a']", "a"), ("", "b")] {
+            let input = format!(
+                "[[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, 2]\n{columns}\n\
+                [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 1]"
+            );
+            let mut model = crate::tests::signature(&[], &input);
+            model.strings.nullable.insert(("x".to_owned(), 0));
+            for column in &features {
+                let refusal = model.missing_refusal(&features[..2], std::slice::from_ref(column));
+                assert_eq!(refusal.is_some(), column == refused, "{columns}: {column}");
+            }
+        }
+    }
 
     #[test]
     fn a_cell_is_normalised_only_for_a_model_whose_categories_are() {

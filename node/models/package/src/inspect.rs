@@ -9,6 +9,7 @@ mod conversion;
 mod folder;
 pub(crate) mod foreign;
 pub mod gguf;
+mod levels;
 mod names;
 mod onnx;
 pub(crate) mod pickled;
@@ -25,6 +26,7 @@ use fieldmark_protocol::runtime::{Artifact, Facts, Runtime};
 
 pub use conversion::Conversion;
 pub use folder::Folder;
+pub use levels::{TableFacts, table_facts};
 pub(crate) use names::{in_order, labels_in};
 pub use onnx::{CheckedGraph, DecodedGraph as Graph, Mend, NotStateless, Pooling, TextVector, stateless};
 pub(crate) use onnx::{extend, hidden_layer};
@@ -181,10 +183,19 @@ pub fn write(path: &Path, mend: &Mend, out: impl Write) -> Result<(), PackageErr
 /// Known categories, by the name of an input and the index of its column.
 pub type Categories = BTreeMap<(String, usize), BTreeSet<String>>;
 
-/// The categories that the encoders of an ONNX file know; `None` if its graph cannot be read.
+/// The values that a graph accepts in the columns of a table.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Encoders {
+    /// The categories that it knows.
+    pub categories: Categories,
+    /// The numeric columns whose missing values are imputed, or take a branch of their own in trees.
+    pub nullable: BTreeSet<(String, usize)>,
+}
+
+/// The values that an ONNX file accepts; `None` if its graph cannot be read.
 #[must_use]
-pub fn categories(path: &Path) -> Option<Categories> {
-    onnx::categories(File::open(path).ok()?).ok()
+pub fn encoders(path: &Path) -> Option<Encoders> {
+    onnx::encoders(File::open(path).ok()?).ok()
 }
 
 /// Roles by the name of an output.

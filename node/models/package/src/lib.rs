@@ -248,6 +248,12 @@ impl Package {
         &self.manifest
     }
 
+    /// What it reveals about the columns of a table and about its target. This reads the artifact.
+    #[must_use]
+    pub fn table_facts(&self) -> inspect::TableFacts {
+        inspect::table_facts(&self.manifest, &self.folder.join(&self.manifest.model.artifact))
+    }
+
     /// Whether the manifest names a sample.
     #[must_use]
     pub fn has_sample(&self) -> bool {

@@ -14,7 +14,7 @@ use fieldmark_node_core::io::{
 use fieldmark_node_core::privacy::persons::Population;
 use fieldmark_node_core::series::{approval, consent, contributor};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
-use fieldmark_node_data::{DatasetFile, ReadOptions, Roster};
+use fieldmark_node_data::{DatasetFile, ReadOptions, Roster, TargetKind};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::Profile;
 use serde_json::{Map, Value};
@@ -89,7 +89,10 @@ async fn reading(handle: &NodeHandle, add: &AddDataset) -> Result<ReadOptions, F
         add.name.clone(),
         add.source.clone().unwrap_or_else(|| add.name.clone()),
     );
-    let (mut stated, path) = (options(add.reading.clone())?.fresh(), add.path.clone());
+    let (mut stated, path) = (
+        options(add.reading.clone())?.fresh().inferring(),
+        add.path.clone(),
+    );
     // With persons, records need no ids, unless their corruptions are keyed by them.
     stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
     super::read(handle, move |store| {
@@ -100,6 +103,8 @@ async fn reading(handle: &NodeHandle, add: &AddDataset) -> Result<ReadOptions, F
         let Some(known) = same.and_then(|dataset| ReadOptions::of_note(&dataset.reading).ok()) else {
             return Ok(stated);
         };
+        // No row of a later version turns classes into numbers.
+        stated.infers_roles = known.target == TargetKind::Value;
         // A version without its person column must fail, and not become a dataset of single records.
         stated.person = stated.person.or_else(|| known.person.clone());
         let needs_no_ids = stated.person.is_some() || known.by_row && stated.id.is_none();

@@ -95,7 +95,10 @@ pub(super) fn owner(
         [] => {
             let mut warnings = few_shared(store, asked, sketch)?;
             warnings.retain(|_| left.is_none());
-            warnings.splice(0..0, only_ids(asked, &all).filter(|_| !is_known));
+            warnings.splice(
+                0..0,
+                only_ids(asked, &all).filter(|_| !is_known && !sketch.has_row_numbers),
+            );
             owner(asked, warnings)
         }
         [one] if !is_known => {

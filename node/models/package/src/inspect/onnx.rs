@@ -7,6 +7,7 @@
 
 mod answers;
 mod catboost;
+mod columns;
 mod extend;
 mod hidden;
 mod import;
@@ -25,6 +26,7 @@ use fieldmark_proto::walk::decoded_bytes;
 use fieldmark_protocol::Runtime;
 use prost::Message as _;
 
+pub(super) use columns::{Evidence, Scaling, Traced, WIDTH_MAX};
 pub(crate) use extend::extend;
 pub(crate) use hidden::hidden_layer;
 pub(super) use import::write;
@@ -35,7 +37,7 @@ use pooling::Pooled;
 use rewrite::{Change, Edit, Field, MessageSpan, Source, rewrite};
 use schema::{Graph, Kind, Model, Node, Opset, Pair, Size, Value, field_size};
 
-use super::{Categories, Conversion, Finding, InspectError, Slot, TENSORS_MAX};
+use super::{Conversion, Encoders, Finding, InspectError, Slot, TENSORS_MAX};
 
 /// Largest model, in bytes: protobuf's own limit.
 pub(crate) const BYTES_MAX: u64 = (2 << 30) - 1;
@@ -46,6 +48,8 @@ const DECODED_BYTES_MAX: usize = 256 << 20;
 const VALUES_BYTES_MAX: u64 = 256 << 10;
 /// The same for lists of strings when categories are read: about 500,000 postcodes.
 const CATEGORIES_BYTES_MAX: u64 = 4 << 20;
+/// The same for all values when split points are read: a forest of about a million nodes.
+const TREES_BYTES_MAX: u64 = 16 << 20;
 /// `TensorProto.DataLocation.EXTERNAL`.
 const EXTERNAL: i32 = 1;
 /// The newest IR version that ONNX Runtime 1.23 loads.
@@ -214,19 +218,34 @@ pub(super) fn inspect(model: impl Read + Seek) -> Result<(Finding, Mend), Inspec
     Ok((finding, mend))
 }
 
-/// The categories that the graph's encoders know.
-pub(super) fn categories(model: impl Read + Seek) -> Result<Categories, InspectError> {
-    let graph = decode_with(model, CATEGORIES_BYTES_MAX)?
-        .0
-        .graph
-        .unwrap_or_default();
+/// The categories that the graph's encoders know, and the columns that may have missing values.
+pub(super) fn encoders(model: impl Read + Seek) -> Result<Encoders, InspectError> {
+    let (model, _) = decode_with(model, VALUES_BYTES_MAX, CATEGORIES_BYTES_MAX)?;
+    let mut traced = columns::trace(&model, false).unwrap_or_default().columns;
+    traced.retain(|_, evidence| evidence.accepts_missing());
+    let graph = model.graph.unwrap_or_default();
     let inputs: Vec<Slot> = graph
         .inputs
         .iter()
         .filter_map(|input| slot(input).ok())
         .take(TENSORS_MAX)
         .collect();
-    Ok(known::categories(&graph, &inputs))
+    Ok(Encoders {
+        categories: known::categories(&graph, &inputs),
+        nullable: traced.into_keys().collect(),
+    })
+}
+
+/// What the graph reveals about its columns. Trees and layers that are too large are left out.
+pub(super) fn traced(mut model: impl Read + Seek) -> Option<Traced> {
+    [TREES_BYTES_MAX, VALUES_BYTES_MAX]
+        .into_iter()
+        .find_map(|bytes_max| {
+            model.rewind().ok()?;
+            let (decoded, _) =
+                decode_with(&mut model, bytes_max, bytes_max.max(CATEGORIES_BYTES_MAX)).ok()?;
+            columns::trace(&decoded, true)
+        })
 }
 
 /// The roles that follow from the operators. The outputs of a linear layer count as logits.
@@ -264,15 +283,22 @@ fn free_rows(inputs: &[Slot], outputs: &mut [Slot]) {
 
 /// Decodes a model without its larger tensors, and finds weights in other files.
 fn decode(model: impl Read + Seek) -> Result<(Model, Option<Outside>), InspectError> {
-    decode_with(model, VALUES_BYTES_MAX)
+    decode_with(model, VALUES_BYTES_MAX, VALUES_BYTES_MAX)
 }
 
 fn decode_with(
     model: impl Read + Seek,
+    values_bytes_max: u64,
     strings_bytes_max: u64,
 ) -> Result<(Model, Option<Outside>), InspectError> {
     let mut source = Source::new(model).map_err(rewrite::unread)?;
-    let small = rewrite(&mut source, &mut WithoutValues { strings_bytes_max })?;
+    let small = rewrite(
+        &mut source,
+        &mut WithoutValues {
+            values_bytes_max,
+            strings_bytes_max,
+        },
+    )?;
     let mut bytes = Vec::new();
     if small.length() > DECODED_BYTES_MAX as u64 {
         return Err(too_large(small.length()));
@@ -295,6 +321,7 @@ fn too_large(bytes: u64) -> InspectError {
 
 /// Leaves out the values of large tensors and attributes.
 struct WithoutValues {
+    values_bytes_max: u64,
     strings_bytes_max: u64,
 }
 
@@ -307,7 +334,7 @@ impl Edit for WithoutValues {
     ) -> Result<Change, InspectError> {
         let bytes_max = match (span.message, field.number) {
             (Message::Attribute, 9) => self.strings_bytes_max,
-            _ => VALUES_BYTES_MAX,
+            _ => self.values_bytes_max,
         };
         let is_large = span.range.end - span.range.start > bytes_max;
         let is_value = match span.message {

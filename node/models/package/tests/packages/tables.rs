@@ -118,7 +118,7 @@ async fn onnx_runtime_predicts_as_the_model_at_edges_and_for_missing_and_unknown
         assert!(read.advice().is_empty() && read.placeholders().is_empty());
         assert_eq!(read.sample().unwrap().len(), inputs);
         assert_eq!(
-            inspect::categories(&out.join(MODEL_FILE)).unwrap().len(),
+            inspect::encoders(&out.join(MODEL_FILE)).unwrap().categories.len(),
             layout.columns().len() / 2
         );
         let builder = RunnerBuilder::new(

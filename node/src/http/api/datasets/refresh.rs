@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fieldmark_api::datasets::{AddDataset, AddedDataset};
 use fieldmark_node_core::io::Dataset;
+use fieldmark_node_data::ReadOptions;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::Task;
 use futures::future::BoxFuture;
@@ -110,6 +111,18 @@ pub(super) async fn unattended(
     Box::pin(replace(node, before, &accepts)).await
 }
 
+/// Refuses missing numbers in a column that had none, because no join has checked that its models accept them.
+fn check_missing(before: &Dataset, new: &Dataset) -> Result<(), Failure> {
+    let [known, found] = [before, new].map(|data| ReadOptions::of_note(&data.reading).unwrap_or_default());
+    let is_new = |column: &&String| !known.incomplete_columns().contains(column);
+    found.incomplete_columns().iter().find(is_new).map_or(Ok(()), |column| {
+        Err(Failure::invalid(format!(
+            "column '{column}' now has missing values; add the file again with --fill nan for models that handle them, or with \
+             --fill NUMBER to replace them"
+        )))
+    })
+}
+
 /// Registers a dataset's file again, if `accepts` does and the new version can take the place of `before`.
 async fn replace(node: &NodeHandle, before: &Dataset, accepts: Condition<'_>) -> JsonResult<AddedDataset> {
     if before.path.is_empty() {
@@ -125,7 +138,11 @@ async fn replace(node: &NodeHandle, before: &Dataset, accepts: Condition<'_>) ->
         reading: serde_json::from_str(&before.reading).unwrap_or_default(),
         ..AddDataset::default()
     };
-    let accepts = |new: &Dataset| check_successor(node, before, new).and_then(|()| accepts(new));
+    let accepts = |new: &Dataset| {
+        check_successor(node, before, new)?;
+        check_missing(before, new)?;
+        accepts(new)
+    };
     let turn = availability::turn(node).await;
     let added = Box::pin(register(node.clone(), add, &accepts)).await;
     drop(turn);

@@ -33,8 +33,7 @@ pub(super) fn note(graph: &Graph, inputs: &mut [Slot]) {
 pub(super) fn categories(graph: &Graph, inputs: &[Slot]) -> Categories {
     let mut all = Categories::new();
     for (column, node) in encoders(graph, inputs) {
-        let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        all.entry(column).or_default().extend(known(node).map(text));
+        all.entry(column).or_default().extend(texts(node));
     }
     // An imputer alone looks up only the empty string.
     all.retain(|_, known| known.iter().any(|category| !category.is_empty()));
@@ -58,6 +57,11 @@ fn encoders<'g>(graph: &'g Graph, inputs: &[Slot]) -> Vec<((String, usize), &'g 
         ))
     };
     encoders.take(ENCODERS_MAX).filter_map(traced).collect()
+}
+
+/// The categories of an encoder, in its order.
+pub(super) fn texts(node: &Node) -> impl Iterator<Item = String> {
+    known(node).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }
 
 /// The values that an encoder accepts.

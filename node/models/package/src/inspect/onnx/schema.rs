@@ -67,6 +67,8 @@ pub(super) struct Node {
 pub(super) struct Attribute {
     #[prost(string, tag = "1")]
     pub(super) name: String,
+    #[prost(float, tag = "2")]
+    pub(super) float: f32,
     #[prost(int64, tag = "3")]
     pub(super) integer: i64,
     #[prost(bytes = "vec", tag = "4")]
@@ -90,6 +92,10 @@ pub(super) struct Weights {
     pub(super) sizes: Vec<i64>,
     #[prost(int32, tag = "2")]
     pub(super) datatype: i32,
+    #[prost(float, repeated, tag = "4")]
+    pub(super) floats: Vec<f32>,
+    #[prost(double, repeated, tag = "10")]
+    pub(super) doubles: Vec<f64>,
     #[prost(bytes = "vec", repeated, tag = "6")]
     pub(super) texts: Vec<Vec<u8>>,
     #[prost(int64, repeated, tag = "7")]
@@ -176,7 +182,7 @@ pub(super) fn field_size(kind: Kind, field: u32) -> Option<FieldSize<Kind>> {
         | (Kind::Pair, 1 | 2)
         | (Kind::Node, 3 | 4 | 7)
         | (Kind::Attribute, 1 | 4)
-        | (Kind::Weights, 8 | 9)
+        | (Kind::Weights, 4 | 8..=10)
         | (Kind::Value, 1)
         | (Kind::Size, 2) => FieldSize::text(),
         (Kind::Node, 1 | 2) | (Kind::Attribute, 9) | (Kind::Weights, 6) => FieldSize::texts(),

@@ -6,13 +6,14 @@ use fieldmark_protocol::manifest::Role;
 
 use super::schema::{Attribute, Empty, Shape, TensorType, Type, Weights};
 use super::*;
+use crate::inspect::Categories;
 
 fn inspect(bytes: &[u8]) -> Result<Finding, InspectError> {
     let (found, mend) = super::inspect(Cursor::new(bytes))?;
     mend.refuse().map(|()| found)
 }
 
-fn tensor(name: &str, datatype: i32, sizes: &[(i64, &str)]) -> Value {
+pub(super) fn tensor(name: &str, datatype: i32, sizes: &[(i64, &str)]) -> Value {
     let size = |(value, parameter): &(i64, &str)| Size {
         value: *value,
         parameter: (*parameter).to_owned(),
@@ -366,7 +367,7 @@ fn categories_are_traced_through_an_imputer_to_their_input() {
     .encode_to_vec();
     let known = BTreeSet::from(["", "01067", "10115"].map(str::to_owned));
     assert_eq!(
-        categories(Cursor::new(bytes)).unwrap(),
+        encoders(Cursor::new(bytes)).unwrap().categories,
         Categories::from([(("zip".to_owned(), 0), known)])
     );
 }
