@@ -63,10 +63,10 @@ pub fn comparison(found: &Evaluated, samples: &Samples, disagreements_file: Opti
 }
 
 fn verdict(conclusion: &Conclusion) -> Markup {
+    let sentences = Vec::from_iter(conclusion.headlines.iter().chain(&conclusion.statements));
     html! {
         @for warning in &conclusion.warnings { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } bdi { (warning) } } }
-        (crate::findings::headlines(conclusion))
-        @if let [first, others @ ..] = conclusion.statements.as_slice() {
+        @if let [first, others @ ..] = sentences.as_slice() {
             section.result aria-label="Verdict" { p.headline { bdi { (first) } } @for line in others { p { bdi { (line) } } } }
         }
     }

@@ -12,6 +12,8 @@ use crate::leaderboard::Scale;
 
 /// Most findings of one model that a local report also puts into sentences.
 const DESCRIBED_MAX: usize = 3;
+/// Most findings of one model that are drawn before the rest is folded away.
+const UNFOLDED_MAX: usize = 6;
 /// Most rows of one plot. A model can have a thousand classes.
 const ROWS_MAX: usize = 120;
 const SORTING: &str = "Each company sorts its own records into conditions. ";
@@ -135,12 +137,16 @@ fn chart(model: &str, findings: &[Finding], tested: Option<&ConditionsTested>) -
         let sign = if tested.in_target_units { -1.0 } else { 1.0 };
         others.sort_by(|one, other| (sign * one.score.value).total_cmp(&(sign * other.score.value)));
     }
+    let (first, further) = found.split_at(found.len().min(UNFOLDED_MAX));
     html! {
         figure.by-condition {
             figcaption {
                 bdi { (model) } ": " (tested.metric) " by condition" @if tested.in_target_units { " (lower is better)" }
             }
-            @if !found.is_empty() { div.found { (plot(&found, tested)) } }
+            @if !found.is_empty() { div.found { (plot(first, tested)) } }
+            @if !further.is_empty() {
+                details.found { summary { "More findings (" (further.len()) ")" } (plot(further, tested)) }
+            }
             @if !others.is_empty() {
                 details {
                     summary { @if found.is_empty() { "All" } @else { "Other" } " conditions (" (others.len()) ")" }

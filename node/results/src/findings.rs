@@ -154,7 +154,7 @@ impl Finding {
             scored.share_text(),
             self.metric,
             scored.estimate_text(self.in_target_units).join(" "),
-            score_text(self.overall, self.in_target_units),
+            scored.number_text(self.overall, self.in_target_units),
             direction.unwrap_or_default()
         )
     }
@@ -201,8 +201,17 @@ impl ScoredCondition {
     /// The score and its interval: `61%` and `[55, 67]`.
     #[must_use]
     pub fn estimate_text(&self, in_target_units: bool) -> [String; 2] {
-        let [value, lo, hi] = [self.value, self.lo, self.hi].map(|end| score_text(end, in_target_units));
+        let [value, lo, hi] =
+            [self.value, self.lo, self.hi].map(|end| self.number_text(end, in_target_units));
         [value, format!("[{lo}, {hi}]").replace('%', "")]
+    }
+
+    /// Whole percentages would make the ends of a narrow interval, and the overall score, look equal.
+    fn number_text(&self, value: f64, in_target_units: bool) -> String {
+        match !in_target_units && self.hi - self.lo < 0.02 {
+            true => format!("{:.1}%", 100.0 * value.clamp(0.0, 1.0).abs()),
+            false => score_text(value, in_target_units),
+        }
     }
 }
 

@@ -162,7 +162,7 @@ impl Board {
         let within = if self.per_site { " within sites" } else { "" };
         Some(match self.lead() {
             Some(_) => format!("{} has the {}{within}, {score}.", first.name, self.superlative()),
-            None => format!("{} has a field score of {score}{within}.", first.name),
+            None => format!("{} has a {} of {score}{within}.", first.name, self.score_noun()),
         })
     }
 

@@ -71,6 +71,15 @@ impl Board {
         )
     }
 
+    /// What a single model has: a `field score`, or a regressor's `mean absolute error`.
+    #[must_use]
+    pub fn score_noun(&self) -> &'static str {
+        match self.metric.as_str() {
+            "mae" => "mean absolute error",
+            _ => "field score",
+        }
+    }
+
     /// Whether it ranks imbalanced classes by accuracy.
     #[must_use]
     pub fn is_misleading(&self) -> bool {

@@ -181,7 +181,7 @@ fn recalls_lead_and_conditions_are_drawn_as_text_with_the_findings_first() {
     let parts = [
         "(5% of the labels)",
         "Recall of 'common'",
-        "aria-label=\"Verdict\"",
+        "other scores 50.0%",
         "<bdi>mostly false alarms",
         "Other conditions (2)",
         "95% of the records",

@@ -158,12 +158,12 @@ fn join(board: &Board, series: &str) -> Markup {
         @if board.in_use.is_some() {
             dd { code.typed { "fieldmark feedback join " (reference) } }
             dd {
-                "That shows the terms and asks for your consent. Then serve the model with " code { "fieldmark serve --feedback" }
-                ", or import your own predictions and labels with " code { "fieldmark feedback log" } "."
+                "That shows the terms and asks for your consent. Your node then reports on the requests that it serves or logs. To \
+                report on a file of labelled records instead, add " code.nobreak { "--dataset FILE" } ", if the series takes datasets."
             }
             dd {
                 strong { "Why take part? " }
-                "After you report, " code { "fieldmark leaderboard --own" }
+                "After you report, " code.typed { "fieldmark leaderboard " (reference) " --own" }
                 " shows your exact scores beside the network's: where the model is worse for you than for the \
                 others, and which weaknesses everybody has. Its author learns what to fix. Your records stay on your machine, and \
                 the comparison spends no further privacy budget."

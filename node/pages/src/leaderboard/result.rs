@@ -20,7 +20,7 @@ pub(super) fn section(board: &Board) -> Markup {
 fn lead(board: &Board, first: &ModelRow) -> Markup {
     let within = if board.per_site { " within sites" } else { "" };
     let words = match board.models.len() {
-        1 => format!("has a field score{within} of"),
+        1 => format!("has a {}{within} of", board.score_noun()),
         _ => format!("has the {}{within}:", board.superlative()),
     };
     html! {

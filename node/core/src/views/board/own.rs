@@ -108,7 +108,7 @@ impl Sides<'_> {
         let tested = conditions_tested(&own, extra, record_score(extra));
         let cap = tested
             .error_cap
-            .map(|cap| format!(", capped at {}", significant(cap, 3)));
+            .map(|cap| format!(" (cap: {})", significant(cap, 3)));
         let value = |score: &ConditionScore| {
             named_score(score, extra).map(|named| MetricValue {
                 value: named.value,
