@@ -254,6 +254,13 @@ impl<'a> Joining<'a> {
         for warning in own.into_iter().filter(|warning| !shown.contains(warning)) {
             self.out.note(&format!("warning: {}", text::plain(warning)));
         }
+        // A dry run has these notes in its run time.
+        let timed = enrolled.run_time.iter().filter(|_| !self.args.dry_run);
+        for one in timed.flat_map(|time| &time.models) {
+            if let Some(note) = &one.device_note {
+                self.out.warning(&text::plain(&format!("{}: {note}", one.model)));
+            }
+        }
         Ok(())
     }
 
