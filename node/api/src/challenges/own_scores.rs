@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Most conditions of one model that are highlighted for each of the two reasons.
-const HIGHLIGHTS_MAX: usize = 3;
+const HIGHLIGHTS_MAX: usize = 4;
 
 /// This node's scores in one window, beside those of the other contributors.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -44,6 +44,8 @@ pub struct OwnScore {
     pub others: Option<MetricValue>,
     /// Whether `own` is significantly worse than `others`, after correction for the number of this model's scores.
     pub is_worse: bool,
+    /// Whether the condition is a finding of the leaderboard, or of this node's report alone.
+    pub is_finding: bool,
     /// Whether the model is significantly worse under this condition than otherwise, both here and among the others.
     pub is_shared_weakness: bool,
 }
@@ -83,7 +85,7 @@ impl OwnScores {
         )
     }
 
-    /// For each model: its overall score, where it is most clearly worse here, and its first shared weaknesses.
+    /// For each model: its overall score, where it is most clearly worse here, and its first findings.
     #[must_use]
     pub fn highlights(&self) -> Vec<&OwnScore> {
         let mut shown = Vec::new();
@@ -93,10 +95,8 @@ impl OwnScores {
             worse.truncate(HIGHLIGHTS_MAX);
             shown.extend(rows.first());
             shown.extend(worse.iter().copied());
-            let shared = rows
-                .iter()
-                .filter(|row| row.is_shared_weakness && !worse.contains(row));
-            shown.extend(shared.take(HIGHLIGHTS_MAX));
+            let findings = rows.iter().filter(|row| row.is_finding && !worse.contains(row));
+            shown.extend(findings.take(HIGHLIGHTS_MAX));
         }
         shown
     }
@@ -127,6 +127,7 @@ impl OwnScore {
             (true, true) => "shared weakness, worse for you",
             (true, false) => "worse for you",
             (false, true) => "shared weakness",
+            (false, false) if self.is_finding => "finding",
             (false, false) => "",
         };
         [

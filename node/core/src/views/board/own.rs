@@ -17,7 +17,7 @@ use fieldmark_results::number::significant;
 use fieldmark_results::{MetricValue, Warning};
 
 use super::findings::record_score;
-use super::{model_name, release};
+use super::{model_name, noisy_sum, release};
 use crate::aggregation::params::schema_params;
 use crate::aggregation::reveal;
 use crate::specs::challenges::ranking;
@@ -44,7 +44,8 @@ pub(crate) fn scores(
     }
     let sides = Sides {
         statistics: &task.statistics,
-        own: Release::with_noise(&schema, &own, 0).ok()?,
+        own: Release::with_noise(&schema, &own, negligible_variance(&own)).ok()?,
+        all: noisy_sum(task, &inputs.batch)?,
         others: release(task, &schema, &groups).ok()?,
     };
     let mut scores = Vec::new();
@@ -65,10 +66,17 @@ pub(crate) fn scores(
     })
 }
 
+/// Readers solve for the interval of the noise. Without any it is a double root, which rounding can lose, and the score with it.
+fn negligible_variance(sums: &[i128]) -> u128 {
+    let largest = sums.iter().map(|sum| sum.unsigned_abs()).max().unwrap_or(0);
+    (largest >> 21).saturating_pow(2).max(1)
+}
+
 struct Sides<'t> {
     statistics: &'t Statistics,
     own: Release,
     others: Release,
+    all: Release,
 }
 
 impl Sides<'_> {
@@ -96,14 +104,13 @@ impl Sides<'_> {
         rows
     }
 
-    /// The findings of either side, then every other condition with a score of this contributor.
+    /// The findings of the leaderboard and of this contributor, then every other condition with a score of this contributor.
     fn by_condition(&self, model: u16, name: &str) -> Option<Vec<OwnScore>> {
         let extra = &self.statistics.extra;
         let own = findings::of_release(&self.own, model)?;
         let others = findings::of_release(&self.others, model);
-        let weaknesses = others
-            .as_ref()
-            .map(|others| others.findings.as_slice())
+        let weaknesses = findings::of_release(&self.all, model)
+            .map(|all| all.findings)
             .unwrap_or_default();
         let tested = conditions_tested(&own, extra, record_score(extra));
         let cap = tested
@@ -128,10 +135,8 @@ impl Sides<'_> {
                 continue;
             }
             let here = own.matching(condition);
-            // The others' records chose the condition, so this test needs no correction for the search.
-            let is_weak_here = here
-                .and_then(|score| score.gap)
-                .is_some_and(|gap| gap.value.to_f64() < -Z95 * gap.deviation.to_f64());
+            let elsewhere = others.as_ref().and_then(|others| others.matching(condition));
+            let is_finding = at < weaknesses.len() + own.findings.len();
             rows.push(OwnScore {
                 model: name.to_owned(),
                 scope: ScoreScope::Condition,
@@ -139,16 +144,21 @@ impl Sides<'_> {
                 metric: format!("{}{}", tested.metric, cap.as_deref().unwrap_or_default()),
                 lower_is_better: tested.in_target_units,
                 own: here.and_then(value),
-                others: others
-                    .as_ref()
-                    .and_then(|others| others.matching(condition))
-                    .and_then(value),
+                others: elsewhere.and_then(value),
+                is_finding,
                 is_worse: false,
-                is_shared_weakness: at < weaknesses.len() && is_weak_here,
+                is_shared_weakness: is_finding && is_weak(here) && is_weak(elsewhere),
             });
         }
         Some(rows)
     }
+}
+
+/// Whether one side alone confirms a finding, which has passed the correction for the search.
+fn is_weak(score: Option<&ConditionScore>) -> bool {
+    score
+        .and_then(|score| score.gap)
+        .is_some_and(|gap| gap.value.to_f64() < -Z95 * gap.deviation.to_f64())
 }
 
 fn estimate(score: Score) -> Option<MetricValue> {
