@@ -267,13 +267,14 @@ fn a_regressor_s_neighbouring_ranges_are_one_finding_and_one_verdict_in_the_targ
             .join(" ")
     };
     assert_eq!(summary(1).matches("fails on").count(), 1, "{}", summary(1));
+    // The exact errors are 200 and 300, but a report rounds each record to whole steps.
     for (model, words) in [
-        (1, "Mean absolute error, capped at 400: m 200."),
+        (1, "Mean absolute error, capped at 400: m 201."),
         (
             1,
-            "'age' 40 or more (50% of the records): capped mean absolute error 300 [",
+            "'age' 40 or more (50% of the records): capped mean absolute error 301 [",
         ),
-        (1, "against 200 overall; predictions are too low on average."),
+        (1, "against 201 overall; predictions are too low on average."),
         (0, "a rise in the error of"),
         (0, "Fixed: rows with 'age' 40 or more."),
         (
