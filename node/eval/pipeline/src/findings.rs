@@ -1,9 +1,9 @@
 //! The conditions that `evaluate` tests, and where its rows have them: those of a leaderboard, and every input column.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_eval::{ColumnSource, ConditionPlan, Samples, TestedColumn};
-use fieldmark_node_data::{DataKind, DatasetFile, TargetKind, as_written, cell_number, plain_name};
+use fieldmark_node_data::{DataKind, DatasetFile, TargetKind, as_written, cell_number, is_gap, plain_name};
 use fieldmark_package::inspect::TableFacts;
 use fieldmark_prediction::conditions::topics::{IMAGE_FEATURES, TEXT_FEATURES};
 use fieldmark_prediction::conditions::{DatasetConditions, inputs_of};
@@ -105,8 +105,7 @@ pub(crate) fn stored_columns(samples: &Samples) -> Vec<TestedColumn> {
     for record in &samples.records {
         for (source, cell) in sources.iter_mut().zip(record.cells.lines()) {
             if let ColumnSource::NumericCell(at) = *source
-                && !cell.is_empty()
-                && cell.parse::<f64>().is_err()
+                && is_category(cell)
             {
                 *source = ColumnSource::Category(at);
             }
@@ -151,6 +150,7 @@ fn add_columns(
     let unknown = ColumnLevels::default();
     let mut taken: Vec<(usize, &ColumnLevels)> = Vec::new();
     for own in facts {
+        let guessed = BTreeSet::from_iter(&own.guessed);
         for levels in own.columns.iter().chain(&own.positional) {
             let at = match own.positional.is_empty() {
                 true => place(&levels.name),
@@ -159,7 +159,7 @@ fn add_columns(
                 }
             };
             // The data's deciles are better than orders of magnitude.
-            let stated = Some(levels).filter(|_| at.is_some() && !own.guessed.contains(&levels.name));
+            let stated = Some(levels).filter(|_| !guessed.contains(&levels.name));
             taken.extend(at.map(|at| (at, stated.unwrap_or(&unknown))));
         }
     }
@@ -183,6 +183,10 @@ fn add_columns(
         let Some(name) = unused.get_mut(at).and_then(Option::take) else {
             continue;
         };
+        if plan.columns.len() == ConditionPlan::COLUMNS_MAX {
+            plan.untested.push(name.clone());
+            continue;
+        }
         let levels = ColumnLevels {
             name: name.clone(),
             ..levels.clone()
@@ -205,6 +209,11 @@ fn add_columns(
         });
     }
     reader
+}
+
+/// Whether a cell is a word, or a code with a leading zero.
+fn is_category(cell: &str) -> bool {
+    matches!(cell.as_bytes(), [b'0', b'0'..=b'9', ..]) || cell.parse::<f64>().is_err() && !is_gap(cell)
 }
 
 /// The number that a reader makes of a category.

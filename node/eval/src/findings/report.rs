@@ -96,6 +96,11 @@ impl<'r> Report<'r> {
             ),
             false => self.detectable_drop(&all, class_threshold),
         };
+        // A tiny table has no findings of any kind, which needs no list of its columns.
+        if self.scored == 0 && all.is_too_small() {
+            self.tested.untested_columns.clear();
+            self.tested.untested_count = 0;
+        }
         let is_described = !self.tested.scores.is_empty() || self.tested.untested_count > 0;
         ModelFindings {
             findings: self.found.into_iter().map(|own| own.finding).collect(),
@@ -156,11 +161,16 @@ impl<'r> Report<'r> {
         let scores = levels
             .iter()
             .enumerate()
-            .filter(|(_, own)| search.population.can_score(own));
+            .filter(|(_, own)| search.population.can_score(own))
+            .filter(|(_, own)| {
+                first.family.column().is_none() || own.sum.weight < search.population.all.sum.weight
+            });
         let scores =
             Vec::from_iter(scores.filter_map(|(at, own)| self.score(&Segment::new(first, at, at)?, own)));
         let is_untested = |name: &String| first.family.column() == Some(name.as_str());
-        if !scores.is_empty() && !self.tested.untested_columns.iter().any(is_untested) {
+        if (first.family.column().is_some() || !scores.is_empty())
+            && !self.tested.untested_columns.iter().any(is_untested)
+        {
             self.tested.families.push(first.family.name());
         }
         if let Some(own) = first.family.undetected_level().and_then(|at| levels.get(at)) {

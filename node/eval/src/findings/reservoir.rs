@@ -76,6 +76,8 @@ impl RowSet {
 pub(super) struct Partition {
     pub(super) family: ConditionFamily,
     pub(super) levels: Vec<RowSet>,
+    /// For the data's own ranges, the value of each that has only one.
+    sole_values: Vec<Option<f64>>,
 }
 
 impl Partition {
@@ -91,7 +93,32 @@ impl Partition {
                 }
             }
         }
-        Self { family, levels }
+        Self {
+            family,
+            levels,
+            sole_values: Vec::new(),
+        }
+    }
+
+    /// The name of the levels from `first` to `last`.
+    pub(super) fn name(&self, first: usize, last: usize) -> Option<String> {
+        match self
+            .sole_values
+            .get(first)
+            .copied()
+            .flatten()
+            .zip(self.family.column())
+        {
+            Some((value, column)) if first == last => Some(format!("rows with '{column}' = {value}")),
+            _ => self.family.run_name(first, last),
+        }
+    }
+
+    /// Whether a column's values, without the missing ones, have two parts that are large enough for a test.
+    fn splits_values(&self) -> bool {
+        let counts = self.levels.iter().rev().skip(1).map(RowSet::count);
+        let all: f64 = counts.clone().sum();
+        all >= 2.0 * CELL_RECORDS_MIN && all - counts.fold(0.0, f64::max) >= CELL_RECORDS_MIN
     }
 
     /// The rows of the levels from `first` to `last`.
@@ -202,7 +229,7 @@ impl Reservoir {
     }
 
     /// Sorts the rows by person. Returns the partitions of each family or column, the model's own before the data's deciles. Columns
-    /// whose values get no levels are added to the plan's untested ones.
+    /// whose values cannot be compared are added to the plan's untested ones.
     pub(super) fn partition(&mut self, plan: &mut ConditionPlan) -> Vec<Vec<Partition>> {
         self.rows.sort_by_key(|row| row.origin.person);
         let mut inputs = Vec::new();
@@ -216,20 +243,7 @@ impl Reservoir {
                 ColumnSource::Category(_) => Vec::from_iter(by_string(&column.levels, codes, &values)),
                 _ => by_number(column, &values),
             };
-            let is_split = |own: &Partition| {
-                own.levels
-                    .iter()
-                    .rev()
-                    .skip(1)
-                    .filter(|rows| rows.count() > 0.0)
-                    .count()
-                    > 1
-            };
-            let mut present = values.iter().filter(|value| !value.is_nan());
-            let is_constant = present
-                .next()
-                .is_some_and(|first| present.all(|value| value == first));
-            if partitions.is_empty() || !(is_constant || partitions.iter().any(is_split)) {
+            if !partitions.iter().any(Partition::splits_values) {
                 plan.untested.push(column.levels.name.clone());
             }
             inputs.push(partitions);
@@ -341,9 +355,28 @@ fn by_number(column: &TestedColumn, values: &[f64]) -> Vec<Partition> {
     }
     let edges = deciles(values);
     if partitions.is_empty() || edges.iter().any(|edge| !stated.edges_micro.contains(edge)) {
-        partitions.push(ranges(edges));
+        let mut own = ranges(edges);
+        own.sole_values = own.levels.iter().map(|rows| sole_value(rows, values)).collect();
+        partitions.push(own);
     }
     partitions
+}
+
+/// The value that all these rows have, if six decimals state it.
+fn sole_value(rows: &RowSet, values: &[f64]) -> Option<f64> {
+    let is_member = |row: &usize| {
+        rows.0
+            .get(row / 64)
+            .is_some_and(|word| (word >> (row % 64)) & 1 == 1)
+    };
+    let start = 64 * rows.0.iter().position(|word| *word != 0)?;
+    let mut own = (start..values.len())
+        .filter(is_member)
+        .filter_map(|row| values.get(row).copied());
+    let first = own
+        .next()
+        .filter(|value| Micro::from_f64(*value).to_f64() == *value)?;
+    own.all(|value| value == first).then_some(first)
 }
 
 /// Rounded edges in millionths. A value that many rows have gets its own range, so a column of 0 and 1 has the edge 1.

@@ -2,6 +2,7 @@
 //!
 //! Only the most prominent runs and pairs are tested, but Bonferroni's correction counts all that could have been chosen.
 
+use fieldmark_fl::interval::CELL_RECORDS_MIN;
 use fieldmark_fl::normal::upper_quantile;
 use fieldmark_protocol::task::ConditionFamily;
 
@@ -46,7 +47,7 @@ impl Segment {
     pub(super) fn new(partition: &Partition, first: usize, last: usize) -> Option<Self> {
         Some(Self {
             family: partition.family.name(),
-            name: partition.family.run_name(first, last)?,
+            name: partition.name(first, last)?,
             rows: partition.rows(first, last)?,
         })
     }
@@ -321,12 +322,13 @@ struct Operand {
 /// By input: its categories, and its values below and above each edge, unless they are rare or nearly all.
 fn operands(inputs: &[Vec<Partition>], rows: f64, failures: &[u64]) -> Vec<Vec<Operand>> {
     let mut room = PAIRED_MAX;
+    let sizes = (0.02 * rows).max(2.0 * CELL_RECORDS_MIN)..0.85 * rows;
     let of_input = |partition: &Partition| {
         let ranges = partition.family.range_count();
         let sides = (1..ranges).flat_map(|edge| [[0, edge - 1], [edge, ranges - 1]]);
         let runs = sides.chain((ranges..partition.levels.len()).map(|level| [level; 2]));
         let segments = runs.filter_map(|[first, last]| Segment::new(partition, first, last));
-        let segments = segments.filter(|own| (0.02..0.85).contains(&(own.rows.count() / rows)));
+        let segments = segments.filter(|own| sizes.contains(&own.rows.count()));
         let operands = Vec::from_iter(segments.take(room).map(|segment| {
             let thinned = thinned(&segment.rows);
             Operand {

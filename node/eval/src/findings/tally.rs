@@ -179,6 +179,11 @@ impl Population {
         }
     }
 
+    /// Whether no subset can be tested against the rest.
+    pub(super) fn is_too_small(&self) -> bool {
+        self.size(&self.all) < 2.0 * CELL_RECORDS_MIN
+    }
+
     /// Whether a subset is large enough for a score.
     pub(super) fn can_score(&self, own: &Tally) -> bool {
         own.persons.len() + own.without_person.count >= UNITS_MIN

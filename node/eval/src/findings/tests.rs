@@ -148,7 +148,7 @@ fn the_end_of_a_sorted_file_is_in_the_sample() {
         case.error = f64::from(at >= 100_000);
     });
     let found = analyse("accuracy", 1, &rows).findings;
-    assert_eq!(conditions(&found), ["rows with 'a' 4 or more"]);
+    assert_eq!(conditions(&found), ["rows with 'a' = 4"]);
     assert!(
         (found[0].share - 0.2).abs() < 0.005 && found[0].overall == 0.8,
         "{found:?}"

@@ -1,7 +1,7 @@
 //! The rows of a table become one run for each model.
 
 use fieldmark_eval::Answer;
-use fieldmark_node_data::{VALID_WEIGHT, is_gap, sample_weight};
+use fieldmark_node_data::{VALID_WEIGHT, sample_weight};
 use fieldmark_results::Sample;
 
 use super::cell::Cell;
@@ -252,9 +252,7 @@ fn sample(table: &Table, content: &Content<'_>) -> Sample {
 
 fn describe_record(table: &Table, attributes: &[&Column], row: &[String], found: &mut Found) {
     let text = table.with(Role::Text);
-    let lines = attributes
-        .iter()
-        .map(|column| column.cell(row).lines().next().filter(|cell| !is_gap(cell)));
+    let lines = attributes.iter().map(|column| column.cell(row).lines().next());
     found.cells = String::from_iter(lines.flat_map(|line| [line.unwrap_or_default(), "\n"])).into();
     let cell = |column: Option<&Column>| Some(column?.cell(row)).filter(|cell| !cell.is_empty());
     found.person = cell(table.person.as_ref()).and_then(person);
