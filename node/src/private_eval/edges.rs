@@ -201,7 +201,8 @@ pub(super) fn open_checked(
     };
     let message = format!(
         "public_rows: {} has records of the private data source '{source}', and levels and bin edges are published without noise; use \
-         public or synthetic rows, or leave them out for the default edges. If they may be disclosed, a challenge file takes \
+         public or synthetic rows, or leave them out for the default edges. If they may be disclosed, `feedback create` takes \
+         --allow-private-data, and a challenge file takes \
          `allow_private_data = true`",
         file.path().display()
     );

@@ -10,7 +10,7 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::registry::blobs;
 use fieldmark_node_core::specs::challenges::Draft;
-use fieldmark_node_data::{DataError, DatasetFile, View, alike, is_spelling};
+use fieldmark_node_data::{DataError, DatasetFile, View, alike, as_written, is_spelling};
 use fieldmark_package::inspect::TableFacts;
 use fieldmark_prediction::{Decoder, Signature};
 use fieldmark_protocol::task::ScoreKind;
@@ -71,6 +71,8 @@ pub(super) fn add_levels(
             match found.iter_mut().find(|own| alike(&own.column, &levels.column)) {
                 // The codes of categories have no order.
                 Some(own) if own.edges.is_empty() && !levels.edges.is_empty() => {}
+                // Rows are needed only to choose among many categories.
+                Some(own) if (1..=CATEGORIES_MAX).contains(&own.categories.len()) => {}
                 Some(own) => *own = levels,
                 None => found.push(levels),
             }
@@ -229,12 +231,9 @@ fn of_rows(file: DatasetFile) -> Result<Vec<LevelsSpec>, DataError> {
                     .or_insert_with(|| number.to_string());
             }
         }
-        for (name, value) in source
-            .attributes
-            .into_iter()
-            .filter(|(name, _)| !is_spelling(name))
-        {
-            columns.entry(name).or_default().push(value);
+        for (name, value) in source.attributes.iter().filter(|(name, _)| !is_spelling(name)) {
+            let value = as_written(&source.attributes, name, value);
+            columns.entry(name.clone()).or_default().push(value.to_owned());
         }
     }
     Ok(columns
@@ -243,7 +242,7 @@ fn of_rows(file: DatasetFile) -> Result<Vec<LevelsSpec>, DataError> {
         .collect())
 }
 
-/// The quartiles of a column with many different numbers, to four digits, or else its most frequent values.
+/// The rounded quartiles of a column with many different numbers, or else its most frequent values.
 fn of_values(column: String, values: &[String]) -> Option<LevelsSpec> {
     let mut counts: BTreeMap<&String, usize> = BTreeMap::new();
     for value in values {
@@ -261,9 +260,14 @@ fn of_values(column: String, values: &[String]) -> Option<LevelsSpec> {
         // No value would be below an edge on the minimum, which is common for amounts that are mostly 0.
         let minimal = numbers.partition_point(|number| Some(number) <= numbers.first());
         let quartiles = (1..4).filter_map(|quarter| numbers.get((numbers.len() * quarter / 4).max(minimal)));
-        levels.edges = quartiles
-            .filter_map(|edge| number(&format!("{edge:.3e}")))
-            .collect();
+        let below = |edge: f64| numbers.partition_point(|number| *number < edge);
+        // Rounding may move a hundredth of the rows to another range.
+        let rounded = |edge: &f64| {
+            let mut shorter = (3..17_usize).filter_map(|digits| number(&format!("{edge:.digits$e}")));
+            shorter.find(|short| below(*short).abs_diff(below(*edge)) <= numbers.len() / 100)
+        };
+        levels.edges = quartiles.filter_map(rounded).collect();
+        levels.edges.sort_by(f64::total_cmp);
         levels.edges.dedup();
     } else {
         let mut frequent = Vec::from_iter(
@@ -284,6 +288,13 @@ fn of_values(column: String, values: &[String]) -> Option<LevelsSpec> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_quartiles_of_timestamps_stay_apart() {
+        let values = Vec::from_iter((0..100).map(|at| (1_700_000_000 + 1_000 * at).to_string()));
+        let edges = of_values("time".to_owned(), &values).unwrap().edges;
+        assert_eq!(edges, [1_700_025_000.0, 1_700_050_000.0, 1_700_075_000.0]);
+    }
 
     #[test]
     fn public_rows_give_quartiles_and_frequent_values_but_no_identifiers() {

@@ -31,7 +31,11 @@ pub(in crate::commands) fn of_series(client: &Client, spec: &ChallengeSpec, out:
         let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)));
         release.is_ok_and(|release| release.row.whole)
     };
-    let is_valid = || super::create::refusals(client, spec).is_ok_and(|mistakes| mistakes.is_empty());
+    // A plan may have the name of a series that is under way.
+    let is_valid = || {
+        super::create::refusals(client, spec)
+            .is_ok_and(|mistakes| mistakes.iter().all(|mistake| mistake.key == "name"))
+    };
     let is_timed =
         spec.feedback.is_some() && is_replayed(spec) && Draft(spec).releases().all(is_here) && is_valid();
     is_timed.then(|| of_spec(client, spec, out))?
