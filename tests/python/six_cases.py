@@ -1,0 +1,51 @@
+"""Writes six ordinary models, and for each the rows that it was not trained on, with its predictions.
+
+Usage: six_cases.py DATA, in the directory that gets the files. Nothing is planted in the tables.
+"""
+
+import sys
+from pathlib import Path
+
+import joblib
+import pandas as pd
+from real_cases import fit
+from sklearn.ensemble import GradientBoostingClassifier, GradientBoostingRegressor
+from sklearn.linear_model import LogisticRegression
+
+UNUSED_ROWS = 300
+
+
+def write(name: str, own: pd.DataFrame, field: pd.DataFrame, estimator: object) -> None:
+    """Saves a model of the researcher's own rows, and its predictions for those of the field."""
+    own = own[UNUSED_ROWS:]
+    fit(name, own.drop(columns="label"), own.label, estimator)
+    predictions = joblib.load(f"{name}.joblib").predict(field.drop(columns="label"))
+    field.assign(prediction=predictions).to_json(f"{name}.json", orient="records")
+
+
+def main(data: Path) -> None:
+    """Each table has a model of a random sample, and one whose training lacked a segment."""
+
+    def read(name: str, label: str) -> pd.DataFrame:
+        rows = pd.read_csv(data / f"tables/{name}.csv.gz").rename(columns={label: "label"})
+        return rows.dropna(subset="label").sample(frac=1, random_state=1)
+
+    classifier = GradientBoostingClassifier(n_estimators=60, random_state=0)
+    regressor = GradientBoostingRegressor(random_state=0)
+
+    rows = read("telco", "Churn").drop(columns="customerID")
+    rows["TotalCharges"] = pd.to_numeric(rows.TotalCharges, errors="coerce")
+    write("churn", rows[:1300], rows[1300:], LogisticRegression(max_iter=500))
+    write("churn-no-fibre", rows[:2300].query("InternetService != 'Fiber optic'"), rows[2300:], classifier)
+
+    rows = read("housing", "median_house_value")
+    write("housing", rows[:8000], rows[8000:], regressor)
+    write("housing-south", rows[:8000].query("latitude < 36"), rows[8000:], regressor)
+
+    rows = read("adult", "label").drop(columns="id")
+    write("adult", rows[:12000], rows[12000:], classifier)
+    write("adult-under-30", rows[:12000].query("age < 30"), rows[12000:], classifier)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
