@@ -7,7 +7,7 @@ use fieldmark_fl::registry::{AUROC, Definition, Observation, knots};
 use fieldmark_fl::rehearsal::{mean, score_correlation, sorted_values};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::specs::challenges::edges;
-use fieldmark_node_data::{DatasetFile, ReadOptions, Target};
+use fieldmark_node_data::{DatasetFile, ReadOptions, Target, TargetKind};
 use fieldmark_pipeline::{Candidate, Entrant, Predicted, Reading, Selection, data};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{Extra, Task};
@@ -157,10 +157,16 @@ async fn scored(
 /// # Errors
 /// The file cannot be read.
 pub fn open_public_rows(path: &str, models: &[&Signature]) -> Result<DatasetFile, CommandError> {
+    // Without a model, the labels may be of any kind.
+    let target = match models {
+        [] => TargetKind::Text,
+        _ => TargetKind::Class,
+    };
     let open = |may_lack_label, fill| {
         data::found(
             path,
             ReadOptions {
+                target,
                 may_lack_label,
                 fill,
                 ..ReadOptions::default()
