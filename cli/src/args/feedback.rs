@@ -295,7 +295,7 @@ pub(crate) struct RequestSeries {
     /// Most windows that one person may enter [default: 1]
     #[arg(long, value_name = "N", requires = "per_person", hide_short_help = true)]
     pub(crate) windows_per_person: Option<u32>,
-    /// Maximum number of requests in a company's report [default: 1000 to 10000, by the models' speed]
+    /// Most requests in a company's report [default: by the models' speed]
     #[arg(long, value_name = "N", value_parser = text::record_count)]
     pub(crate) records_max: Option<u32>,
     /// Truncate texts to this many bytes in isolated mode, which shortens the wait for a report
@@ -323,7 +323,7 @@ pub(crate) struct RequestSeries {
     /// Measure users' ratings instead of accuracy
     #[arg(long)]
     pub(crate) ratings: bool,
-    /// Metric that ranks, such as auroc or log-loss [default: accuracy, or mae for a regressor]
+    /// Metric that ranks, such as auroc [default: accuracy or mae]
     #[arg(long, value_name = "NAME", conflicts_with = "ratings")]
     pub(crate) metric: Option<String>,
     /// Positive class
