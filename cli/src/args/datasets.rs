@@ -183,7 +183,7 @@ pub(crate) struct Reading {
         hide_short_help = true
     )]
     pub(crate) range: Option<String>,
-    /// Replacement for missing values; nan passes them to the model [default: missing values are errors]
+    /// Replacement for missing values; nan passes them to the model [default: passed to models that accept them]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = filler, hide_short_help = true)]
     pub(crate) fill: Option<f64>,
     /// Resize images on load, such as 8x8 [default: original size; square for a table of pixels]

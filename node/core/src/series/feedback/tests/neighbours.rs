@@ -133,7 +133,7 @@ fn released(stream: &[Option<Said>], records_max: u32, terms: impl Into<Terms>) 
                 schema.add_label(class, &mut sums);
             }
         }
-        for id in &crate::series::feedback::unlabelled(node.store(), view.batch()).unwrap() {
+        for id in &unlabelled(node.store(), view.batch()).unwrap() {
             predict(LabelTable::Unlabelled, id, &mut sums);
         }
         schema.release(&Measurement::new(&schema, sums).unwrap())
