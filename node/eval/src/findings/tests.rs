@@ -200,7 +200,7 @@ fn class_findings_depend_on_neither_order_nor_names_of_persons_nor_columns() {
 
 #[test]
 fn a_column_without_levels_is_named() {
-    let rows = cases(0, 100, |case, _, _| case.numbers[1] *= 1e-9);
+    let rows = cases(0, 400, |case, _, _| case.numbers[1] *= 1e-9);
     assert_eq!(
         analyse("accuracy", 3, &rows).tested.unwrap().untested_columns,
         ["b"]
