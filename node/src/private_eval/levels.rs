@@ -67,7 +67,14 @@ pub(super) fn add_levels(
         .filter(|path| std::path::Path::new(path).is_absolute())
     {
         let file = edges::open_checked(node, path, first.as_slice(), spec.allow_private_data)?;
-        for levels in of_rows(file).map_err(invalid)? {
+        let public = of_rows(file).map_err(invalid)?;
+        let metric = spec.metric.as_deref().and_then(Definition::named);
+        if public.is_empty() && !metric.is_some_and(Definition::is_binned) {
+            return Err(invalid(format!(
+                "public_rows: {path} has too few rows to give any column its levels; add rows, or leave the file out"
+            )));
+        }
+        for levels in public {
             match found.iter_mut().find(|own| alike(&own.column, &levels.column)) {
                 // The codes of categories have no order.
                 Some(own) if own.edges.is_empty() && !levels.edges.is_empty() => {}
