@@ -1,6 +1,6 @@
 //! Tables that hold predictions beside the ground truth, and how they are told from tables of scores.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use super::cell::{Cell, comparable};
 use super::columns::{Column, names_of};
@@ -297,6 +297,7 @@ impl<'t> Target<'t> {
             .filter(|found| self.may_be_predictions(found))
             .map(|found| found.column)
             .collect();
+        let predictions = self.without_inputs(table, predictions);
         let has_classes = pool.iter().any(Agreement::is_clearly_predictions);
         let has_doubts = pool.iter().any(|found| self.is_doubtful(found));
         let metrics: Vec<&Column> = scores
@@ -347,6 +348,40 @@ impl<'t> Target<'t> {
                 several => super::generic_metric(several.iter().copied()).to_owned(),
             },
         })
+    }
+
+    /// Inputs such as `Yes` and `No` can have the label's values. Beside further inputs and a column that is named as a prediction,
+    /// several such columns are inputs if all are over ten points less accurate than both that column and the majority class.
+    fn without_inputs(&self, table: &Table, candidates: Vec<&'t Column>) -> Vec<&'t Column> {
+        const INPUTS_MIN: usize = 3;
+        let (named, unnamed): (Vec<&Column>, Vec<&Column>) = candidates
+            .iter()
+            .copied()
+            .partition(|column| column.role == Role::Prediction);
+        if named.is_empty()
+            || unnamed.len() < INPUTS_MIN
+            || table.all(Role::Other).count() < unnamed.len() + INPUTS_MIN
+        {
+            return candidates;
+        }
+        let correct = |column: &&Column| {
+            let rows = table.rows.iter();
+            rows.filter(|row| column.cell(row).eq_ignore_ascii_case(self.column.cell(row)))
+                .count()
+        };
+        let mut classes: BTreeMap<&str, usize> = BTreeMap::new();
+        for row in &table.rows {
+            *classes.entry(self.column.cell(row)).or_default() += 1;
+        }
+        let majority = classes.into_values().max().unwrap_or(0);
+        let least = named.iter().map(correct).fold(majority, usize::min);
+        let is_input =
+            |column: &&Column| (1..least.saturating_sub(table.rows.len() / 10)).contains(&correct(column));
+        if unnamed.iter().all(is_input) {
+            named
+        } else {
+            candidates
+        }
     }
 
     /// Whether the column is a model, in a table of predictions.

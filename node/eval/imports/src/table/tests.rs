@@ -101,6 +101,24 @@ fn rows_without_ids_are_known_by_their_number() {
 }
 
 #[test]
+fn inputs_with_the_values_of_the_label_are_not_models() {
+    let summary_with = |period: usize| {
+        let word = |is_set: bool| if is_set { "Yes" } else { "No" };
+        let row = |at: usize| {
+            let (label, other) = (word(at.is_multiple_of(5)), word(at.is_multiple_of(period)));
+            format!(" {at},{label},{label},{other},{other},{other},north,card,female")
+        };
+        let rows = String::from_iter((0..40).map(row));
+        summary(&table(
+            &format!("id,label,gpt2_pred,a,b,c,area,payment,gender{rows}"),
+            "",
+        ))
+    };
+    assert_eq!(summary_with(2), "gpt2_pred 100 of 40");
+    assert_eq!(summary_with(10), "gpt2_pred 100, a 90, b 90, c 90 of 40");
+}
+
+#[test]
 fn predictions_are_compared_with_the_ground_truth() {
     let read = table("id;label;gpt2;llama 1;spam;Spam;ham 2;ham;ham; 3;ham;ham;ham", "");
     assert_eq!(summary(&read), "gpt2 100, llama 33 of 3");
