@@ -110,12 +110,12 @@ fn inputs_with_the_values_of_the_label_are_not_models() {
         };
         let rows = String::from_iter((0..40).map(row));
         summary(&table(
-            &format!("id,label,gpt2_pred,a,b,c,area,payment,gender{rows}"),
-            "",
+            &format!("id,label,prediction,a,b,c,area,payment,gender{rows}"),
+            "--label label",
         ))
     };
-    assert_eq!(summary_with(2), "gpt2_pred 100 of 40");
-    assert_eq!(summary_with(10), "gpt2_pred 100, a 90, b 90, c 90 of 40");
+    assert_eq!(summary_with(2), "prediction 100 of 40");
+    assert_eq!(summary_with(10), "prediction 100, a 90, b 90, c 90 of 40");
 }
 
 #[test]
