@@ -15,7 +15,7 @@ use super::{
 use crate::modes::{at, mentions};
 
 /// Requests of each company, of which every fifth is dark.
-const RECORDS: usize = 150;
+const RECORDS: usize = 300;
 const LABEL_DELAY: Duration = Duration::from_secs(5);
 const SERIES: Series<'static> = Series {
     name: "arrows-in-use",
