@@ -45,7 +45,7 @@ use keep::Counts;
 pub use crate::kernel::retention::Keeping;
 pub use entry::Entry;
 pub(crate) use keep::forget;
-pub use prediction::{NewRequest, Origin, Prediction, Provenance, Rating, Truth};
+pub use prediction::{NewRequest, Origin, Prediction, Provenance, Rating, RequestOrder, Truth};
 
 /// Most bytes of an input that is kept for people to look at (as JSON); a larger one is left out.
 pub const INPUT_BYTES_MAX: usize = 64 * 1024;

@@ -55,6 +55,8 @@ struct Packed {
     comment: Option<String>,
     #[prost(fixed32, optional, tag = "20")]
     source: Option<u32>,
+    #[prost(uint64, tag = "21")]
+    sequence: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -113,6 +115,7 @@ pub(super) fn encode(kept: &Prediction) -> Vec<u8> {
         rated_at_ms: kept.rated_at_ms(),
         comment: kept.comment.clone(),
         source: kept.provenance().source,
+        sequence: kept.provenance().sequence,
     };
     packed.encode_to_vec()
 }
@@ -176,6 +179,7 @@ fn unpack(id: &[u8], value: &[u8]) -> Option<Prediction> {
             logged_at_ms: packed.logged_at_ms,
             provenance: Provenance {
                 source: packed.source,
+                sequence: packed.sequence,
                 has_conflicting_label,
                 has_inherited_label,
             },

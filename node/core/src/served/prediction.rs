@@ -72,10 +72,21 @@ pub struct Origin {
 pub struct Provenance {
     /// The id of its log's description.
     pub source: Option<u32>,
+    /// Its position among all rows that this node was given in logs, from 1; 0 if that is unknown.
+    pub sequence: u64,
     /// Whether the import that gave its label also had a different one.
     pub has_conflicting_label: bool,
     /// Whether its label was read for classes that have been corrected since.
     pub has_inherited_label: bool,
+}
+
+/// Sorts requests by time, and those of the same time as in their log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RequestOrder {
+    at_ms: u64,
+    sequence: u64,
+    /// The request.
+    pub id: ServedId,
 }
 
 /// A served prediction as it is kept.
@@ -202,6 +213,16 @@ impl Prediction {
                 .map(|satisfaction| Rating { satisfaction, at_ms });
             (self.comment, self.withdrawn_at_ms) =
                 (item.comment.clone(), item.withdraws_rating.then_some(at_ms));
+        }
+    }
+
+    /// Its place in a table of requests.
+    #[must_use]
+    pub fn order(&self) -> RequestOrder {
+        RequestOrder {
+            at_ms: self.at_ms,
+            sequence: self.provenance().sequence,
+            id: self.request_id,
         }
     }
 

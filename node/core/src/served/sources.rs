@@ -22,6 +22,8 @@ const SOURCES: Table<LogSource> = Table::new(Column::Served, b"z");
 /// The descriptions of models whose classes were corrected. They stay stored, because windows may refer to them.
 pub(super) const SUPERSEDED: Table<RecordId> = Table::new(Column::Meta, b"logs/superseded/");
 const UNMATCHED: Table<Unmatched> = Table::new(Column::Meta, b"logs/unmatched/");
+/// The last [`super::Provenance::sequence`], under the empty key.
+pub(super) const SEQUENCE: Table<u64> = Table::new(Column::Meta, b"logs/sequence");
 
 /// What logs and imports stated about a model's requests in a span of time, which is rounded outwards to hours.
 ///

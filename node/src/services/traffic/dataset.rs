@@ -17,7 +17,7 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::labelling::LabelScope;
 use fieldmark_node_core::served::report::{ROWS_MAX, is_named};
 use fieldmark_node_core::served::selection::CheckedLabels;
-use fieldmark_node_core::served::{self, Prediction, view};
+use fieldmark_node_core::served::{self, Prediction, RequestOrder, view};
 use fieldmark_node_data::{
     OwnedCell as Cell, ReadOptions, RowSource, SliceRule, TargetKind, alike, cell_number, is_gap, is_total,
 };
@@ -112,7 +112,7 @@ pub fn has_queued(data_dir: &Path) -> bool {
 #[derive(Default)]
 struct Selection {
     /// Oldest first.
-    requests: Vec<(u64, ServedId, RecordId)>,
+    requests: Vec<(RequestOrder, RecordId)>,
     models: BTreeMap<RecordId, ServedModel>,
     /// The labels of each model that count.
     scopes: BTreeMap<RecordId, LabelScope>,
@@ -142,7 +142,7 @@ fn stored(store: &dyn Read, kept: &Prediction) -> Result<(Option<Vec<Tensor>>, O
 
 impl Selection {
     fn add(&mut self, store: &dyn Read, kept: &Prediction) -> Result<(), StoreError> {
-        self.requests.push((kept.at_ms, kept.request_id, kept.release));
+        self.requests.push((kept.order(), kept.release));
         self.has_persons |= kept.person.is_some();
         let (tensors, chat) = stored(store, kept)?;
         self.has_chats |= chat.is_some();
@@ -411,7 +411,7 @@ struct Converter {
 impl Converter {
     fn new(store: Box<dyn Read + Send + Sync>, selection: Selection, purpose: &Purpose<'_>) -> Option<Self> {
         let signatures = signatures(&selection, purpose.manifest);
-        let latest = selection.requests.last()?.2;
+        let latest = selection.requests.last()?.1;
         let declared = signatures.get(&latest).into_iter().flat_map(Signature::columns);
         let logged = selection.logged.iter().map(|(name, _)| name.clone());
         let is_taken = declared.chain(logged).any(|column| alike(&column, "label"));
@@ -518,7 +518,7 @@ impl Converter {
         let mut skipped = BTreeMap::<&str, usize>::new();
         let mut ids = HashSet::new();
         let mut failed = 0;
-        for (_, request, _) in self.selection.requests.iter().rev() {
+        for (RequestOrder { id: request, .. }, _) in self.selection.requests.iter().rev() {
             let kept = self.request(request)?;
             // The latest prediction of an id that recurs keeps it.
             let mut id = record_id(&kept);

@@ -16,9 +16,9 @@ use fieldmark_node_core::served::selection::CheckedLabels;
 use fieldmark_node_core::served::{self, Prediction};
 use fieldmark_node_data::DataKind;
 use fieldmark_prediction::{Decoder, Measured, Recorded, Settings, Signature, Structured};
+use fieldmark_protocol::PersonId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::Manifest;
-use fieldmark_protocol::{PersonId, ServedId};
 use fieldmark_results::traffic::{ServedModel, ServedOutput};
 use fieldmark_results::{CommandError, MetricOptions};
 use fieldmark_scorers::{ABSOLUTE_ERROR, Target};
@@ -28,8 +28,8 @@ use super::labelling::Labels;
 use super::structured;
 use crate::services::failure::Failure;
 
-/// Most scored requests that are held in memory to be sorted by time: about 18 MB.
-const SORTED_MAX: usize = 1 << 17;
+/// Most scored requests that are held in memory while they are sorted: about 18 MB. Further ones are read again, and take 40 bytes each.
+const HELD_MAX: usize = 1 << 17;
 
 /// Why the feedback on a structured prediction counts towards no metric.
 const MARKED: &str =
@@ -212,26 +212,9 @@ impl Scorer {
             labels: fieldmark_eval::Labels::Checked(margins.clone()),
         };
         let mut analysis = Analysis::new(scope, requests.check.sample.clone())?;
-        let mut scored = Vec::new();
         if self.plan.is_some() {
-            requests.labels.scope.each(store, &model.id, |kept| {
-                if kept.at_ms >= requests.since_ms
-                    && let Some(measured) = self.measure(store, &kept)?
-                {
-                    scored.push(ScoredRequest {
-                        order: (kept.at_ms, kept.request_id),
-                        person: kept.person,
-                        slices: parts.of(&kept),
-                        measured,
-                    });
-                }
-                if scored.len() == SORTED_MAX {
-                    add_oldest_first(&mut analysis, &mut scored);
-                }
-                Ok(())
-            })?;
+            self.add_oldest_first(store, requests, |kept| parts.of(kept), &mut analysis)?;
         }
-        add_oldest_first(&mut analysis, &mut scored);
         analysis.sample.unlabelled = report.unlabelled();
         let notes = &mut analysis.sample.notes;
         notes.extend(report.notes().into_iter().chain(self.notes.drain(..)));
@@ -250,6 +233,45 @@ impl Scorer {
             margins,
             wants_curves,
         })
+    }
+
+    /// The store is ordered by a hash, but the order of rows decides the jackknife's groups and which row stands for a person.
+    fn add_oldest_first(
+        &mut self,
+        store: &dyn Read,
+        requests: &Requests<'_>,
+        slices: impl Fn(&Prediction) -> [usize; 2],
+        analysis: &mut Analysis,
+    ) -> Result<(), StoreError> {
+        let scope = &requests.labels.scope;
+        let mut score = |kept: &Prediction| {
+            let scored = |measured| ScoredRequest {
+                person: kept.person,
+                slices: slices(kept),
+                measured,
+            };
+            self.measure(store, kept).map(|measured| measured.map(scored))
+        };
+        let mut sorted = Vec::new();
+        scope.each(store, &requests.model.id, |kept| {
+            if kept.at_ms >= requests.since_ms
+                && let Some(scored) = score(&kept)?
+            {
+                sorted.push((kept.order(), (sorted.len() < HELD_MAX).then(|| Box::new(scored))));
+            }
+            Ok(())
+        })?;
+        sorted.sort_unstable_by_key(|(order, _)| *order);
+        for (order, held) in sorted {
+            if let Some(scored) = held {
+                add(analysis, &scored);
+            } else if let Some(kept) = served::prediction(store, &order.id)?
+                && let Some(scored) = score(&scope.apply(kept))?
+            {
+                add(analysis, &scored);
+            }
+        }
+        Ok(())
     }
 
     /// The number of requests that are only marked as correct or incorrect.
@@ -294,16 +316,9 @@ impl Scorer {
 }
 
 struct ScoredRequest {
-    order: (u64, ServedId),
     person: Option<PersonId>,
     slices: [usize; 2],
     measured: Measured,
-}
-
-/// The store is ordered by a hash, but the order of rows decides the jackknife's groups and which row stands for a person.
-fn add_oldest_first(analysis: &mut Analysis, scored: &mut Vec<ScoredRequest>) {
-    scored.sort_unstable_by_key(|request| request.order);
-    scored.drain(..).for_each(|request| add(analysis, &request));
 }
 
 fn add(analysis: &mut Analysis, request: &ScoredRequest) {

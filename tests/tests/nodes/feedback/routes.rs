@@ -135,10 +135,10 @@ fn routes(here: &Workspace, labels: Labels) -> Result<[String; 6]> {
     let header = format!("id,customer,label,{columns}");
     write(here, "table.csv", &header, predicted)?;
     // The log has another order, but its times restore that of the files. Partial labels get one time, because times add a
-    // check for late labels that a file cannot have.
+    // check for late labels that a file cannot have; that log keeps the order of its lines.
     let is_complete = (0..ROWS).all(|row| !labels.of(row).is_empty());
     write(here, "log.csv", &format!("{header},x0,x1,t"), |line| {
-        let row = line * 77 % ROWS;
+        let row = if is_complete { line * 77 % ROWS } else { line };
         let time = if is_complete { row } else { 0 };
         format!(
             "{},{},2025-03-01T00:00:{:02}.{:02}Z",
@@ -279,10 +279,9 @@ fn routes_agree_on_selective_labels() -> Result<()> {
 
 #[test]
 fn routes_agree_on_persons() -> Result<()> {
-    // Other metrics draw one row of each person by the order of the rows, which a log with one time does not have.
     for shared in [
         shared_conclusion(Labels::Persons, &["", "auroc", "log-loss"])?,
-        shared_conclusion(Labels::SomePersons, &["", "accuracy"])?,
+        shared_conclusion(Labels::SomePersons, &["", "accuracy", "auroc", "log-loss"])?,
     ] {
         at(&shared, "/findings/0")?;
         at(&shared, "/per_person/value")?;

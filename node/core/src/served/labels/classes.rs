@@ -119,6 +119,7 @@ impl Classes {
         new.truth = Some(truth);
         if let Some(origin) = &mut new.origin {
             provenance.source = origin.provenance.source;
+            provenance.sequence = origin.provenance.sequence;
             origin.provenance = provenance;
         }
         Ok(())

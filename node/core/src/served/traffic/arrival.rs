@@ -17,7 +17,7 @@ use crate::served::draw::Rate;
 use crate::served::early::{self, Early};
 use crate::served::entry::{self, LeftOut, Windows};
 use crate::served::labels::{Classes, Matcher};
-use crate::served::sources::{self, SUPERSEDED, Unmatched};
+use crate::served::sources::{self, SEQUENCE, SUPERSEDED, Unmatched};
 use crate::served::totals::HOUR_MS;
 use crate::served::{MODELS, Origin, Prediction, Provenance, prediction};
 
@@ -32,7 +32,7 @@ pub(crate) fn record(
     let (mut traffic, mut outcome) = (Traffic::read(&ctx.view)?, RecordOutcome::default());
     let upload_ms = recorded.logged_at_ms;
     let replaces = recorded.replaces && upload_ms.is_some();
-    let samples = take_samples(ctx, &mut recorded);
+    let samples = take_samples(ctx, &mut recorded)?;
     let models = describe(ctx, recorded.models, replaces)?;
     let mut classes = Classes::new(matcher);
     let has_early = early::bytes(&ctx.view, Early::ForStore)? > 0;
@@ -41,7 +41,7 @@ pub(crate) fn record(
     let mut responses = by_id(recorded.responses);
     let most = eviction::AT_ONCE + 2 * samples.len();
     let mut finder = Finder::new(&ctx.view, &models, upload_ms.is_some())?;
-    for (mut sample, source) in samples {
+    for (mut sample, provenance) in samples {
         let Some(model) = models.get(&sample.model) else {
             continue;
         };
@@ -49,7 +49,7 @@ pub(crate) fn record(
             .get(&(Some(sample.at_ms), sample.request.as_str()))
             .copied();
         let (draw, input) = (sample.draw, std::mem::take(&mut sample.input));
-        let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now), source);
+        let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now), provenance);
         let first = finder.stored(&ctx.view, &mut traffic, &kept)?;
         let own = responses
             .get_mut(&kept.request_id)
@@ -97,21 +97,31 @@ pub(crate) fn record(
     Ok(Ok(Reply::of(outcome)))
 }
 
-/// Stores the sources, and returns each sample with the id of its own, in the order in which to store them.
-fn take_samples(ctx: &mut Context<'_>, recorded: &mut Recorded) -> Vec<(Sample, Option<u32>)> {
-    let mut source = None;
+/// Stores the sources, and returns each sample with its provenance, in the order in which to store them.
+fn take_samples(
+    ctx: &mut Context<'_>,
+    recorded: &mut Recorded,
+) -> Result<Vec<(Sample, Provenance)>, StoreError> {
+    let is_log = recorded.logged_at_ms.is_some();
+    let mut provenance = Provenance::default();
+    if is_log {
+        provenance.sequence = SEQUENCE.get(&ctx.view, &[])?.unwrap_or(0);
+        let last = provenance.sequence.saturating_add(recorded.samples.len() as u64);
+        ctx.write(|writes| SEQUENCE.put(writes, &[], &last));
+    }
     let mut samples = Vec::with_capacity(recorded.samples.len());
     for (at, sample) in recorded.samples.drain(..).enumerate() {
         if let Some(next) = recorded.sources.get(&at) {
-            source = sources::save(ctx, &sample.model, next);
+            provenance.source = sources::save(ctx, &sample.model, next);
         }
-        samples.push((sample, source));
+        provenance.sequence = provenance.sequence.saturating_add(is_log.into());
+        samples.push((sample, provenance));
     }
     // In the order of their keys, the store reads each block once. The requests of one id, and of one person, must keep their order.
     if samples.iter().all(|(sample, _)| sample.person.is_none()) {
         samples.sort_by_cached_key(|(sample, _)| request_row(&sample.id));
     }
-    samples
+    Ok(samples)
 }
 
 /// The responses to each sample, the last one first.
@@ -303,7 +313,7 @@ fn unanswered(
     sample: Sample,
     model: &ServedModel,
     logged_at_ms: Option<u64>,
-    source: Option<u32>,
+    provenance: Provenance,
 ) -> Prediction {
     Prediction {
         outlying: sample.outlying,
@@ -316,10 +326,7 @@ fn unanswered(
             rows: sample.rows,
             input_bytes: 0,
             logged_at_ms,
-            provenance: Provenance {
-                source,
-                ..Provenance::default()
-            },
+            provenance,
         }),
         ..Prediction::unanswered(sample.id, model, sample.at_ms)
     }
