@@ -42,6 +42,7 @@ pub mod seal;
 pub mod selection;
 pub mod sites;
 pub mod softmax;
+pub mod splitmix;
 pub mod synthetic;
 pub mod table;
 pub mod training;

@@ -47,8 +47,9 @@ class Results(Connection):
         `share` is a condition's fraction of the labelled records, or a lower bound of it if `is_share_minimum`. `value` is the
         score under the condition, `lo` and `hi` bound its 95% confidence interval, and `overall` is the score on all records.
         On each `leaderboard`, the finding that costs the most score comes first. `warning` gives reasons to doubt it.
-        A regressor's scores are mean absolute errors. `direction` is None unless it is significant: "too-high", "too-low", or
-        "missed-positives" or "false-alarms" of the class `positive`.
+        A regressor's scores are capped mean absolute errors, which can be lower than those of `evaluate`.
+        `direction` is None unless it is significant: "too-high", "too-low", or "missed-positives" or "false-alarms"
+        of the class `positive`.
 
         An empty table does not show that the model has no weakness; `results` states what could have been found.
         """

@@ -24,6 +24,10 @@ def check_finding(researcher, acme, findings, requests, root):
     assert abs(first["overall"] - is_correct.mean()) < 0.05 and abs(first["share"] - 0.2) < 0.05, findings
     assert researcher.results("loans")[0]["contributors"] == 3
     assert acme.list_reports()[0]["labelled"] == 1000
+    own = acme.own_scores("loans-in-use")
+    assert own[0]["condition"] == "overall" and own[0]["own_lo"] < own[0]["own"] < own[0]["own_hi"], own
+    assert all(abs(own[0][side] - is_correct.mean()) < 0.08 for side in ("own", "others")), own
+    assert own[1]["condition"] == first["condition"] and own[1]["is_finding"], own
 
     local = acme.evaluate(requests.drop(columns=["prediction", "time"]), "loans", label="outcome", fill="nan")
     assert abs(local.findings[0]["value"] - is_correct[is_missing].mean()) < 1e-4, local.findings

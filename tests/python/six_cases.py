@@ -1,6 +1,7 @@
 """Writes six ordinary models, and for each the rows that it was not trained on, with its predictions.
 
-Usage: six_cases.py DATA, in the directory that gets the files. Nothing is planted in the tables.
+Usage: six_cases.py DATA GROUP, in the directory that gets the files. Nothing is planted in the tables.
+GROUP is `six`, or `held-out` for four models of the tables that no threshold was chosen on.
 """
 
 import sys
@@ -15,15 +16,15 @@ from sklearn.linear_model import LogisticRegression
 UNUSED_ROWS = 300
 
 
-def write(name: str, own: pd.DataFrame, field: pd.DataFrame, estimator: object) -> None:
+def write(name: str, own: pd.DataFrame, field: pd.DataFrame, estimator: object, unused: int = UNUSED_ROWS) -> None:
     """Saves a model of the researcher's own rows, and its predictions for those of the field."""
-    own = own[UNUSED_ROWS:]
+    own = own[unused:]
     fit(name, own.drop(columns="label"), own.label, estimator)
     predictions = joblib.load(f"{name}.joblib").predict(field.drop(columns="label"))
     field.assign(prediction=predictions).to_json(f"{name}.json", orient="records")
 
 
-def main(data: Path) -> None:
+def six(data: Path) -> None:
     """Each table has a model of a random sample, and one whose training lacked a segment."""
 
     def read(name: str, label: str) -> pd.DataFrame:
@@ -47,5 +48,17 @@ def main(data: Path) -> None:
     write("adult-under-30", rows[:12000].query("age < 30"), rows[12000:], classifier)
 
 
+def held_out(data: Path) -> None:
+    """Heart disease from a random sample and from one hospital, and rare positives without and with class weights."""
+    rows = pd.read_csv(data / "tables/heart.csv").drop(columns="id").sample(frac=1, random_state=1)
+    is_own = rows.pop("site") == "cleveland"
+    write("heart", rows[:300], rows[300:], LogisticRegression(max_iter=500), unused=0)
+    write("heart-cleveland", rows[is_own], rows[~is_own], LogisticRegression(max_iter=500), unused=0)
+
+    rows = pd.read_csv(data / "tables/bank-rare.csv.gz").drop(columns="id").sample(frac=1, random_state=1)
+    write("bank", rows[:12000], rows[12000:], GradientBoostingClassifier(n_estimators=60, random_state=0))
+    write("bank-weighted", rows[:12000], rows[12000:], LogisticRegression(max_iter=500, class_weight="balanced"))
+
+
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    {"six": six, "held-out": held_out}[sys.argv[2]](Path(sys.argv[1]))

@@ -79,7 +79,12 @@ impl Ratio {
         };
         let a = n * n - z2 * (self.denominator.variance * stretch * stretch + quadratic);
         let c = h * h - z2 * (self.numerator.variance + constant);
-        let discriminant = h * h * n * n - a * c;
+        let mut discriminant = h * h * n * n - a * c;
+        if discriminant < 0.0 {
+            // Without any variance the root is double, and rounding can lose it. This equal form does not cancel. It rounds
+            // differently, so the first form stays for the intervals of released leaderboards.
+            discriminant = h * h * (n * n - a) + a * (h * h - c);
+        }
         if a <= 0.0 || discriminant < 0.0 {
             return None;
         }
@@ -153,6 +158,15 @@ mod tests {
         let bounds = ratio(30.0, 0.0, 100.0, 0.0).bounds(1.96, Sampling::Bernoulli { fraction: 1.0 });
         let (low, high) = bounds.unwrap();
         assert!((low + 0.5 - 0.7112).abs() < 1e-4 && (high + 0.5 - 0.8666).abs() < 1e-4);
+    }
+
+    #[test]
+    fn without_any_variance_the_interval_is_the_ratio() {
+        for step in 0..1_000 {
+            let exact = ratio(f64::from(step) / 7.0, 0.0, 301.0, 0.0);
+            let (low, high) = exact.bounds(1.96, Sampling::None).unwrap();
+            assert!((low - exact.value()).abs() < 1e-7 && (high - exact.value()).abs() < 1e-7);
+        }
     }
 
     #[test]

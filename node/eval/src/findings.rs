@@ -60,6 +60,8 @@ pub struct TestedColumn {
     pub levels: ColumnLevels,
     /// The number that a row has for each of those categories, such as 1 for `Yes`.
     pub values: Vec<Option<f64>>,
+    /// Whether numbers are compared with those levels in single precision, as the model gets them.
+    pub is_fp32: bool,
     pub source: ColumnSource,
 }
 

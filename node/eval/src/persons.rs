@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_fl::paired::Estimate;
 use fieldmark_fl::registry::{Definition, Observation};
+use fieldmark_fl::splitmix::mixed;
 use fieldmark_protocol::PersonId;
 
 use crate::MetricPlan;
@@ -54,14 +55,6 @@ impl OneRowEach {
             .map(|model| comparison.estimate(model))
             .collect()
     }
-}
-
-/// The output of `SplitMix64` at this step.
-pub(crate) fn mixed(step: u64) -> u64 {
-    let bits = step.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    let bits = (bits ^ bits >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    let bits = (bits ^ bits >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-    bits ^ bits >> 31
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub(crate) fn of_board(board: &Board) -> Markup {
     Region::new("findings", "Findings").around(html! {
         @for row in &board.models {
             @if let Some(weaknesses) = &row.weaknesses {
-                (statements(weaknesses.sentences(&row.name, board.in_use.is_some())))
+                (statements(weaknesses.sentences(&row.name, board.in_use.is_some(), Weaknesses::BRIEF_MAX)))
                 (chart(&row.name, &weaknesses.findings, weaknesses.tested.as_ref()))
             }
         }
@@ -88,7 +88,7 @@ pub(crate) fn of_evaluation(models: &[&LocalScores], conclusion: &Conclusion) ->
 /// The sentences and the chart of a model that is shown alone.
 pub(crate) fn list(weaknesses: &Weaknesses, model: &str, board: &LeaderboardSummary) -> Markup {
     html! {
-        (statements(weaknesses.summary(model, &board.metric, board.in_production)))
+        (statements(weaknesses.summary(model, &board.metric, board.in_production, Weaknesses::BRIEF_MAX)))
         (chart(model, &weaknesses.findings, weaknesses.tested.as_ref()))
     }
 }

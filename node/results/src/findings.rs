@@ -128,13 +128,14 @@ impl Finding {
         };
         let change = detectable_drop.map(|drop| match tested {
             Some(tested) if tested.in_target_units => {
-                format!("a rise in the error of {}", score_text(drop, true))
+                let capped = tested.error_cap.map_or("", |_| "capped ");
+                format!("a rise in the {capped}error of {}", score_text(drop, true))
             }
             _ => format!("a drop of {:.0} points", 100.0 * drop),
         });
         let power = match change {
             Some(change) => format!(
-                "{change} under one that covers a tenth of the {whole} would probably have been found"
+                "{change} on a tenth of the {whole} would probably have been found if it matched a tested condition"
             ),
             None => format!("there are too few records to find a drop on a tenth of the {whole}"),
         };

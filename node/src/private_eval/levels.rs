@@ -25,6 +25,9 @@ const CATEGORIES_MAX: usize = 11;
 /// A value in fewer public rows is not a category, but may be an identifier.
 const CATEGORY_ROWS_MIN: usize = 5;
 
+/// The values of public rows, by column.
+type Columns = BTreeMap<String, Vec<String>>;
+
 /// Gives a regressor's task the range that its model shows, and a metric in the target's unit.
 pub(super) fn add_target_range(node: &NodeHandle, spec: &mut ChallengeSpec, first: &Signature) {
     let is_of_numbers = |name: &str| {
@@ -60,20 +63,21 @@ pub(super) fn add_levels(
         .into_iter()
         .filter_map(|view| facts(node, spec, &view));
     let mut found = Vec::from_iter(known.flat_map(|facts| of_model(&facts, spec)));
+    let columns = column_names(spec);
     // A file that is only checked may still have a relative path.
     if let Some(path) = spec
         .public_rows
         .as_ref()
         .filter(|path| std::path::Path::new(path).is_absolute())
     {
-        let file = edges::open_checked(node, path, first.as_slice(), spec.allow_private_data)?;
-        let public = of_rows(file).map_err(invalid)?;
+        let opened = edges::open_checked(node, path, first.as_slice(), spec.allow_private_data);
         let metric = spec.metric.as_deref().and_then(Definition::named);
-        if public.is_empty() && !metric.is_some_and(Definition::is_binned) {
-            return Err(invalid(format!(
-                "public_rows: {path} has too few rows to give any column its levels; add rows, or leave the file out"
-            )));
-        }
+        // A binned metric runs the models on the rows, which checks them.
+        let public = if metric.is_some_and(Definition::is_binned) {
+            of_columns(read_columns(opened?).map_err(invalid)?)
+        } else {
+            required_levels(path, opened, &columns)?
+        };
         for levels in public {
             match found.iter_mut().find(|own| alike(&own.column, &levels.column)) {
                 // The codes of categories have no order.
@@ -85,7 +89,6 @@ pub(super) fn add_levels(
             }
         }
     }
-    let columns = column_names(spec);
     for mut levels in found {
         match columns.iter().find(|name| alike(name, &levels.column)) {
             Some(name) => levels.column.clone_from(name),
@@ -220,10 +223,51 @@ fn of_model(facts: &TableFacts, spec: &ChallengeSpec) -> Vec<LevelsSpec> {
     found
 }
 
-fn of_rows(file: DatasetFile) -> Result<Vec<LevelsSpec>, DataError> {
+/// The levels of rows that serve no other purpose, so they must give some to the models' `inputs`. Those are empty if unnamed.
+fn required_levels(
+    path: &str,
+    opened: Result<DatasetFile, CommandError>,
+    inputs: &[String],
+) -> Result<Vec<LevelsSpec>, CommandError> {
+    // Another table often fails on its labels first, which would hide the cause.
+    if opened.is_err()
+        && let Ok(Ok(columns)) = edges::open_public_rows(path, &[]).map(read_columns)
+    {
+        check_table(path, &columns, inputs)?;
+    }
+    let mut columns = read_columns(opened?).map_err(invalid)?;
+    check_table(path, &columns, inputs)?;
+    columns.retain(|name, _| inputs.is_empty() || inputs.iter().any(|input| alike(input, name)));
+    let levels = of_columns(columns);
+    if levels.is_empty() {
+        return Err(invalid(format!(
+            "public_rows: {path} has too few rows to give any column its levels, which needs {CATEGORY_ROWS_MIN} rows with the same \
+             value or more than {CATEGORIES_MAX} different numbers; add rows, or leave the file out"
+        )));
+    }
+    Ok(levels)
+}
+
+/// Refuses rows that lack most `inputs` and mostly have other columns. Unrelated tables may share a name, such as `age`.
+fn check_table(path: &str, columns: &Columns, inputs: &[String]) -> Result<(), CommandError> {
+    let is_missing = |input: &&String| !columns.keys().any(|name| alike(input, name));
+    let missing = Vec::from_iter(inputs.iter().filter(is_missing));
+    let shared = inputs.len() - missing.len();
+    match missing.first() {
+        Some(example) if 2 * shared < inputs.len().min(columns.len()) => Err(invalid(format!(
+            "public_rows: {path} lacks {} of the {} input columns, such as '{example}'; use rows of the table that the models take, \
+             or leave the file out",
+            missing.len(),
+            inputs.len()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn read_columns(file: DatasetFile) -> Result<Columns, DataError> {
     let features = file.summary().columns.clone();
     let step = usize::try_from(file.summary().records).unwrap_or(usize::MAX) / ROWS_MAX + 1;
-    let mut columns: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut columns: Columns = features.iter().map(|name| (name.clone(), Vec::new())).collect();
     for source in file.records_with(&[0; 32])?.step_by(step) {
         let mut source = source?;
         if let Some(View::Numbers(numbers)) = source.views.values().next() {
@@ -243,10 +287,14 @@ fn of_rows(file: DatasetFile) -> Result<Vec<LevelsSpec>, DataError> {
             columns.entry(name.clone()).or_default().push(value.to_owned());
         }
     }
-    Ok(columns
+    Ok(columns)
+}
+
+fn of_columns(columns: Columns) -> Vec<LevelsSpec> {
+    columns
         .into_iter()
         .filter_map(|(name, values)| of_values(name, &values))
-        .collect())
+        .collect()
 }
 
 /// The rounded quartiles of a column with many different numbers, or else its most frequent values.
@@ -304,6 +352,39 @@ mod tests {
     }
 
     #[test]
+    fn too_few_public_rows_and_those_of_another_table_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("rows.csv");
+        let path = path.to_str().unwrap();
+        let levels = |rows: u32, inputs: &str| {
+            let rows = Vec::from_iter((0..rows).map(|at| format!("r{at},no,{at}.5,{at}.25,2020\n")));
+            std::fs::write(path, format!("id,label,age,gain,year\n{}", rows.concat())).unwrap();
+            let inputs = Vec::from_iter(inputs.split(',').map(str::to_owned));
+            required_levels(path, edges::open_public_rows(path, &[]), &inputs)
+        };
+        for (rows, inputs, cause) in [
+            (4, "age,gain,year", "too few rows"),
+            // Only `year` has a level, and it is not an input.
+            (11, "age,gain", "too few rows"),
+            (12, "plan,fee", "lacks 2 of the 2 input columns, such as 'plan'"),
+            (
+                12,
+                "age,plan,fee",
+                "lacks 2 of the 3 input columns, such as 'plan'",
+            ),
+        ] {
+            let message = levels(rows, inputs).unwrap_err().message;
+            assert!(message.contains(cause), "{message}");
+        }
+        assert_eq!(levels(12, "Age").unwrap().len(), 1);
+        assert_eq!(levels(12, "age,gain,year,a,b,c,d").unwrap().len(), 3);
+        for (input, cause) in [("plan", "lacks 1"), ("age", "bad labels")] {
+            let error = required_levels(path, Err(invalid("bad labels")), &[input.to_owned()]).unwrap_err();
+            assert!(error.message.contains(cause), "{}", error.message);
+        }
+    }
+
+    #[test]
     fn public_rows_give_quartiles_and_frequent_values_but_no_identifiers() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("rows.csv");
@@ -316,7 +397,8 @@ mod tests {
             );
         }
         std::fs::write(&path, text).unwrap();
-        let levels = of_rows(edges::open_public_rows(path.to_str().unwrap(), &[]).unwrap()).unwrap();
+        let path = path.to_str().unwrap();
+        let levels = required_levels(path, edges::open_public_rows(path, &[]), &[]).unwrap();
         assert_eq!(
             serde_json::json!(levels),
             serde_json::json!([

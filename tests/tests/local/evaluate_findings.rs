@@ -146,7 +146,7 @@ fn errors_that_depend_on_no_condition_give_no_finding() -> Result<()> {
     let printed = String::from_utf8(evaluate(home.path(), "")?.stdout)?;
     assert!(
         printed.contains("has no significant weakness under")
-            && printed.contains("covers a tenth of the records would probably have been found"),
+            && printed.contains("points on a tenth of the records would probably have been found if"),
         "{printed}"
     );
     Ok(())

@@ -27,6 +27,16 @@ pub(in crate::commands) fn refusals(client: &Client, spec: &ChallengeSpec) -> an
     Ok(found.into_read().mistakes)
 }
 
+/// Fails if a running node refuses the public rows. [`checked`] does not distinguish that from a node that is not running.
+pub(in crate::commands) fn check_public_rows(global: &Global, spec: &ChallengeSpec) -> anyhow::Result<()> {
+    if spec.public_rows.is_some()
+        && let Ok(client) = Client::connect(global)
+    {
+        refusals(&client, spec)?;
+    }
+    Ok(())
+}
+
 /// What a running node makes of a specification, once it has the table models whose levels it reads.
 pub(in crate::commands) fn checked(
     global: &Global,

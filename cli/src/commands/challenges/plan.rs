@@ -12,7 +12,7 @@ use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::specs::challenges::ranking::half_width_text;
 use fieldmark_node_core::specs::challenges::{Draft, PlanOptions};
 
-use super::create::{read, refusals, set_conditions, set_defaults, tell_withdrawn};
+use super::create::{check_public_rows, read, refusals, set_conditions, set_defaults, tell_withdrawn};
 use super::{run_time, sites};
 use crate::args::Global;
 use crate::args::challenges::{Assumptions, ChallengePlan};
@@ -79,12 +79,26 @@ impl Assumptions {
     }
 }
 
+/// Sets the defaults and the conditions of the file at `path`, with the levels of its public rows.
+fn complete(global: &Global, spec: &mut ChallengeSpec, path: &Path, out: &Output) -> anyhow::Result<()> {
+    if let Some(rows) = &mut spec.public_rows
+        && let Ok(absolute) = path.with_file_name(&*rows).canonicalize()
+    {
+        *rows = absolute.to_string_lossy().into_owned();
+    }
+    let found = set_defaults(global, spec, out);
+    if found.is_none() {
+        check_public_rows(global, spec)?;
+    }
+    set_conditions(spec, found, out);
+    Ok(())
+}
+
 /// `challenge plan`
 pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyhow::Result<()> {
     let path = &args.spec.spec;
     let mut file = read(path)?;
-    let found = set_defaults(global, file.spec_mut(), out);
-    set_conditions(file.spec_mut(), found, out);
+    complete(global, file.spec_mut(), path, out)?;
     let spec = file.spec();
     out.observe(&[
         (Fact::SeveralModels, spec.models.len() > 1),

@@ -13,6 +13,7 @@ use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_protocol::task::ExternalModel;
+use fieldmark_results::score_text;
 use serde_json::json;
 
 use crate::args::Global;
@@ -69,6 +70,14 @@ pub(super) fn cost_scope(forecast: &Forecast) -> String {
     text::plural(forecast.windows as usize, "window") + ", charged once, because a request enters only one"
 }
 
+/// A half-width in the unit of a ranking metric. Large and tiny errors have three significant digits, as in a finding.
+fn margin(half_width: f64) -> String {
+    match half_width {
+        0.001..1.0 => format!("± {half_width:.3}"),
+        _ => format!("± {}", score_text(half_width, true)),
+    }
+}
+
 pub(super) fn precision(forecast: &Forecast) -> String {
     let assumed = format!(
         "with {} reports of {} {} each",
@@ -78,7 +87,8 @@ pub(super) fn precision(forecast: &Forecast) -> String {
     );
     let interval = match (forecast.half_width, &forecast.assumptions) {
         (Some(half_width), Some(words)) => format!(
-            "± {half_width:.3} on a slice (95% confidence; {})",
+            "{} on a slice (95% confidence; {})",
+            margin(half_width),
             text::plain(words)
         ),
         (Some(half_width), None) => format!(
@@ -94,7 +104,7 @@ pub(super) fn precision(forecast: &Forecast) -> String {
     };
     let smaller = forecast.smaller.map(|smaller| {
         let interval = match smaller.half_width {
-            Some(half_width) if forecast.assumptions.is_some() => format!("± {half_width:.3}"),
+            Some(half_width) if forecast.assumptions.is_some() => margin(half_width),
             Some(half_width) => format!("± {:.1} points", half_width * 100.0),
             None => "too few records".to_owned(),
         };
@@ -242,6 +252,9 @@ pub(super) fn create(
         .map_err(|mistakes| Failure::usage(format!("cannot create the series: {}", mistakes.join("; "))))?
         .spec;
     let found = create::set_defaults(global, &mut spec, out);
+    if found.is_none() {
+        create::check_public_rows(global, &spec)?;
+    }
     refuse(&Draft(&spec).mistakes())?;
     let mut series = Series { spec, run_time: None };
     if is_plan {
@@ -382,6 +395,14 @@ fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_margin_is_rounded_to_its_magnitude() {
+        assert_eq!(
+            [1159.608, 0.0214, 0.000_12].map(margin),
+            ["± 1160", "± 0.021", "± 0.00012"]
+        );
+    }
 
     #[test]
     fn the_suggested_budget_is_no_larger_than_the_cost() {

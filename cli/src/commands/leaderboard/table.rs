@@ -3,7 +3,8 @@
 //! The default text has what is particular to the result, and fits one screen for three models.
 
 use fieldmark_api::boards::{
-    Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, PairDifference, Without,
+    Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, PairDifference,
+    Weaknesses, Without,
 };
 use fieldmark_pages::ranks;
 
@@ -188,6 +189,11 @@ pub(in crate::commands) fn board_text(
     lead.extend(conclusion.headlines);
     lead.extend((!conclusion.statements.is_empty()).then(|| conclusion.statements.join(" ")));
     lead.extend(board.undecided());
+    let findings_max = if is_verbose {
+        usize::MAX
+    } else {
+        Weaknesses::BRIEF_MAX
+    };
     let sentences_max = if is_verbose || board.models.len() < 3 {
         usize::MAX
     } else {
@@ -197,7 +203,7 @@ pub(in crate::commands) fn board_text(
         let sentences = model
             .weaknesses
             .iter()
-            .flat_map(|it| it.sentences(&model.name, board.in_use.is_some()));
+            .flat_map(|it| it.sentences(&model.name, board.in_use.is_some(), findings_max));
         lead.extend(sentences.take(sentences_max));
     }
     lead.extend(conclusion.coverage);
@@ -466,6 +472,15 @@ mod tests {
                 assert!(verbose.contains(rest) && !brief.contains(rest), "{rest}");
             }
         }
+    }
+
+    #[test]
+    fn verbose_prints_every_finding() {
+        let findings = vec![fieldmark_results::Finding::default(); 5];
+        let of_model = json!({ "findings": findings, "conditions_scored": 9, "windows_pooled": 1 });
+        let found = one_model(json!({}), of_model);
+        let texts = [false, true].map(|it| board_text(&found, &Disclosures::default(), it));
+        assert_eq!(texts.map(|text| text.matches("fails on").count()), [3, 5]);
     }
 
     #[test]

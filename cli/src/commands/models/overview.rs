@@ -18,7 +18,7 @@ use crate::text;
 
 /// Rows of a list that are printed; `--json` has the others.
 const ROWS_MAX: usize = 12;
-/// Results, open challenges and open issues that are printed without `--verbose`.
+/// Results, findings, open challenges and open issues that are printed without `--verbose`.
 const BRIEF_MAX: usize = 3;
 
 /// A table of the first rows; `None` without rows.
@@ -60,12 +60,13 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
     let mut results = Vec::from_iter(&model.results);
     results.sort_by_key(|one| !is_leading(one));
     let name = format!("{}@{}", model.release.row.name, model.release.row.version);
+    let most = if is_verbose { usize::MAX } else { BRIEF_MAX };
     let described = |one: &FieldResult| {
         let board = &one.evidence.leaderboard;
         let findings = one
             .weaknesses
             .as_ref()
-            .map(|it| text::paragraph(&it.summary(&name, &board.metric, board.in_production)));
+            .map(|it| text::paragraph(&it.summary(&name, &board.metric, board.in_production, most)));
         let mut lines = Vec::from_iter(findings.clone().filter(|_| is_leading(one)));
         lines.extend([heading(board), score(one)]);
         if is_verbose {
@@ -74,7 +75,6 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         }
         lines.join("\n")
     };
-    let most = if is_verbose { usize::MAX } else { BRIEF_MAX };
     let mut parts = Vec::from_iter(results.into_iter().take(most).map(described));
     if let more @ 1.. = model.results.len() - parts.len() {
         parts.push(format!(

@@ -7,9 +7,6 @@ use utoipa::ToSchema;
 
 use super::Fixed;
 
-/// Most findings of one model that are put into words. JSON has them all.
-const FINDINGS_DESCRIBED_MAX: usize = 3;
-
 /// What the conditions of a task show about one model.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Weaknesses {
@@ -51,6 +48,9 @@ pub struct WeaknessChanges {
 }
 
 impl Weaknesses {
+    /// Most findings of one model that are put into words by default. JSON has them all.
+    pub const BRIEF_MAX: usize = 3;
+
     /// What to read first if a leaderboard's `metric` would mislead about these named models: recalls, or errors in the target's units.
     #[must_use]
     pub fn headlines<'w>(metric: &str, models: impl IntoIterator<Item = (&'w str, &'w Self)>) -> Vec<String> {
@@ -77,9 +77,15 @@ impl Weaknesses {
 
     /// Everything about a model that is shown alone: its headlines, its sentences, and what was tested.
     #[must_use]
-    pub fn summary(&self, model: &str, metric: &str, in_production: bool) -> Vec<String> {
+    pub fn summary(
+        &self,
+        model: &str,
+        metric: &str,
+        in_production: bool,
+        findings_max: usize,
+    ) -> Vec<String> {
         let mut sentences = Self::headlines(metric, [(model, self)]);
-        sentences.extend(self.sentences(model, in_production));
+        sentences.extend(self.sentences(model, in_production, findings_max));
         sentences.extend(
             self.tested
                 .as_ref()
@@ -90,16 +96,16 @@ impl Weaknesses {
 
     /// The first findings of `model`, or the absence of any, and then the comparison with its parent. There is always a sentence.
     #[must_use]
-    pub fn sentences(&self, model: &str, in_production: bool) -> Vec<String> {
+    pub fn sentences(&self, model: &str, in_production: bool, findings_max: usize) -> Vec<String> {
         let whole = if in_production {
             "labelled traffic"
         } else {
             "records"
         };
-        let described = self.findings.iter().take(FINDINGS_DESCRIBED_MAX);
+        let described = self.findings.iter().take(findings_max);
         let mut sentences =
             Vec::from_iter(described.map(|finding| format!("{model} {}.", finding.describe(whole))));
-        match self.findings.len().saturating_sub(FINDINGS_DESCRIBED_MAX) {
+        match self.findings.len().saturating_sub(findings_max) {
             0 if self.findings.is_empty() => sentences.push(self.absence(model, whole)),
             0 => {}
             1 => sentences.push("The JSON has 1 more finding.".to_owned()),

@@ -1,14 +1,15 @@
 //! The conditions that `evaluate` tests, and where its rows have them: those of a leaderboard, and every input column.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_eval::{ColumnSource, ConditionPlan, Samples, TestedColumn};
 use fieldmark_node_data::{DataKind, DatasetFile, TargetKind, as_written, cell_number, is_gap, plain_name};
 use fieldmark_package::inspect::TableFacts;
 use fieldmark_prediction::conditions::topics::{IMAGE_FEATURES, TEXT_FEATURES};
-use fieldmark_prediction::conditions::{DatasetConditions, inputs_of};
+use fieldmark_prediction::conditions::{DatasetConditions, ValueMatcher, inputs_of};
 use fieldmark_prediction::{DatasetSchema, Decoder, Signature};
-use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, ConditionInputs, Conditions, Topics};
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, ConditionInputs, Conditions, Feature, Topics};
 use fieldmark_results::CommandError;
 
 use crate::packaged::Run;
@@ -24,17 +25,45 @@ pub(crate) struct RecordReader {
     /// How many of the first features.
     pub(crate) width: usize,
     /// The attributes that are a row's cells.
-    pub(crate) attributes: Vec<ColumnLevels>,
+    pub(crate) attributes: Vec<(ColumnLevels, ValueMatcher)>,
 }
 
 impl RecordReader {
-    pub(crate) fn cells<'r>(&self, attributes: &'r BTreeMap<String, String>) -> Vec<&'r str> {
-        let cell = |column: &ColumnLevels| {
+    /// Reads a column from the `feature` at this index, or else from its attribute.
+    fn add(&mut self, levels: ColumnLevels, feature: Option<usize>, models: &[&Signature]) -> TestedColumn {
+        let matcher = ValueMatcher::new(&levels, models);
+        let is_fp32 = matcher.is_fp32;
+        let source = if let Some(at) = feature {
+            self.width = self.width.max(at + 1);
+            ColumnSource::Number(at)
+        } else {
+            self.attributes.push((levels.clone(), matcher));
+            match levels.edges_micro.is_empty() {
+                true => ColumnSource::Category(self.attributes.len() - 1),
+                false => ColumnSource::NumericCell(self.attributes.len() - 1),
+            }
+        };
+        let values = levels.categories.iter().map(|own| number(own)).collect();
+        TestedColumn {
+            levels,
+            values,
+            is_fp32,
+            source,
+        }
+    }
+
+    /// Each cell as a private report matches it. An unlisted category keeps its text, and a missing value is empty.
+    pub(crate) fn cells<'r>(&self, attributes: &'r BTreeMap<String, String>) -> Vec<Cow<'r, str>> {
+        let cell = |(column, matcher): &(ColumnLevels, ValueMatcher)| {
             let parsed = attributes.get(&column.name).map_or("", String::as_str);
-            // A model's category may be spelled like a missing value, as `NA` is.
-            match as_written(attributes, &column.name, parsed) {
-                written if written != parsed && column.categories.iter().any(|own| own == written) => written,
-                _ => parsed,
+            match (
+                matcher.of_attribute(attributes, &column.name, parsed),
+                column.edges_micro.is_empty(),
+            ) {
+                (Feature::Category(listed), _) if !listed.is_empty() => Cow::Owned(listed),
+                (Feature::Number(value), false) => Cow::Owned(value.to_string()),
+                (Feature::Absent, _) | (_, false) => Cow::Borrowed(""),
+                _ => Cow::Borrowed(as_written(attributes, &column.name, parsed)),
             }
         };
         self.attributes.iter().map(cell).collect()
@@ -119,6 +148,7 @@ pub(crate) fn stored_columns(samples: &Samples) -> Vec<TestedColumn> {
         Some(TestedColumn {
             levels,
             values: Vec::new(),
+            is_fp32: false,
             source,
         })
     };
@@ -189,24 +219,15 @@ fn add_columns(
         }
         let levels = ColumnLevels {
             name: name.clone(),
-            ..levels.clone()
+            categories: levels
+                .categories
+                .iter()
+                .map(|own| own.trim().to_owned())
+                .collect(),
+            edges_micro: levels.edges_micro.clone(),
         };
-        let source = if at < schema.columns.len() {
-            reader.width = reader.width.max(at + 1);
-            ColumnSource::Number(at)
-        } else {
-            reader.attributes.push(levels.clone());
-            match levels.edges_micro.is_empty() {
-                true => ColumnSource::Category(reader.attributes.len() - 1),
-                false => ColumnSource::NumericCell(reader.attributes.len() - 1),
-            }
-        };
-        let values = levels.categories.iter().map(|own| number(own)).collect();
-        plan.columns.push(TestedColumn {
-            levels,
-            values,
-            source,
-        });
+        plan.columns
+            .push(reader.add(levels, (at < schema.columns.len()).then_some(at), models));
     }
     reader
 }
@@ -248,9 +269,51 @@ fn check_topics(topics: &Topics, inputs: &ConditionInputs) -> Result<(), Command
 
 #[cfg(test)]
 mod tests {
+    use fieldmark_prediction::conditions::RequestConditions;
     use fieldmark_protocol::manifest::Manifest;
 
     use super::*;
+
+    #[test]
+    fn a_cell_has_the_same_level_locally_and_privately() {
+        for (datatype, categories) in [
+            ("BYTES", &["EU", "NA", "1067"][..]),
+            ("FP32", &["0", "1"]),
+            ("FP32", &[]),
+        ] {
+            let manifest = format!(
+                "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n[[input]]\nname = 'c'\n\
+                 datatype = '{datatype}'\nshape = [-1, 1]\ncolumns = ['c']\n[[output]]\nname = 'logits'\ndatatype = 'FP32'\nshape = [-1, 2]\n"
+            );
+            let mut model = Signature::of(&Manifest::parse(&manifest).unwrap());
+            let levels = ColumnLevels {
+                name: "c".into(),
+                categories: categories.iter().map(ToString::to_string).collect(),
+                edges_micro: Vec::from_iter(categories.is_empty().then_some(700_000)),
+            };
+            model.strings.as_written = true;
+            if datatype == "BYTES" {
+                model.inputs[0]
+                    .categories
+                    .insert("c".into(), levels.categories.clone());
+            }
+            let conditions =
+                Conditions::for_model(ConditionInputs::Other, &[], std::slice::from_ref(&levels));
+            let private = RequestConditions::new(&conditions, Some(&model));
+            let mut reader = RecordReader::default();
+            reader.add(levels, None, &[&model]);
+            for cell in "|NaN|NA|None|EU|eu|01067|1.0|YES|false|0,8|inf|0.6999|0.699999988".split('|') {
+                let logged = [("c".to_owned(), cell.to_owned())];
+                let text = reader.cells(&BTreeMap::from(logged.clone())).concat();
+                let local = conditions.levels(|_| match text.as_str() {
+                    "" => Some(Feature::Absent),
+                    _ if categories.is_empty() => text.parse().ok().map(Feature::Number),
+                    _ => Some(Feature::Category(text.clone())),
+                });
+                assert_eq!(local, private.levels(&[], &logged), "{cell} in {categories:?}");
+            }
+        }
+    }
 
     #[test]
     fn the_columns_of_every_model_are_tested() {
@@ -286,6 +349,6 @@ mod tests {
             ]
         );
         assert_eq!(reader.width, 3);
-        assert_eq!(reader.attributes[0].name, "Region");
+        assert_eq!(reader.attributes[0].0.name, "Region");
     }
 }

@@ -172,7 +172,7 @@ impl<'s> Scoring<'s> {
                 observations: &self.observations,
                 levels: levels.as_deref().unwrap_or_default(),
                 numbers: view.and_then(View::numbers).unwrap_or_default(),
-                cells: &self.conditions.cells(words),
+                cells: &Vec::from_iter(self.conditions.cells(words).iter().map(|cell| &**cell)),
             });
             let correct = self.correct.iter_mut().skip(slice).step_by(slices);
             correct

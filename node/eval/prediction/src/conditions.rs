@@ -14,7 +14,7 @@ use fieldmark_protocol::task::{
 use fieldmark_tensors::{Datatype, PARAMETERS, Tensor, numbers};
 
 use self::image::{ImageInput, Thumbnail};
-use self::values::ValueMatcher;
+pub use self::values::ValueMatcher;
 use crate::{DatasetSchema, Preparation, Record, Signature};
 
 mod image;

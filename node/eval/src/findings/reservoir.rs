@@ -6,13 +6,13 @@ use std::cmp::Reverse;
 
 use fieldmark_fl::cast::to_usize;
 use fieldmark_fl::interval::{CELL_RECORDS_MIN, Micro};
+use fieldmark_fl::splitmix::mixed;
 use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, LevelSet};
 use fieldmark_protocol::text::is_obeyed;
 use rustc_hash::FxHashMap;
 
 use super::tally::Origin;
 use super::{ColumnSource, ConditionPlan, TestedColumn};
-use crate::persons::mixed;
 use crate::{Label, Row, RowPrediction};
 
 /// Most rows of the sample, and most cells, which take 8 bytes each.
@@ -76,7 +76,7 @@ impl RowSet {
 pub(super) struct Partition {
     pub(super) family: ConditionFamily,
     pub(super) levels: Vec<RowSet>,
-    /// For the data's own ranges, the value of each that has only one.
+    /// The value of each range that has only one.
     sole_values: Vec<Option<f64>>,
 }
 
@@ -102,14 +102,15 @@ impl Partition {
 
     /// The name of the levels from `first` to `last`.
     pub(super) fn name(&self, first: usize, last: usize) -> Option<String> {
-        match self
-            .sole_values
-            .get(first)
-            .copied()
-            .flatten()
-            .zip(self.family.column())
-        {
-            Some((value, column)) if first == last => Some(format!("rows with '{column}' = {value}")),
+        let levels = self
+            .levels
+            .iter()
+            .zip(&self.sole_values)
+            .take(last + 1)
+            .skip(first);
+        let mut occupied = levels.filter(|(rows, _)| rows.count() > 0.0);
+        match (occupied.next(), occupied.next(), self.family.column()) {
+            (Some((_, Some(value))), None, Some(column)) => Some(format!("rows with '{column}' = {value}")),
             _ => self.family.run_name(first, last),
         }
     }
@@ -172,7 +173,7 @@ impl Reservoir {
         let codes = |column: &TestedColumn| {
             let mut codes = FxHashMap::default();
             for category in &column.levels.categories {
-                code(&mut codes, category.trim());
+                code(&mut codes, category);
             }
             codes
         };
@@ -324,24 +325,31 @@ fn by_string(stated: &ColumnLevels, codes: &FxHashMap<String, usize>, values: &[
 /// The model's levels, and the data's deciles unless its categories cover the values.
 fn by_number(column: &TestedColumn, values: &[f64]) -> Vec<Partition> {
     let stated = &column.levels;
-    let ranges = |edges_micro: Vec<i64>| {
-        let edges = Vec::from_iter(edges_micro.iter().map(|edge| Micro(*edge).to_f64()));
-        let level = |value: &f64| match value.is_nan() {
-            true => [edges.len() + 1],
-            false => [edges.iter().filter(|edge| *edge <= value).count()],
+    let ranges = |edges_micro: Vec<i64>, is_fp32: bool| {
+        let edges = Vec::from_iter(
+            edges_micro
+                .iter()
+                .map(|edge| narrowed(Micro(*edge).to_f64(), is_fp32)),
+        );
+        let level = |value: &f64| match narrowed(*value, is_fp32) {
+            value if value.is_nan() => [edges.len() + 1],
+            value => [edges.iter().filter(|edge| **edge <= value).count()],
         };
         let levels = ColumnLevels {
             name: stated.name.clone(),
             categories: Vec::new(),
             edges_micro,
         };
-        Partition::new(ConditionFamily::Column(levels), values.iter().map(level))
+        let mut own = Partition::new(ConditionFamily::Column(levels), values.iter().map(level));
+        own.sole_values = own.levels.iter().map(|rows| sole_value(rows, values)).collect();
+        own
     };
     let mut partitions = Vec::new();
     if !stated.categories.is_empty() {
         let other = stated.categories.len();
         let levels = values.iter().map(|value| {
-            let listed = column.values.iter().position(|own| *own == Some(*value));
+            let is_same = |own: f64| narrowed(own, column.is_fp32) == narrowed(*value, column.is_fp32);
+            let listed = column.values.iter().rposition(|own| own.is_some_and(is_same));
             [listed.unwrap_or(other + usize::from(value.is_nan()))]
         });
         let categories = Partition::new(ConditionFamily::Column(stated.clone()), levels);
@@ -351,15 +359,19 @@ fn by_number(column: &TestedColumn, values: &[f64]) -> Vec<Partition> {
         }
         partitions.extend((others < values.len() as f64).then_some(categories));
     } else if !stated.edges_micro.is_empty() {
-        partitions.push(ranges(stated.edges_micro.clone()));
+        partitions.push(ranges(stated.edges_micro.clone(), column.is_fp32));
     }
     let edges = deciles(values);
     if partitions.is_empty() || edges.iter().any(|edge| !stated.edges_micro.contains(edge)) {
-        let mut own = ranges(edges);
-        own.sole_values = own.levels.iter().map(|rows| sole_value(rows, values)).collect();
-        partitions.push(own);
+        partitions.push(ranges(edges, false));
     }
     partitions
+}
+
+/// A number as a model gets it.
+#[expect(clippy::cast_possible_truncation, reason = "rounding is meant")]
+fn narrowed(value: f64, is_fp32: bool) -> f64 {
+    if is_fp32 { f64::from(value as f32) } else { value }
 }
 
 /// The value that all these rows have, if six decimals state it.

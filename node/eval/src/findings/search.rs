@@ -76,6 +76,7 @@ pub(super) struct Weakness {
 /// Neighbouring levels of a partition.
 struct Run<'p> {
     partition: &'p Partition,
+    tallies: &'p [Tally],
     first: usize,
     last: usize,
     prominence: f64,
@@ -203,6 +204,7 @@ impl<'s> Search<'s> {
                     {
                         runs.push(Run {
                             partition,
+                            tallies: tallies.get(first..=last).unwrap_or_default(),
                             first,
                             last,
                             prominence,
@@ -219,7 +221,8 @@ impl<'s> Search<'s> {
             let touches =
                 |[low, high]: [i64; 2]| taken.iter().any(|[start, end]| low <= *end && *start <= high);
             let is_single = run.first == run.last;
-            if run.bounds().is_some_and(touches) || !is_single && tests.next().is_none() {
+            let is_too_weak = || self.population.deviations_max(run.tallies) < self.run_threshold;
+            if run.bounds().is_some_and(touches) || !is_single && (tests.next().is_none() || is_too_weak()) {
                 continue;
             }
             let Some(segment) = Segment::new(run.partition, run.first, run.last) else {

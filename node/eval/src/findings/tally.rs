@@ -247,6 +247,20 @@ impl Population {
         normal(t, freedom(units, effect / self.dispersion))
     }
 
+    /// A bound on [`Self::deviations`] for the union of disjoint subsets, which needs no pass over their rows.
+    pub(super) fn deviations_max(&self, parts: &[Tally]) -> f64 {
+        let mut own = Sum::default();
+        parts.iter().for_each(|part| own.add(part.sum));
+        let rows: usize = parts.iter().map(|part| part.rows.count).sum();
+        let side = |rows: usize, sum: Sum| counts(rows as f64 / self.dispersion, sum.mean().clamp(0.0, 1.0));
+        let rest = side(
+            self.all.rows.count.saturating_sub(rows),
+            self.all.sum.without(own),
+        );
+        // The margin is for weights, which shrink the two sides unequally.
+        exact_deviations(side(rows, own), rest) + 1.0
+    }
+
     /// What [`Self::deviations`] is expected to be if this share of the persons had this mean loss.
     pub(super) fn expected_deviations(&self, share: f64, mean: f64) -> f64 {
         let (size, rest_mean) = (self.size(&self.all), self.all.sum.mean());

@@ -63,6 +63,7 @@ fn analyse(score: &str, columns: usize, cases: &[Case]) -> ModelFindings {
         plan.columns.push(TestedColumn {
             levels,
             values: Vec::new(),
+            is_fp32: true,
             source,
         });
     }
@@ -130,6 +131,20 @@ fn neighbouring_ranges_and_a_copied_column_are_told_once() {
     rows.iter_mut()
         .for_each(|case| case.numbers[1] = -case.numbers[0]);
     assert_eq!(findings(&rows).len(), 1);
+}
+
+#[test]
+fn a_range_of_the_model_has_its_precision_and_is_named_by_its_only_value() {
+    for (high, expected) in [
+        (1.0, "rows with 'a' = 1"),
+        (0.5 - 1e-9, "rows with 'a' 0.5 or more"),
+    ] {
+        let mut rows = planted(0, 2_000, 0.4, |case| case.numbers[0] >= 0.5);
+        for case in &mut rows {
+            case.numbers[0] = high * case.numbers[0].round();
+        }
+        assert_eq!(conditions(&findings(&rows)), [expected]);
+    }
 }
 
 #[test]
@@ -228,10 +243,11 @@ fn edges_are_round_and_set_frequent_values_apart() {
 fn the_detectable_drop_is_found() {
     let rows = |seed, drop| planted(seed, 2_000, drop, |case| case.numbers[1] > 0.9);
     let drop = analyse("accuracy", 3, &rows(0, 0.0)).detectable_drop.unwrap();
-    let found = (1..=60)
-        .filter(|seed| !findings(&rows(*seed, drop)).is_empty())
+    let is_planted = |finding: &Finding| finding.family == "column b";
+    let found = (1..=200)
+        .filter(|seed| findings(&rows(*seed, drop)).iter().any(is_planted))
         .count();
-    assert!(found >= 45, "{drop} was found {found} times");
+    assert!(found >= 150, "{drop} was found in {found} of 200 tables");
 }
 
 /// At most 5% of simulated tables have a finding.

@@ -2,7 +2,6 @@
 
 use super::{
     CONDITIONS_BYTES_MAX, ColumnLevels, ConditionFamily, Conditions, FAMILIES_MAX, LossEncoding, Measure,
-    RELEASED_LEVELS_MAX,
 };
 use crate::task::{ColumnKind, ContractColumn};
 
@@ -24,9 +23,7 @@ pub(super) const LANGUAGES: [(&str, &str); 11] = [
 const CLASS_LEVELS_MAX: usize = 16;
 /// Classes whose names are longer than this in all get no family, because the task must list them.
 const CLASS_NAMES_BYTES_MAX: usize = 4096;
-/// Most columns whose ranges get a family. Each family costs as much of the privacy budget as any other.
-const RANGED_COLUMNS_MAX: usize = 2;
-/// Most edges of such a column.
+/// Most edges that are taken from a contract's column.
 const COLUMN_EDGES_MAX: usize = 4;
 
 /// What models take as input.
@@ -121,14 +118,15 @@ impl Conditions {
         true
     }
 
-    /// The default families of version 11, at most four, for models with these inputs and classes.
+    /// The families of version 11 for texts, images or audio, and for up to 32 classes. Only [`Self::for_model`] tests columns.
     #[must_use]
     pub fn for_inputs(inputs: ConditionInputs, classes: &[String]) -> Self {
         let range = |measure, edges: &[i64]| ConditionFamily::Range {
             measure,
             edges_micro: edges.to_vec(),
         };
-        let mut families = Vec::from_iter(true_class(classes));
+        let each = Some(grouped(classes, classes.len())).filter(|family| family.check().is_ok());
+        let mut families = Vec::from_iter(each);
         families.extend(match inputs {
             ConditionInputs::Text => vec![
                 range(Measure::TextLength, &[50_000_000, 200_000_000, 800_000_000]),
@@ -143,8 +141,7 @@ impl Conditions {
                 range(Measure::Duration, &[3_000_000, 15_000_000]),
                 range(Measure::Loudness, &[-35_000_000, -15_000_000]),
             ],
-            ConditionInputs::Table(columns) => table(&columns),
-            ConditionInputs::Other => Vec::new(),
+            ConditionInputs::Table(_) | ConditionInputs::Other => Vec::new(),
         });
         Self {
             families,
@@ -158,35 +155,6 @@ fn grouped(classes: &[String], levels: usize) -> ConditionFamily {
     let mut rest = classes.iter().cloned();
     let groups = (0..levels).map(|level| rest.by_ref().take((classes.len() + level) / levels).collect());
     ConditionFamily::TrueClass(groups.collect())
-}
-
-/// Many classes are grouped with their neighbours in the list.
-fn true_class(classes: &[String]) -> Option<ConditionFamily> {
-    let bytes: usize = classes.iter().map(String::len).sum();
-    let groups = classes.chunks(classes.len().div_ceil(CLASS_LEVELS_MAX).max(1));
-    let family = ConditionFamily::TrueClass(groups.map(<[String]>::to_vec).collect());
-    (bytes <= CLASS_NAMES_BYTES_MAX && family.check().is_ok()).then_some(family)
-}
-
-/// Missing values of the first columns, and the ranges of the first ones that state edges, or else bounds.
-fn table(columns: &[ContractColumn]) -> Vec<ConditionFamily> {
-    let names = columns
-        .iter()
-        .map(|column| column.name.clone())
-        // One name that a task cannot hold must not cost the other columns their levels.
-        .filter(|name| ConditionFamily::Missing(vec![name.clone()]).check().is_ok())
-        .take(RELEASED_LEVELS_MAX - 1);
-    let (stated, bounded): (Vec<&ContractColumn>, Vec<&ContractColumn>) =
-        columns.iter().partition(|column| !column.edges_micro.is_empty());
-    let ranges = (stated.into_iter().chain(bounded))
-        .map(|column| ConditionFamily::of_column(&column.name, edges(column)));
-    let families = [ConditionFamily::Missing(names.collect())]
-        .into_iter()
-        .chain(ranges);
-    families
-        .filter(|family| family.check().is_ok())
-        .take(1 + RANGED_COLUMNS_MAX)
-        .collect()
 }
 
 /// Evenly spaced ones of its stated edges, or else the quarters between its bounds.

@@ -105,27 +105,32 @@ fn a_feature_falls_into_the_level_that_names_it() {
 }
 
 #[test]
-fn a_wide_table_with_many_classes_gets_four_families() {
+fn a_contract_gives_a_few_of_its_edges_or_whole_quarters() {
     let column = |at: i64| ContractColumn {
         name: format!("c{at}"),
         kind: ColumnKind::Integer,
         min_micro: (at > 0).then_some(0),
         max_micro: Some(10_000_000),
-        edges_micro: (1..10)
-            .filter(|_| at == 50)
-            .map(|edge| edge * 1_000_000)
-            .collect(),
+        edges_micro: (1..10).filter(|_| at == 2).map(|edge| edge * 1_000_000).collect(),
         ..ContractColumn::default()
     };
     let classes = Vec::from_iter((0..77).map(|class| format!("k{class}")));
-    let conditions = Conditions::for_inputs(ConditionInputs::Table((0..100).map(column).collect()), &classes);
+    let conditions = Conditions::for_model(
+        ConditionInputs::Table((0..3).map(column).collect()),
+        &classes,
+        &[],
+    );
     conditions.check().unwrap();
     let levels = Vec::from_iter(conditions.families.iter().map(ConditionFamily::level_count));
-    assert_eq!(levels, [16, 32, 5, 4]);
+    assert_eq!(levels, [77, 5, 6, 2]);
     let name = |family, level| conditions.level_name(family, level).unwrap();
-    assert_eq!(name(0, 0), "true class 'k0', 'k4' or the 3 between them");
-    assert_eq!(name(2, 4), "rows with 'c50' 8 or more");
-    assert_eq!(name(3, 1), "rows with 'c1' 3 to under 5");
+    let groups = ConditionFamily::TrueClass(classes.chunks(5).map(<[String]>::to_vec).collect());
+    assert_eq!(
+        groups.level_names()[0],
+        "true class 'k0', 'k4' or the 3 between them"
+    );
+    assert_eq!(name(2, 4), "rows with 'c2' 8 or more");
+    assert_eq!(name(1, 1), "rows with 'c1' 3 to under 5");
 }
 
 #[test]
@@ -136,7 +141,7 @@ fn a_column_whose_name_a_task_cannot_hold_is_left_out_alone() {
     };
     let inputs = ConditionInputs::Table(vec![column("net\nincome"), column("age")]);
     assert_eq!(
-        Conditions::for_inputs(inputs, &[]).families,
+        Conditions::for_model(inputs, &[], &[]).families,
         [ConditionFamily::Missing(strings(&["age"]))]
     );
 }

@@ -27,6 +27,17 @@ fn levels_need_the_confirmation_of_a_restricted_models_author_or_public_rows() -
     let rows = ["fraud,400,web", "legit,4,web", "legit,6,shop", "legit,8,shop"];
     write(&network, "rows.csv", "label,amount,channel", rows)?;
     says("--name public --public-rows rows.csv", &tested)?;
+    write(&network, "other.csv", "label,age,plan", rows)?;
+    let other = create("--name other --public-rows other.csv");
+    let keys = "models = ['pay']\nconditions = true\npublic_rows = 'other.csv'\nrecords_max = 1000\nwindow_seconds = 600";
+    network.draft("other", keys)?;
+    for command in [
+        other.replace("create", "plan"),
+        other,
+        "challenge plan other.toml".to_owned(),
+    ] {
+        refused(&network, OPERATOR, &command, &["lacks 2 of the 2 input columns"])?;
+    }
     network.ask(OPERATOR, "data add rows.csv --name own")?;
     refused(
         &network,

@@ -29,6 +29,15 @@ const CASES: [(&str, u32); 6] = [
     ("adult", 2),
     ("adult-under-30", 2),
 ];
+/// The same for the tables that no threshold was chosen on.
+const HELD_OUT: [(&str, u32); 4] = [
+    ("heart", 2),
+    ("heart-cleveland", 2),
+    ("bank", 2),
+    ("bank-weighted", 2),
+];
+/// The largest fraction of windows with shuffled losses that may have a finding.
+const SPURIOUS_MAX: f64 = 0.06;
 const RUNS: u32 = 300;
 const COMPANIES: usize = 3;
 const COMPANY_ROWS: usize = 1_000;
@@ -182,9 +191,21 @@ fn excesses(conditions: &Conditions, rows: &[Row]) -> BTreeMap<Level, f64> {
     excesses
 }
 
-/// Prints the figures of one case, and returns whether they meet the goals.
+/// Means over the windows of one case.
+struct Figures {
+    /// A real finding comes first.
+    real: f64,
+    /// The first finding's excess loss, as a fraction of the best level's.
+    held: f64,
+    /// Shuffled losses have a finding.
+    spurious: f64,
+    /// The stated drop is found.
+    detected: f64,
+}
+
+/// Measures and prints the figures of one case.
 #[allow(clippy::print_stderr, reason = "the docs quote these figures")]
-fn study(name: &str, task: &Task, rows: &[Row]) -> Result<bool> {
+fn study(name: &str, task: &Task, rows: &[Row]) -> Result<Figures> {
     let (conditions, mut simulation) = (&task.statistics.extra.conditions, Simulation::new(task)?);
     let excesses = excesses(conditions, rows);
     let best = excesses.values().copied().fold(0.0, f64::max);
@@ -233,12 +254,30 @@ fn study(name: &str, task: &Task, rows: &[Row]) -> Result<bool> {
         "{name}: real {real:.3}, excess {held:.3}, with a direction {directed:.3}, shuffled {spurious:.3}, \
          a drop of {drop:.2} stated in {stated:.3} and found in {detected:.3}; first: {firsts:?}"
     );
-    Ok(real >= 0.9 && held >= 0.75 && spurious <= 0.06 && detected >= 0.75)
+    Ok(Figures {
+        real,
+        held,
+        spurious,
+        detected,
+    })
 }
 
 #[test]
 #[ignore = "slow: trains six models, and simulates 5,400 windows of 3,000 records"]
 fn six_ordinary_models_have_a_real_finding_first() -> Result<()> {
+    check("six", &CASES, |own| {
+        own.real >= 0.9 && own.held >= 0.75 && own.spurious <= SPURIOUS_MAX && own.detected >= 0.75
+    })
+}
+
+#[test]
+#[ignore = "slow: trains four models, and simulates 3,600 windows of 3,000 records"]
+fn held_out_tables_rarely_have_a_false_finding() -> Result<()> {
+    check("held-out", &HELD_OUT, |own| own.spurious <= SPURIOUS_MAX)
+}
+
+/// Studies the models that the script writes for this group.
+fn check(group: &str, cases: &[(&str, u32)], meets_goals: fn(&Figures) -> bool) -> Result<()> {
     if !Path::new(DATA).exists() {
         skip("../shared/data not found");
         return Ok(());
@@ -252,14 +291,14 @@ fn six_ordinary_models_have_a_real_finding_first() -> Result<()> {
     )?;
     let mut python = python3(network.people.named(OPERATOR)?.programs())?;
     let output = python
-        .args([SCRIPT, DATA])
+        .args([SCRIPT, DATA, group])
         .current_dir(network.path(""))
         .output()?;
     ensure!(output.status.success(), "{output:?}");
 
     let committee = network.identities()?.0.join(",");
     let mut missed = Vec::new();
-    for (name, epsilon) in CASES {
+    for (name, epsilon) in cases {
         network.ask(OPERATOR, &format!("publish {name}.joblib --license mit"))?;
         network.ask(
             OPERATOR,
@@ -273,7 +312,11 @@ fn six_ordinary_models_have_a_real_finding_first() -> Result<()> {
             .iter()
             .map(|row| Row::read(row, &task.statistics.extra))
             .collect();
-        if !study(name, &task, &rows.context("a row has no label or prediction")?)? {
+        if !meets_goals(&study(
+            name,
+            &task,
+            &rows.context("a row has no label or prediction")?,
+        )?) {
             missed.push(name);
         }
     }

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::relay::{Sums, joined};
 use super::{ACME, EXAMPLE, FIXTURES, TICKETS, at, evaluated, join, refused, row, write_tickets};
+use crate::server::{Faulty, says};
 
 /// With the value 1, SmolLM2 replaces the tiny models.
 const REAL_MODELS: &str = "FIELDMARK_REAL_MODELS";
@@ -124,6 +125,33 @@ fn use_one_cpu() -> Result<()> {
     let mut cpus = CpuSet::new();
     cpus.set(sched_getcpu());
     Ok(sched_setaffinity(None, &cpus)?)
+}
+
+#[test]
+#[ignore = "slow: waits for nodes"]
+fn private_reports_show_where_a_prompted_model_fails() -> Result<()> {
+    let (network, server) = (Consortium::start()?, Faulty::start(|_, _| says("billing")));
+    let task = "metric = 'accuracy'\nanswer = 'label'\nlabels = ['billing', 'delivery']\nprompt = 'Which team? {{ text }}'\n";
+    fs::write(network.path("task.toml"), task)?;
+    let keys = "models = ['external:smol']\ntask = 'task.toml'\nconditions = true\nrecords_max = 400\nwindow_seconds = 600\n\
+        [[pin]]\nmodel = 'external:smol'";
+    network.create("tickets", keys)?;
+    let long = "The parcel has not arrived. ".repeat(10);
+    let pair = |id| format!("a{id},{id} Wrong invoice.,billing\nb{id},{id} {long},delivery\n");
+    let rows = String::from_iter((0..200).map(pair));
+    fs::write(network.path("rows.csv"), format!("id,text,label\n{rows}"))?;
+    let line = format!(
+        "challenge join tickets --trust-models --dataset rows.csv --endpoint {}",
+        server.url()
+    );
+    for company in COMPANIES {
+        network.run(company, &line)?.success()?;
+    }
+    let findings = at(&network.board("tickets")?, "/models/0/findings")?.to_string();
+    for condition in ["texts of 200 to under 800 characters", "true class 'delivery'"] {
+        ensure!(findings.contains(condition), "{findings}");
+    }
+    Ok(())
 }
 
 #[test]

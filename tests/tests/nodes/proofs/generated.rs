@@ -15,8 +15,9 @@ use fieldmark_protocol::proof::{Entry, Proof};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::{
-    ConditionInputs, Conditions, ExternalModel, Extra, Pairing, PersonRows, PromptTask, Ranking,
-    SCORER_VERSION, ScoreKind, Statistic, Step, SuppliedScore, TargetRange, Task, Training,
+    ColumnLevels, ConditionInputs, Conditions, ExternalModel, Extra, LossEncoding, Pairing, PersonRows,
+    PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic, Step, SuppliedScore, TargetRange, Task,
+    Training,
 };
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, Record, RecordId, SecretKey};
@@ -113,6 +114,31 @@ fn file_of(proof: &Proof) -> Result<NamedTempFile> {
     Ok(file)
 }
 
+/// Sets conditions of version 12: the ranges of one column, and the categories of another.
+fn test_columns(task: &mut Task, loss: LossEncoding) {
+    let mut classes = vec!["no".to_owned(), "yes".to_owned()];
+    let columns = [
+        ColumnLevels {
+            name: "age".to_owned(),
+            categories: Vec::new(),
+            edges_micro: vec![-1_000_000, 40_000_000],
+        },
+        ColumnLevels {
+            name: "member".to_owned(),
+            categories: classes.clone(),
+            edges_micro: Vec::new(),
+        },
+    ];
+    if matches!(loss, LossEncoding::Residual { .. }) {
+        classes.clear();
+        score_by(task, ScoreKind::Closeness);
+    }
+    let extra = &mut task.statistics.extra;
+    extra.conditions = Conditions::for_model(ConditionInputs::Other, &classes, &columns);
+    extra.conditions.loss = loss;
+    assert_eq!(extra.least_version(), 12);
+}
+
 /// Sets a score kind, with what it requires.
 fn score_by(task: &mut Task, kind: ScoreKind) {
     let extra = &mut task.statistics.extra;
@@ -173,6 +199,14 @@ fn both_verifiers_compute_the_same_scores_for_every_layout() -> Result<()> {
     for inputs in [ConditionInputs::Text, ConditionInputs::Image] {
         let conditions = Conditions::for_inputs(inputs, &["no".to_owned(), "yes".to_owned()]);
         cases.push(released(|task| task.statistics.extra.conditions = conditions)?);
+    }
+    let residual = LossEncoding::Residual { scale_micro: 160_000 };
+    for loss in [
+        LossEncoding::Plain,
+        LossEncoding::Binary { positive: 1 },
+        residual,
+    ] {
+        cases.push(released(|task| test_columns(task, loss))?);
     }
     for kind in ScoreKind::ALL {
         cases.push(released(|task| {

@@ -146,8 +146,9 @@ pub(super) fn few_shared(
         };
         if is_apart && !is_own && (other.is_same() || warnings.len() < NAMED_MAX) {
             warnings.push(format!(
-                "at least {} of its rows equal rows of source '{}'. If they are about the same persons, their privacy loss is the \
-                 sum of both budgets; add both datasets to one population with a person column",
+                "at least {} of its rows equal rows of source '{}' (for tables, in the numeric columns, where a few can match by \
+                 chance). If they are about the same persons, their privacy loss is the sum of both budgets; add both datasets to \
+                 one population with a person column",
                 other.shared.max(1), other.source
             ));
         }

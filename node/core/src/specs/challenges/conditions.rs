@@ -226,10 +226,19 @@ pub fn name_conditions(conditions: &Conditions) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// A sentence on the families, and one on the columns that have none; `None` without conditions.
+/// A sentence on the families, one on grouped classes, and one on the columns that have no family; `None` without conditions.
 #[must_use]
 pub fn describe_tested(conditions: &Conditions) -> Option<String> {
     let mut text = format!("Scores are also measured by {}.", name_conditions(conditions)?);
+    if let Some(ConditionFamily::TrueClass(groups)) = conditions.families.first()
+        && let Some(largest @ 2..) = groups.iter().map(Vec::len).max()
+    {
+        let classes: usize = groups.iter().map(Vec::len).sum();
+        text += &format!(
+            " A report has no room for each of the {classes} classes, so they are tested in {} groups of up to {largest}.",
+            groups.len()
+        );
+    }
     let mut untested = conditions.untested.clone();
     let unnamed = (conditions.untested_count as usize).saturating_sub(untested.len());
     untested.extend((unnamed > 0).then(|| format!("{unnamed} more")));

@@ -6,7 +6,7 @@ use fieldmark_api::boards::score_label;
 use fieldmark_api::challenges::{Included, OwnScore, OwnScores, ScoreScope};
 use fieldmark_eval::{conditions_tested, named_score};
 use fieldmark_fl::board::{ModelScores, is_lower_better};
-use fieldmark_fl::findings::{self, ConditionScore, FALSE_FINDING_RATE};
+use fieldmark_fl::findings::{self, ConditionScore, FALSE_FINDING_RATE, Gap};
 use fieldmark_fl::interval::{Release, Score};
 use fieldmark_fl::normal::{Z95, upper_quantile};
 use fieldmark_fl::schema::{Measurement, Schema};
@@ -44,7 +44,7 @@ pub(crate) fn scores(
     }
     let sides = Sides {
         statistics: &task.statistics,
-        own: Release::with_noise(&schema, &own, negligible_variance(&own)).ok()?,
+        own: Release::with_noise(&schema, &own, 0).ok()?,
         all: noisy_sum(task, &inputs.batch)?,
         others: release(task, &schema, &groups).ok()?,
     };
@@ -64,12 +64,6 @@ pub(crate) fn scores(
         scores,
         warnings,
     })
-}
-
-/// Readers solve for the interval of the noise. Without any it is a double root, which rounding can lose, and the score with it.
-fn negligible_variance(sums: &[i128]) -> u128 {
-    let largest = sums.iter().map(|sum| sum.unsigned_abs()).max().unwrap_or(0);
-    (largest >> 21).saturating_pow(2).max(1)
 }
 
 struct Sides<'t> {
@@ -147,18 +141,20 @@ impl Sides<'_> {
                 others: elsewhere.and_then(value),
                 is_finding,
                 is_worse: false,
-                is_shared_weakness: is_finding && is_weak(here) && is_weak(elsewhere),
+                is_shared_weakness: is_finding
+                    && [here, elsewhere]
+                        .into_iter()
+                        .all(|side| is_weak(side.and_then(|score| score.gap), own.tested)),
             });
         }
         Some(rows)
     }
 }
 
-/// Whether one side alone confirms a finding, which has passed the correction for the search.
-fn is_weak(score: Option<&ConditionScore>) -> bool {
-    score
-        .and_then(|score| score.gap)
-        .is_some_and(|gap| gap.value.to_f64() < -Z95 * gap.deviation.to_f64())
+/// Whether one side alone confirms a finding. Its records helped to select that finding, so the correction covers all conditions.
+fn is_weak(gap: Option<Gap>, conditions: u32) -> bool {
+    let threshold = upper_quantile(FALSE_FINDING_RATE / f64::from(conditions.max(1)));
+    gap.is_some_and(|gap| gap.value.to_f64() < -threshold * gap.deviation.to_f64())
 }
 
 fn estimate(score: Score) -> Option<MetricValue> {
@@ -185,7 +181,21 @@ fn mark_worse(rows: &mut [OwnScore]) {
 
 #[cfg(test)]
 mod tests {
+    use fieldmark_fl::interval::Micro;
+
     use super::*;
+
+    #[test]
+    fn a_shared_weakness_is_corrected_for_the_number_of_conditions() {
+        let gap = |value| {
+            Some(Gap {
+                value: Micro(value),
+                deviation: Micro(10_000),
+            })
+        };
+        assert!(is_weak(gap(-25_000), 1) && is_weak(gap(-40_000), 50));
+        assert!(!is_weak(gap(-25_000), 50) && !is_weak(gap(40_000), 1));
+    }
 
     #[test]
     fn worse_follows_the_direction_of_the_metric_and_the_number_of_conditions() {

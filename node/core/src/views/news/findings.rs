@@ -13,7 +13,7 @@ pub(super) fn lead(news: &mut News, release: &ReleaseView, weaknesses: &Weakness
     let name = release.label();
     let metric = board.inputs.task.task.statistics.extra.metric();
     let has_headline = !Weaknesses::headlines(metric, [(name.as_str(), weaknesses)]).is_empty();
-    let mut sentences = weaknesses.summary(&name, metric, in_production);
+    let mut sentences = weaknesses.summary(&name, metric, in_production, Weaknesses::BRIEF_MAX);
     if (has_headline || !weaknesses.findings.is_empty()) && !sentences.is_empty() {
         let first = sentences.remove(0);
         let title = format!("{}{}", first.trim_end_matches('.'), board.warning_mark());

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use fieldmark_node_data::is_gap;
+
 use super::cell::{Cell, comparable};
 use super::columns::{Column, names_of};
 use super::names::{Role, is_bare_prediction, plain};
@@ -53,7 +55,13 @@ pub(super) fn find<'t>(table: &'t Table, options: &Options) -> Result<Option<Pre
             columns = target.predictions(table, options)?;
         }
         if !columns.is_empty() {
-            target.check_no_model_is_left(table, &columns)?;
+            // Where some columns were recognised as inputs, other numbers are inputs too.
+            let is_input = |c: &'t Column| !columns.contains(&c) && target.is_predicted_by(table, c);
+            if let Err(problem) = target.check_no_model_is_left(table, &columns)
+                && (is_regression || !table.all(Role::Other).any(is_input))
+            {
+                return Err(problem);
+            }
             found = Some(Predicted {
                 target,
                 columns,
@@ -326,7 +334,12 @@ impl<'t> Target<'t> {
                 && scores.iter().all(|c| is_binary(c))
                 && is_binary(self.column) =>
             {
-                return Ok(scores);
+                let is_named = |c: &Column| c.role == Role::Prediction && c.cells.scores > c.cells.texts;
+                let models = table
+                    .columns
+                    .iter()
+                    .filter(|c| c.cells.is_binary() && (c.may_be_scores() || is_named(c)));
+                return Ok(self.without_inputs(table, models.collect()));
             }
             [] => has_doubts,
         };
@@ -351,7 +364,8 @@ impl<'t> Target<'t> {
     }
 
     /// Inputs such as `Yes` and `No` can have the label's values. Beside further inputs and a column that is named as a prediction,
-    /// several such columns are inputs if all are over ten points less accurate than both that column and the majority class.
+    /// several such columns are inputs if all are less accurate than both that column and the majority class, most by over ten points.
+    #[expect(clippy::cast_precision_loss, reason = "counts of rows")]
     fn without_inputs(&self, table: &Table, candidates: Vec<&'t Column>) -> Vec<&'t Column> {
         const INPUTS_MIN: usize = 3;
         let (named, unnamed): (Vec<&Column>, Vec<&Column>) = candidates
@@ -364,20 +378,21 @@ impl<'t> Target<'t> {
         {
             return candidates;
         }
-        let correct = |column: &&Column| {
-            let rows = table.rows.iter();
-            rows.filter(|row| column.cell(row).eq_ignore_ascii_case(self.column.cell(row)))
-                .count()
+        let labelled = || table.rows.iter().filter(|row| !is_gap(self.column.cell(row)));
+        let accuracy = |column: &&Column| {
+            let rows = labelled().filter(|row| !is_gap(column.cell(row)));
+            let correct = rows
+                .clone()
+                .filter(|row| self.is_correct(column.cell(row), self.column.cell(row)));
+            correct.count() as f64 / rows.count() as f64
         };
         let mut classes: BTreeMap<&str, usize> = BTreeMap::new();
-        for row in &table.rows {
-            *classes.entry(self.column.cell(row)).or_default() += 1;
-        }
-        let majority = classes.into_values().max().unwrap_or(0);
-        let least = named.iter().map(correct).fold(majority, usize::min);
-        let is_input =
-            |column: &&Column| (1..least.saturating_sub(table.rows.len() / 10)).contains(&correct(column));
-        if unnamed.iter().all(is_input) {
+        labelled().for_each(|row| *classes.entry(self.column.cell(row)).or_default() += 1);
+        let majority = classes.into_values().max().unwrap_or(0) as f64 / labelled().count() as f64;
+        let least = named.iter().map(accuracy).fold(majority, f64::min);
+        let gaps = Vec::from_iter(unnamed.iter().map(|column| least - accuracy(column)));
+        let large = gaps.iter().filter(|gap| **gap > 0.1).count();
+        if 2 * large > gaps.len() && gaps.iter().all(|gap| *gap > 0.0 && *gap < least) {
             named
         } else {
             candidates

@@ -119,6 +119,46 @@ fn inputs_with_the_values_of_the_label_are_not_models() {
 }
 
 #[test]
+fn a_named_prediction_is_a_model_beside_other_binary_columns() {
+    assert_read(
+        "id,y,gpt2_pred,a 1,Yes,Yes,No 2,No,No,No",
+        "--label y",
+        "gpt2_pred 100, a 50 of 2",
+    );
+    assert_read(
+        "id,y,prediction,a 1,Yes,1,No 2,No,0,No",
+        "--label y",
+        "prediction 100, a 50 of 2",
+    );
+}
+
+#[test]
+fn inputs_are_recognised_by_their_accuracy_on_the_rows_that_count() {
+    fn word(at: usize, period: usize) -> &'static str {
+        if at.is_multiple_of(period) { "Yes" } else { "No" }
+    }
+    let summary_with = |others: fn(usize) -> [&'static str; 3]| {
+        let row = |at: usize| {
+            let label = if at < 40 { word(at, 5) } else { "" };
+            let (predicted, others) = (u8::from(at.is_multiple_of(5)), others(at).join(","));
+            format!(" {at},{label},{predicted},{others},north,card,female")
+        };
+        let rows = String::from_iter((0..200).map(row));
+        summary(&table(
+            &format!("id,y,gpt2_pred,a,b,c,area,payment,gender{rows}"),
+            "--label y",
+        ))
+    };
+    // A rare flag is nearly as accurate as the majority class.
+    assert_eq!(
+        summary_with(|at| [word(at, 2), word(at, 2), word(at + 1, 40)]),
+        "gpt2_pred 100 of 40"
+    );
+    let unfinished = summary_with(|at| [if at < 20 { word(at, 5) } else { "" }; 3]);
+    assert!(unfinished.contains(", c "), "{unfinished}");
+}
+
+#[test]
 fn predictions_are_compared_with_the_ground_truth() {
     let read = table("id;label;gpt2;llama 1;spam;Spam;ham 2;ham;ham; 3;ham;ham;ham", "");
     assert_eq!(summary(&read), "gpt2 100, llama 33 of 3");

@@ -17,7 +17,7 @@ const OTHER: Feature = Feature::Category(String::new());
 
 /// Matches the cells of one column with its levels, as a model's preprocessing does.
 #[derive(Debug, Clone)]
-pub(super) struct ValueMatcher {
+pub struct ValueMatcher {
     categories: Vec<String>,
     /// The edges, or the value of each category; NaN for a word.
     numbers: Vec<f64>,
@@ -27,20 +27,25 @@ pub(super) struct ValueMatcher {
     codes: Vec<String>,
     /// Whether the model encodes `None` although its manifest lists no such category, as a converted model does for a missing value.
     is_none_missing: bool,
-    is_fp32: bool,
+    /// Whether the model gets numbers in single precision.
+    pub is_fp32: bool,
 }
 
 impl ValueMatcher {
     /// One for each column that has a family of values, by the task's name for it.
     pub(super) fn all(conditions: &Conditions, model: Option<&Signature>) -> BTreeMap<String, Self> {
         let of_family = |family: &ConditionFamily| match family {
-            ConditionFamily::Column(column) => Some((column.name.clone(), Self::new(column, model))),
+            ConditionFamily::Column(column) => {
+                Some((column.name.clone(), Self::new(column, model.as_slice())))
+            }
             _ => None,
         };
         conditions.families.iter().filter_map(of_family).collect()
     }
 
-    fn new(column: &ColumnLevels, model: Option<&Signature>) -> Self {
+    /// For the first of the `models` that takes the column.
+    #[must_use]
+    pub fn new(column: &ColumnLevels, models: &[&Signature]) -> Self {
         let edges = column.edges_micro.iter().map(|edge| *edge as f64 / 1e6);
         let values = column
             .categories
@@ -54,7 +59,9 @@ impl ValueMatcher {
             is_none_missing: false,
             is_fp32: false,
         };
-        if let Some(model) = model
+        if let Some(model) = models
+            .iter()
+            .find(|model| input_of(model, &column.name).is_some())
             && let Some((input, at)) = input_of(model, &column.name)
             && let Some(name) = model.column_names(input).get(at)
         {
@@ -74,12 +81,7 @@ impl ValueMatcher {
     }
 
     pub(super) fn of_record(&self, record: Record<'_>, place: &ColumnPlace) -> Option<Feature> {
-        let spelled = |name: &str, parsed: &str| match self.vocabulary {
-            Some(_) if parsed.len() <= CELL_BYTES_MAX => {
-                self.of_cell(as_written(record.words, name, parsed), parsed)
-            }
-            _ => self.of_text(parsed),
-        };
+        let spelled = |name: &str, parsed: &str| self.of_attribute(record.words, name, parsed);
         Some(match place {
             ColumnPlace::Word(name) => spelled(name, record.words.get(name).map_or("", String::as_str)),
             ColumnPlace::Number { name, at } => match *record.view.numbers()?.get(*at)? {
@@ -87,6 +89,17 @@ impl ValueMatcher {
                 value => self.of_number(value),
             },
         })
+    }
+
+    /// Of the `parsed` value of a record with these attributes. An unlisted value is the empty category.
+    #[must_use]
+    pub fn of_attribute(&self, attributes: &BTreeMap<String, String>, name: &str, parsed: &str) -> Feature {
+        match self.vocabulary {
+            Some(_) if parsed.len() <= CELL_BYTES_MAX => {
+                self.of_cell(as_written(attributes, name, parsed), parsed)
+            }
+            _ => self.of_text(parsed),
+        }
     }
 
     /// Of a cell's text, and of the value that a reader has `parsed` from it.

@@ -131,6 +131,39 @@ fn every_column_is_tested_unless_the_budget_the_report_or_the_record_is_too_smal
 }
 
 #[test]
+fn classes_are_grouped_only_if_their_sums_exceed_a_report() {
+    let family = |series: &str, count: usize, width: usize| {
+        let classes = Vec::from_iter((0..count).map(|class| format!("{class:0width$}")));
+        let spec = spec(
+            "",
+            &[
+                series,
+                &format!("[inputs]\nkind = 'image'\nclasses = {classes:?}\n"),
+            ],
+        );
+        let conditions = Draft(&spec).extra().unwrap().conditions;
+        let (levels, text) = (
+            conditions.families[0].level_count(),
+            describe_tested(&conditions).unwrap(),
+        );
+        assert_eq!(
+            text.contains(&format!("{count} classes, so they are tested in {levels} groups")),
+            levels < count,
+            "{text}"
+        );
+        levels
+    };
+    let fixed = SERIES.replace("follow_releases = true", "follow_releases = false");
+    // ImageNet's names have 21 bytes on average.
+    for (series, single) in [(SERIES, 250), (fixed.as_str(), 850)] {
+        assert_eq!(family(series, single, 21), single);
+        let groups = family(series, 1_000, 21);
+        assert!(groups >= single, "{groups}");
+        assert_eq!(groups, family(series, 1_000, 3), "long names cost no level");
+    }
+}
+
+#[test]
 fn the_loss_has_the_direction_of_the_positive_class_or_of_the_residual() {
     let loss = |keys| {
         Draft(&spec(keys, &[SERIES, &table(1, "edges = [1]")]))

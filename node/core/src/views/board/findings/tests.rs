@@ -263,7 +263,7 @@ fn a_regressor_s_neighbouring_ranges_are_one_finding_and_one_verdict_in_the_targ
             .weaknesses
             .as_ref()
             .unwrap()
-            .summary("m", &board.metric, false)
+            .summary("m", &board.metric, false, usize::MAX)
             .join(" ")
     };
     assert_eq!(summary(1).matches("fails on").count(), 1, "{}", summary(1));
@@ -275,7 +275,7 @@ fn a_regressor_s_neighbouring_ranges_are_one_finding_and_one_verdict_in_the_targ
             "'age' 40 or more (50% of the records): capped mean absolute error 301 [",
         ),
         (1, "against 201 overall; predictions are too low on average."),
-        (0, "a rise in the error of"),
+        (0, "a rise in the capped error of"),
         (0, "Fixed: rows with 'age' 40 or more."),
         (
             0,

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_fl::splitmix::mixed;
+
 use super::{Cell, Form, Node, Tracer, attribute};
 
 /// Generated rows whose predictions give the range of an ensemble.
@@ -163,16 +165,9 @@ fn prediction(range: Option<[f64; 2]>) -> Vec<Cell> {
     }]
 }
 
-/// A fixed pseudo-random number, by the mixer of SplitMix64.
+/// A fixed pseudo-random number.
 fn draw(row: u64, feature: usize) -> usize {
-    let mix = |bits: u64, factor: u64| (bits ^ (bits >> 30)).wrapping_mul(factor);
-    let factors = [
-        0x9e37_79b9_7f4a_7c15,
-        0xbf58_476d_1ce4_e5b9,
-        0x94d0_49bb_1331_11eb,
-    ];
-    let bits = factors.into_iter().fold((row << 32) + feature as u64, mix);
-    usize::try_from(bits >> 33).unwrap_or_default()
+    usize::try_from(mixed((row << 32) + feature as u64) >> 33).unwrap_or_default()
 }
 
 fn integers<'n>(node: &'n Node, name: &str) -> &'n [i64] {
