@@ -98,6 +98,17 @@ fn with_one_interval((name, own): (String, MetricValue), scores: &TrafficScores)
     }
 }
 
+/// Beside another requested metric, the analysis has its own interval of the accuracy. That one is stated, as by every local route.
+fn with_one_accuracy(mut scores: TrafficScores, is_other_metric: bool) -> TrafficScores {
+    if let (Some(own), Some(metric)) = (&mut scores.accuracy, scores.metrics.get(ACCURACY.name))
+        && is_other_metric
+        && (own.value - metric.value).abs() < 1e-12
+    {
+        (own.lo, own.hi) = (metric.lo, metric.hi);
+    }
+    scores
+}
+
 fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
     for (key, count) in more {
         *counts.entry(key).or_default() += count;
@@ -483,7 +494,7 @@ impl Report {
         ModelTraffic {
             release: model.id,
             name: model.title(),
-            overall: overall.scores(&margins, own.metrics),
+            overall: with_one_accuracy(overall.scores(&margins, own.metrics), is_other_metric),
             persons: (!self.persons.is_empty()).then(|| TrafficPersons {
                 count: self.persons.len() as u64,
                 requests_without_person: self.requests_without_person,

@@ -182,11 +182,10 @@ fn conclusion(result: &Value) -> Result<Value> {
         .into_iter()
         .find_map(|pointer| model.pointer(pointer).filter(|own| !own.is_null()));
     // A report on traffic has the accuracy in further places.
-    let is_by_accuracy = at(conclusion, "/metric")? == "accuracy";
     let accuracy = |pointer| {
         model
             .pointer(pointer)
-            .filter(|_| is_by_accuracy)
+            .filter(|own| !own.is_null())
             .or(model.pointer("/metrics/accuracy"))
     };
     Ok(json!({
