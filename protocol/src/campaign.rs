@@ -16,9 +16,11 @@ use crate::text::{self, TextError};
 use crate::{RecordId, wire};
 
 mod head;
+mod improvement;
 mod notice;
 
 pub use head::{HeadPlan, RoundPlan};
+pub use improvement::Improvement;
 
 /// Most parameters that are trained, by name.
 pub const PARAMETERS_MAX: usize = 64;
@@ -97,7 +99,7 @@ pub enum CampaignKind {
 }
 
 impl CampaignKind {
-    /// Whether its reports follow from a data contract, so that no model runs.
+    /// Whether its reports are sums over the cells of a table's columns.
     #[must_use]
     pub const fn is_table(self) -> bool {
         matches!(self, Self::Additive | Self::Statistics)
@@ -133,7 +135,7 @@ pub struct Campaign {
     /// The first round, of a campaign of zeros and with an opening at 0. Its name is the campaign's, its one release the base,
     /// its ε and δ those of all rounds, and its statistics those that the comparison measures.
     pub round: Task,
-    /// The promise of the comparison.
+    /// The promise of the comparison, or of the selection.
     pub comparison: Privacy,
     /// Until when the first round waits for the contributors it expects, in milliseconds since 1970.
     pub gathers_until_ms: u64,
@@ -146,6 +148,8 @@ pub struct Campaign {
     pub counts_held_out: bool,
     /// The rounds of a campaign on a head or a table; `None` if it trains parameters inside the model.
     pub head: Option<HeadPlan>,
+    /// Set if it corrects a published model. Its last round is then the selection.
+    pub improvement: Option<Improvement>,
 }
 
 impl Campaign {
@@ -173,7 +177,7 @@ impl Campaign {
         first.filter(|_| self.kind() != CampaignKind::Statistics)
     }
 
-    /// How many rounds it has.
+    /// How many rounds it has, including a selection.
     #[must_use]
     pub fn rounds(&self) -> u32 {
         self.round.round().map_or(0, |round| round.rounds)
@@ -188,16 +192,23 @@ impl Campaign {
             _ => self.round.closes_at_ms,
         };
         let plan = head.and_then(|head| head.round(position.number));
+        let is_after_training = position.number == self.training_rounds();
+        let selection = self.improvement.as_ref().filter(|_| is_after_training);
+        let norm_max = selection
+            .map(|terms| terms.selection_norm_max)
+            .or(plan.map(|plan| plan.norm_max));
         let training = self.round.round().map(|round| Training {
             campaign: position.campaign,
             step: Step::Round(Round {
                 number: position.number,
                 previous: position.previous,
-                norm_max: plan.map_or(round.norm_max, |plan| plan.norm_max),
+                length: selection.map_or(round.length, |terms| terms.selection_length),
+                norm_max: norm_max.unwrap_or(round.norm_max),
+                is_selection: selection.is_some(),
                 ..round.clone()
             }),
         });
-        let privacy = self.round.privacy;
+        let privacy = selection.map_or(self.round.privacy, |_| self.comparison);
         Task {
             privacy: Privacy {
                 sigma_squared: plan.map_or(privacy.sigma_squared, |plan| plan.sigma_squared),
@@ -308,6 +319,7 @@ impl Campaign {
             },
             counts_held_out: wire.counts_held_out,
             head: wire.head.as_ref().map(HeadPlan::from_wire),
+            improvement: wire.improvement.map(Improvement::from_wire).transpose()?,
         };
         campaign.check()?;
         Ok(campaign)
@@ -343,7 +355,7 @@ impl Campaign {
         let releases = self.round.statistics.releases.len() as u64;
         range("the number of base releases", (1, 1), releases)?;
         if let Some(head) = &self.head {
-            head.check(&self.round)?;
+            head.check(self)?;
         }
         if self.round.statistics.extra.plans_by_size && self.kind() != CampaignKind::Head {
             return Err(CampaignError::Missing("backbone, which `plans_by_size` needs"));
@@ -360,7 +372,9 @@ impl Campaign {
                 "valid first round to derive the other rounds from",
             ));
         }
-        if self.base().is_some() {
+        if let Some(improvement) = &self.improvement {
+            improvement.check(self)?;
+        } else if self.base().is_some() {
             self.compared(&first, RecordId::new([0xff; 32])).check()?;
         } else if self.round.statistics.releases != [NO_RELEASE] {
             return Err(CampaignError::Missing("gradient round to train its release"));
@@ -402,6 +416,7 @@ impl Campaign {
             rehearsed_micro: self.rehearsed_micro.into_iter().flatten().collect(),
             counts_held_out: self.counts_held_out,
             head: self.head.as_ref().map(HeadPlan::to_wire),
+            improvement: self.improvement.as_ref().map(Improvement::to_wire),
             nested: Vec::new(),
             nested_later: Vec::new(),
         }

@@ -37,7 +37,10 @@ pub use statistics::{
     TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE, TargetRange,
 };
 pub use structure::{COUNT_MAX, PASSAGES_MAX, SECONDS_MAX, Structure};
-pub use training::{GRID_STEPS, HEAD_VERSION, ROUNDS_MAX, Round, Step, TRAINING_VERSION, Training};
+pub use training::{
+    GRID_STEPS, HEAD_VERSION, IMPROVEMENT_VERSION, ROUNDS_MAX, Round, Step, TRAINING_VERSION, Training,
+    held_out_max,
+};
 
 /// Version of the reports, proofs and seals that this package describes.
 pub const PROTOCOL_VERSION: u32 = 1;
@@ -476,6 +479,7 @@ impl Task {
         }
         self.check_purpose()?;
         self.check_labels()?;
+        self.check_version_window()?;
         self.check_structure()?;
         if let Some(training) = &self.training {
             training.check(self)?;

@@ -9,10 +9,14 @@ use utoipa::ToSchema;
 
 use crate::boards::ClassShare;
 
+mod improve;
+mod selection;
 mod spec;
 mod table;
 mod verdict;
 
+pub use improve::{CreatedImprovement, FindingForecast, ImproveModel, ImprovementForecast};
+pub use selection::{MetricChange, SelectionDecision, SelectionVerdict};
 pub use spec::CampaignSpec;
 pub use table::{AdditiveModel, ColumnEffect, JointBin, JointColumn, JointTable, LocalColumn, LocalTable};
 pub use verdict::{Outcome, Verdict, WORSE_LABEL, worse_warning};
@@ -107,6 +111,9 @@ pub struct CampaignSummary {
     pub base: Option<NamedRelease>,
     /// The trained release.
     pub result: Option<NamedRelease>,
+    /// The version that the result has, or will have.
+    #[serde(default)]
+    pub version: String,
     /// ID of the Challenge record that compares the base and trained releases.
     pub comparison: Option<RecordId>,
     /// Names of the trained parameter tensors.
@@ -187,6 +194,12 @@ pub struct CampaignSummary {
     /// Result of the held-out comparison; absent until it is released, or if it has too few records for an estimate.
     #[serde(default)]
     pub verdict: Option<Verdict>,
+    /// Whether it improves a published model. Its last round is then a selection at `epsilon_comparison`, and it has no comparison.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub improvement: bool,
+    /// Result of the selection; absent until it is released and the rounds' sums are on this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selection: Option<SelectionVerdict>,
 }
 
 impl CampaignSummary {
@@ -211,7 +224,29 @@ impl CampaignSummary {
     /// Whether its result can be refitted.
     #[must_use]
     pub fn can_be_refitted(&self) -> bool {
-        self.head || self.kind == "additive"
+        (self.head || self.kind == "additive") && !self.improvement
+    }
+
+    /// Whether companies run the base release on their records.
+    #[must_use]
+    pub fn runs_model(&self) -> bool {
+        !self.is_table() || self.improvement
+    }
+
+    /// Whether it is an improvement that finished without a new version.
+    #[must_use]
+    pub fn kept_nothing(&self) -> bool {
+        self.improvement && self.stage == "finished" && self.result.is_none()
+    }
+
+    /// The name of its step on the held-out records.
+    #[must_use]
+    pub const fn held_out_step(&self) -> &'static str {
+        if self.improvement {
+            "selection"
+        } else {
+            "comparison"
+        }
     }
 
     /// What its histograms count, in the plural.
@@ -225,9 +260,12 @@ impl CampaignSummary {
         format!("{}{part}", if self.per_person { "persons" } else { "records" })
     }
 
-    /// Whether `table` lacks histograms or effects that are released, because their sums are not on the node.
+    /// Whether `table` lacks released histograms or effects, or the summary its selection, because their sums are not on the node.
     #[must_use]
     pub fn lacks_sums(&self, table: Option<&JointTable>) -> bool {
+        if self.improvement {
+            return self.selection.is_none() && u32::try_from(self.released) == Ok(self.rounds);
+        }
         self.is_table()
             && table.map_or(self.released > 0, |table| {
                 self.result.is_some() && table.model.is_none()
@@ -299,7 +337,7 @@ impl CampaignSummary {
 pub struct ScheduledRound {
     /// Round number, starting at 1.
     pub round: u32,
-    /// `sums`, `histograms` or `gradients`.
+    /// `sums`, `histograms`, `gradients` or `selection`.
     pub kind: StepKind,
     /// Maximum norm of one company's report.
     pub bound: f64,
@@ -320,6 +358,8 @@ pub enum StepKind {
     Gradients,
     /// The scores of the base and the result on held-out records.
     Comparison,
+    /// The differences between the candidates and their parent on held-out records.
+    Selection,
 }
 
 impl StepKind {
@@ -332,6 +372,7 @@ impl StepKind {
             Self::Histograms => "histograms",
             Self::Gradients => "gradients",
             Self::Comparison => "scores",
+            Self::Selection => "selection",
         }
     }
 }
@@ -355,6 +396,9 @@ pub struct Origin {
     /// Whether ε is per person, and not per source record.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub per_person: bool,
+    /// How it compared with its parent, if an improvement campaign produced it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selection: Option<SelectionVerdict>,
 }
 
 /// A release with its name.
@@ -391,7 +435,7 @@ pub struct CampaignStep {
     pub length: Option<f64>,
     /// Norm attributable to the committee's noise alone.
     pub noise: Option<f64>,
-    /// `sums`, `histograms`, `gradients` or `comparison`.
+    /// `sums`, `histograms`, `gradients`, `selection` or `comparison`.
     #[serde(default)]
     pub kind: StepKind,
     /// Whether a later step repeats this one.

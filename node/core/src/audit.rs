@@ -38,7 +38,9 @@ fn release_name(store: &dyn Read, id: &RecordId) -> Result<String, StoreError> {
 
 fn task_name(task: &Task) -> String {
     match (task.round(), task.recurrence) {
+        _ if task.is_selection() => format!("the selection round of '{}'", task.name),
         (Some(_), _) => format!("a training round of '{}'", task.name),
+        _ if task.is_version_window() => format!("version window '{}'", task.window_name()),
         (_, Some(_)) => format!("window {} of '{}'", task.window, task.name),
         _ => format!("'{}'", task.name),
     }
@@ -177,7 +179,9 @@ fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, St
     }
     let task = view.as_ref().map(|view| &view.task);
     let (action, content) = match task {
-        Some(task) if task.round().is_some() => (Action::Gradient, round_content(store, task)?),
+        Some(task) if task.round().is_some() && !task.is_selection() => {
+            (Action::Gradient, round_content(store, task)?)
+        }
         Some(task) if task.recurrence.is_some() => (Action::Feedback, "report"),
         _ => (Action::Report, "report"),
     };

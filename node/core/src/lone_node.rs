@@ -192,13 +192,13 @@ impl Node {
         self.learn(&identity, Kind::NodeRevocation, revocation.encode());
     }
 
-    pub(crate) fn start_from(&mut self, store: MemoryStore) {
+    pub(crate) fn start_from(&mut self, store: MemoryStore) -> Vec<Output> {
         let core = NodeCore::new(NodeOptions {
             seed: [10; 32],
             ..self.options.clone()
         });
         self.driver = Driver::new(core, store);
-        self.driver.step([(self.now, Input::Start)]).unwrap();
+        self.driver.step([(self.now, Input::Start)]).unwrap()
     }
 }
 

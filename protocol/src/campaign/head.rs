@@ -1,13 +1,13 @@
 //! The rounds of a campaign that trains a head on frozen features.
 
-use super::{CampaignError, MICRO, range};
-use crate::task::{HEAD_VERSION, SQUARE_MAX, Task, WINDOW_MS_MAX};
+use super::{Campaign, CampaignError, MICRO, range};
+use crate::task::{HEAD_VERSION, SQUARE_MAX, WINDOW_MS_MAX};
 use crate::wire;
 
 /// How a head is trained: the first round releases sums of features, and later rounds release clipped gradients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeadPlan {
-    /// One entry per round.
+    /// One entry per training round.
     pub rounds: Vec<RoundPlan>,
     /// The factor that turns the sums of the first round into weights, in millionths.
     pub scale_micro: u64,
@@ -15,7 +15,7 @@ pub struct HeadPlan {
     pub prior_micro: u64,
     /// The window of every later round and of the comparison. The first round has its own, because features are computed in it.
     pub round_ms: u64,
-    /// Whether the features are the cells of the data contract, without a backbone. The first round then releases histograms.
+    /// Whether the features are the cells of the data contract or of the improvement. The first round then releases histograms.
     pub is_table: bool,
 }
 
@@ -36,7 +36,8 @@ impl HeadPlan {
     }
 
     /// Checks every bound against the campaign's first round.
-    pub(super) fn check(&self, first: &Task) -> Result<(), CampaignError> {
+    pub(super) fn check(&self, campaign: &Campaign) -> Result<(), CampaignError> {
+        let first = &campaign.round;
         let versions = (HEAD_VERSION.into(), u32::MAX.into());
         range(
             "the protocol version of a head campaign",
@@ -44,13 +45,13 @@ impl HeadPlan {
             first.version.into(),
         )?;
         if self.is_table {
-            if first.statistics.extra.contract.is_none() {
+            if first.statistics.extra.contract.is_none() && campaign.improvement.is_none() {
                 return Err(CampaignError::Missing("data contract, which a table needs"));
             }
             let slices = first.statistics.slices.len() as u64;
             range("the number of slices of a table", (1, 1), slices)?;
         }
-        let rounds = first.round().map_or(0, |round| u64::from(round.rounds));
+        let rounds = u64::from(campaign.training_rounds());
         let planned = self.rounds.len() as u64;
         range("the number of planned rounds", (rounds, rounds), planned)?;
         for round in &self.rounds {

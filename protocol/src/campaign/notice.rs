@@ -36,6 +36,7 @@ pub(super) fn of(campaign: &Campaign) -> Campaign {
             length: 1,
             norm_max: GRID_STEPS,
             steps: GRID_STEPS,
+            is_selection: false,
         }),
     };
     let real = &campaign.round;
@@ -77,5 +78,6 @@ pub(super) fn of(campaign: &Campaign) -> Campaign {
         rehearsed_micro: None,
         counts_held_out: false,
         head: None,
+        improvement: None,
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of `campaign`: its rounds follow from the record.
 
 use super::*;
-use crate::task::{GRID_STEPS, TRAINING_VERSION};
+use crate::task::{ColumnLevels, GRID_STEPS, IMPROVEMENT_VERSION, TRAINING_VERSION};
 
 fn sample() -> Campaign {
     let privacy = Privacy {
@@ -17,6 +17,7 @@ fn sample() -> Campaign {
         length: 650,
         norm_max: 30_000,
         steps: GRID_STEPS,
+        is_selection: false,
     };
     let mut first = Task::example().with_name("digits-on-tills").with_statistics(
         &[RecordId::new([7; 32])],
@@ -45,6 +46,7 @@ fn sample() -> Campaign {
         rehearsed_micro: Some([500_000, 750_000]),
         counts_held_out: false,
         head: None,
+        improvement: None,
     }
 }
 
@@ -308,4 +310,60 @@ fn a_campaign_without_a_backbone_cannot_plan_by_size() {
     campaign.check().unwrap();
     campaign.round.statistics.extra.plans_by_size = true;
     assert!(matches!(campaign.check(), Err(CampaignError::Missing(_))));
+}
+
+/// A table's improvement, with two training rounds.
+fn improving() -> Campaign {
+    let mut campaign = with_head();
+    campaign.round.version = IMPROVEMENT_VERSION;
+    campaign.round.statistics.slices.truncate(1);
+    campaign.comparison.sigma_squared = 7;
+    let plan = campaign.head.as_mut().unwrap();
+    plan.is_table = true;
+    plan.rounds.truncate(2);
+    campaign.improvement = Some(Improvement {
+        columns: vec![ColumnLevels {
+            name: "a".into(),
+            categories: vec!["x".into()],
+            edges_micro: Vec::new(),
+        }],
+        classes: vec!["n".into(), "y".into()],
+        selection_length: 20,
+        selection_norm_max: 5_000,
+    });
+    campaign
+}
+
+#[test]
+fn an_improvement_needs_no_contract_and_ends_with_a_selection() {
+    let campaign = improving();
+    assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
+    let golden = "82011b0a0e0a0676616c75657312016112017812016e1201791814208827";
+    assert!(hex::encode(campaign.encode()).ends_with(golden));
+    assert!(campaign.kind() == CampaignKind::Additive && campaign.runs_model());
+    let selection = campaign.selection().unwrap();
+    assert_eq!(Task::decode(&selection.encode()).unwrap(), selection);
+    assert!(selection.reads_held_out() && !campaign.round.reads_held_out());
+    let round = selection.round().unwrap();
+    assert_eq!((round.number, round.length, round.norm_max), (2, 20, 5_000));
+    assert_eq!(selection.privacy, campaign.comparison);
+    assert_eq!(with_head().selection(), None);
+}
+
+#[test]
+fn an_invalid_improvement_is_refused() {
+    let refused = |change: &dyn Fn(&mut Campaign)| {
+        let mut campaign = improving();
+        change(&mut campaign);
+        Campaign::decode(&campaign.encode()).unwrap_err().to_string()
+    };
+    assert!(refused(&|it| it.round.version = 11).contains("version of a selection"));
+    assert!(refused(&|it| it.head = None).contains("model to improve"));
+    assert!(refused(&|it| it.round.statistics.extra.per_site = true).contains("per_site"));
+    assert!(refused(&|it| it.comparison.sigma_squared = 0).contains("noise scale"));
+    let terms = |change: fn(&mut Improvement)| refused(&|it| change(it.improvement.as_mut().unwrap()));
+    assert!(terms(|it| it.columns.clear()).contains("corrected columns"));
+    assert!(terms(|it| it.columns.extend_from_within(..)).contains("distinct name"));
+    assert!(terms(|it| it.columns[0].categories.clear()).contains("categories or edges"));
+    assert!(terms(|it| it.classes.truncate(1)).contains("number of classes"));
 }

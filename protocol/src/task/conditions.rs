@@ -370,7 +370,7 @@ impl ConditionFamily {
         )
     }
 
-    fn check(&self) -> Result<(), TaskError> {
+    pub(crate) fn check(&self) -> Result<(), TaskError> {
         let most = match self {
             Self::Classes(_) => LEVELS_MAX,
             Self::Column(_) => CATEGORIES_MAX + 2,
@@ -418,7 +418,7 @@ impl ConditionFamily {
         distinct("the names in a condition family", &names)
     }
 
-    fn from_wire(wire: &wire::ConditionFamily) -> Result<Self, TaskError> {
+    pub(crate) fn from_wire(wire: &wire::ConditionFamily) -> Result<Self, TaskError> {
         let names = wire.names.clone();
         let measure = match wire.kind.as_str() {
             "class" => {
@@ -459,7 +459,7 @@ impl ConditionFamily {
         Ok(Self::Range { measure, edges_micro })
     }
 
-    fn to_wire(&self) -> wire::ConditionFamily {
+    pub(crate) fn to_wire(&self) -> wire::ConditionFamily {
         let mut wire = wire::ConditionFamily::default();
         let kind = match self {
             Self::TrueClass(groups) => {

@@ -1,6 +1,6 @@
 //! What a task is to a campaign: a round of training, or the comparison of what came of it with the release it began from.
 //!
-//! A fifth of all records never trains. Rounds read the others, the comparison reads that fifth.
+//! A fifth of all records never trains. Rounds read the others, the comparison or the selection reads that fifth.
 
 use super::{Task, TaskError, range};
 use crate::{RecordId, wire};
@@ -9,6 +9,8 @@ use crate::{RecordId, wire};
 pub const TRAINING_VERSION: u32 = 4;
 /// Version of tasks whose models have a head, and of rounds with a finer grid, shares in blobs, and their own noise and bound.
 pub const HEAD_VERSION: u32 = 8;
+/// Version of the rounds of a campaign that improves a published model.
+pub const IMPROVEMENT_VERSION: u32 = 12;
 /// Steps of the grid in one clip norm, in rounds below [`HEAD_VERSION`].
 pub const GRID_STEPS: u32 = 1_024;
 /// Most rounds of a campaign.
@@ -45,9 +47,23 @@ pub struct Round {
     pub norm_max: u32,
     /// Steps of the grid in one clip norm; [`GRID_STEPS`] below [`HEAD_VERSION`].
     pub steps: u32,
+    /// Whether it is the last round of an improvement campaign, which scores the candidates and has its own ε and δ.
+    pub is_selection: bool,
 }
 
 impl Task {
+    /// Whether it is the selection round of an improvement campaign.
+    #[must_use]
+    pub fn is_selection(&self) -> bool {
+        self.round().is_some_and(|round| round.is_selection)
+    }
+
+    /// Whether it is a step that reads only a campaign's held-out records: the comparison or the selection.
+    #[must_use]
+    pub fn reads_held_out(&self) -> bool {
+        self.training.is_some() && self.round().is_none_or(|round| round.is_selection)
+    }
+
     /// Whether the aggregators publish their shares as blobs, and only hash and length in the ledger.
     #[must_use]
     pub fn has_share_blobs(&self) -> bool {
@@ -69,7 +85,8 @@ impl Task {
 
 /// Most records that never train, of so many: a fifth, and 7.5 standard deviations and a few more for chance. Each is chosen with
 /// a probability of one in five, so there are more in one dataset of 10¹² at most.
-fn held_out_max(records: u32) -> u32 {
+#[must_use]
+pub fn held_out_max(records: u32) -> u32 {
     records.min(records / 5 + 3 * records.isqrt() + 6)
 }
 
@@ -90,6 +107,16 @@ impl Training {
         range("the number of rounds", 1, ROUNDS_MAX.into(), round.rounds.into())?;
         let last = u64::from(round.rounds) - 1;
         range("the round number", 0, last, round.number.into())?;
+        if round.is_selection {
+            range("the round number of a selection", last, last, round.number.into())?;
+            let least = IMPROVEMENT_VERSION.into();
+            range(
+                "the protocol version of a selection",
+                least,
+                u64::MAX,
+                task.version.into(),
+            )?;
+        }
         if task.version < HEAD_VERSION {
             let grid = GRID_STEPS.into();
             range(
@@ -122,6 +149,7 @@ impl Training {
                 length: wire.length,
                 norm_max: wire.norm_max,
                 steps: if wire.steps == 0 { GRID_STEPS } else { wire.steps },
+                is_selection: wire.is_selection,
             }),
         };
         Ok(Self {
@@ -145,6 +173,7 @@ impl Training {
                 length: round.length,
                 norm_max: round.norm_max,
                 steps: if round.steps == GRID_STEPS { 0 } else { round.steps },
+                is_selection: round.is_selection,
             },
         }
     }

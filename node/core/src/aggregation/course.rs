@@ -2,17 +2,19 @@
 //!
 //! Stage, the chain of released rounds and the result follow from the ledger alone. Only the sums need the shares, which may be in
 //! blobs. The chain is the one that the author's latest round builds on, so a share that arrives after its round was repeated
-//! changes nothing.
+//! changes nothing. The end of an improvement campaign also depends on the sum of its selection.
 
 use fieldmark_fl::gradient;
 use fieldmark_fl::head::{Objective, Start};
+use fieldmark_fl::holdout::Selection;
+use fieldmark_fl::improvement;
 use fieldmark_fl::table::Setup;
 use fieldmark_fl::training::Recipe;
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Phase};
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_protocol::campaign::{CampaignKind, Loss, NO_RELEASE, TaskPosition};
+use fieldmark_protocol::campaign::{CampaignKind, Improvement, Loss, NO_RELEASE, TaskPosition};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Round, Task, Training};
 use fieldmark_protocol::{PublicKey, RecordId};
@@ -20,8 +22,10 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use crate::aggregation::jobs::gradient_shape;
 use crate::{aggregation::member, aggregation::reveal};
 
+mod selection;
 mod steps;
 
+pub(crate) use selection::Selected;
 pub(crate) use steps::follows;
 pub use steps::{is_step, is_table};
 
@@ -48,16 +52,20 @@ pub struct Lesson {
     pub loss: Loss,
     /// How released vectors move the weights.
     pub recipe: Recipe,
-    /// Numbers of a gradient.
+    /// Numbers in a report to this round.
     pub length: u32,
     /// Largest norm of a report to this round, in steps of the grid.
     pub norm_max: u32,
-    /// The vectors released so far, in their order.
+    /// The vectors of the training rounds released so far, in their order.
     pub released: Vec<Vec<i128>>,
     /// How the first round becomes a head; `None` in other kinds of campaign.
     pub head: Option<Start>,
     /// The cells and settings of a table campaign.
     pub table: Option<Setup>,
+    /// Set if the campaign corrects its base.
+    pub improvement: Option<Improvement>,
+    /// Whether this round scores the candidates on the held-out records.
+    pub is_selection: bool,
 }
 
 impl Lesson {
@@ -77,6 +85,8 @@ pub struct Finished {
     pub version: String,
     /// All that its weights follow from.
     pub lesson: Lesson,
+    /// How much of the correction is kept, in an improvement campaign.
+    pub selection: Option<Selection>,
 }
 
 /// The round `last` and those that it builds on, oldest first; `None` if one is unknown here or not a round of the campaign.
@@ -215,12 +225,14 @@ fn learnt(view: &CampaignView, round: &Round, released: Vec<Vec<i128>>) -> Optio
             clip: micro(campaign.clip_micro),
             learning_rate: micro(campaign.learning_rate_micro),
             records: campaign.records,
-            rounds: round.rounds,
+            rounds: campaign.training_rounds(),
             steps: round.steps,
         },
         length: round.length,
         norm_max: round.norm_max,
         released,
+        improvement: campaign.improvement.clone(),
+        is_selection: round.is_selection,
         table: is_table.then(|| Setup::of(campaign)).transpose().ok()?,
         head: campaign.head.as_ref().filter(|_| !is_table).map(|head| Start {
             objective,
@@ -240,9 +252,13 @@ pub fn finished(
     last: RecordId,
 ) -> Result<Option<Finished>, StoreError> {
     let sums = sums(store, campaign, Some(last), campaign.campaign.rounds())?;
-    let all = campaign.campaign.round.round().zip(sums);
-    let lesson = all.and_then(|(round, sums)| learnt(campaign, round, sums));
-    Ok(lesson.map(|lesson| Finished {
+    let Some((round, mut sums)) = campaign.campaign.round.round().zip(sums) else {
+        return Ok(None);
+    };
+    let held_out = sums.pop_if(|_| campaign.campaign.improvement.is_some());
+    let selection = held_out.and_then(|sum| improvement::selection(&campaign.campaign, &sums, &sum));
+    Ok(learnt(campaign, round, sums).map(|lesson| Finished {
+        selection,
         last,
         version: campaign.campaign.version.clone(),
         lesson,
@@ -285,7 +301,7 @@ pub enum Stage {
     Training,
     /// Its rounds are over, and the release is made and compared.
     Comparing,
-    /// The comparison is released, or the round of a statistics campaign.
+    /// The comparison is released, or the round of a statistics campaign, or a selection and the version that it kept.
     Finished,
     /// Its author stopped it.
     Stopped,
@@ -324,7 +340,7 @@ pub(crate) fn is_over(step: &TaskView, batch: &BatchView) -> bool {
     batch.phase == Phase::Released && (step.task.round().is_none() || reveal::is_summable(&step.task, batch))
 }
 
-/// The step after which no other is needed: a released comparison, or a statistics campaign's round whose sum is on this node.
+/// The step after which no other is needed: a released comparison, or a selection or statistics round whose sum is on this node.
 pub(crate) fn final_step(
     store: &dyn Read,
     campaign: &CampaignView,
@@ -332,6 +348,9 @@ pub(crate) fn final_step(
 ) -> Result<Option<RecordId>, StoreError> {
     for step in steps {
         let is_final = match campaign.campaign.kind() {
+            _ if campaign.campaign.improvement.is_some() => {
+                step.task.is_selection() && follows(campaign, step) && sum(store, step)?.is_some()
+            }
             CampaignKind::Statistics => follows(campaign, step) && sum(store, step)?.is_some(),
             _ => step.task.round().is_none() && is_over(step, &ledger_batch::batch(store, step.batch())?),
         };
@@ -397,7 +416,7 @@ pub fn course(store: &dyn Read, campaign: &CampaignView) -> Result<Course, Store
     Ok(course)
 }
 
-/// How far a campaign is, from the ledger alone and without any sums.
+/// How far a campaign is, without the sums of its training rounds.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -406,18 +425,24 @@ pub fn progress(store: &dyn Read, campaign: &CampaignView) -> Result<Course, Sto
     let is_round = |step: &&TaskView| step.task.round().is_some() && follows(campaign, step);
     let is_statistics = campaign.campaign.kind() == CampaignKind::Statistics;
     let end = final_step(store, campaign, &steps)?;
+    let selected = Selected::of(store, campaign, &steps)?;
     let last = match compared(store, campaign, &steps)? {
         Some((_, last)) => Some(last),
+        None if selected.is_some() => selected.map(|selected| selected.task),
         None if is_statistics && end.is_some() => end,
         None => steps.iter().rev().find(is_round).map(|step| step.id),
     };
     let released = released(store, campaign, last)?;
     let is_trained = u32::try_from(released.len()) == Ok(campaign.campaign.rounds());
     let result = match last {
+        _ if campaign.campaign.improvement.is_some() => selected
+            .filter(|_| is_trained)
+            .and_then(|selected| selected.result),
         Some(last) if is_trained && !is_statistics => result(store, campaign, &steps, last)?,
         _ => None,
     };
-    let stage = if end.is_some() || is_trained && is_statistics {
+    let is_complete = end.is_some() && !selected.is_some_and(Selected::awaits_result);
+    let stage = if is_complete || is_trained && is_statistics {
         Stage::Finished
     } else if campaign.stopped.is_some() {
         Stage::Stopped

@@ -16,8 +16,10 @@ mod draft;
 mod enrolment;
 #[cfg(test)]
 mod golden;
+mod improve;
 mod lead;
 mod measures;
+mod selection;
 mod summary;
 mod table;
 #[cfg(test)]
@@ -28,15 +30,17 @@ pub use crate::aggregation::course::{
     Course, Finished, Lesson, Released, Stage, course, finished, first_refusal, is_step, is_table, lesson,
     outcome, progress, under_way,
 };
-pub use crate::views::verdict::{verdict, worse_than_parent};
+pub use crate::views::verdict::{campaign_of, verdict, worse_than_parent};
 pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};
 pub(super) use cost::is_parallel;
 pub use cost::{Cost, epsilon, held_out_needed, is_sampled};
 pub use draft::{Trained, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
 pub(super) use enrolment::{announce, consent_to, is_over, reserve, unable};
+pub use improve::{Improvable, ModelSeries};
 pub(crate) use lead::next_step;
 pub use measures::comparison_metric;
+pub use selection::with_selection;
 pub use summary::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant, origin, summary};
 pub use table::table_contract;
 

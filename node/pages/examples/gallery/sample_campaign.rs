@@ -60,6 +60,7 @@ pub(super) fn verdict(difference: f64) -> Verdict {
 pub(crate) fn campaign(released: u32) -> CampaignSummary {
     let is_over = released == ROUNDS;
     CampaignSummary {
+        version: "1.1.0".to_owned(),
         contract: None,
         id: id("campaign"),
         name: "digits-under-bad-light".to_owned(),
@@ -104,6 +105,8 @@ pub(crate) fn campaign(released: u32) -> CampaignSummary {
         eligibility: "endorsed-by".to_owned(),
         eligible: vec![one("chiara")],
         verdict: is_over.then(|| verdict(0.28)),
+        improvement: false,
+        selection: None,
     }
 }
 

@@ -128,7 +128,8 @@ pub(crate) fn rows(
 
 /// What the card says below its header, cut where it is too long.
 fn card_text(card: &str) -> String {
-    let text = card::body(card).trim();
+    let text = card::without_placeholders(card::body(card));
+    let text = text.trim();
     let end = text.floor_char_boundary(CARD_SHOWN_BYTES);
     text.get(..end).unwrap_or_default().to_owned()
 }
@@ -178,8 +179,11 @@ pub(crate) fn detail(
             .filter(|newer| newer.id != view.id && view.variant_of(std::slice::from_ref(newer)).is_none())
             .map(|newer| newer.release.version),
         parent: release.parent,
-        campaign: campaigns::origin(store, view)?,
         // The trust policy is read from disk, so only where it is needed.
+        campaign: match release.trained {
+            Some(_) => campaigns::origin(store, view, &handle.trust()?)?,
+            None => None,
+        },
         verdict: match release.trained {
             Some(_) => campaigns::verdict(store, view, &handle.trust()?)?,
             None => None,

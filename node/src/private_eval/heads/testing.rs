@@ -160,6 +160,8 @@ impl HeadCampaign {
             norm_max: RECORDS_MAX * GRID_STEPS,
             released,
             table: None,
+            improvement: None,
+            is_selection: false,
             head: Some(Start {
                 objective: self.objective,
                 scale: 0.25,
@@ -177,6 +179,7 @@ impl HeadCampaign {
             length: u32::try_from(self.base.length()).unwrap(),
             norm_max: RECORDS_MAX * GRID_STEPS,
             steps: GRID_STEPS,
+            is_selection: false,
         };
         self.step_of(&[self.id], task::Step::Round(round), (data, mode))
     }
@@ -242,7 +245,7 @@ impl HeadCampaign {
     /// The same in trusted mode, as `campaign join` does.
     pub(in crate::private_eval) async fn trusted(&self, data: &Dataset, entrant: &Entrant) -> [Vec<i64>; 2] {
         let file = file(&self.node, data).await.unwrap();
-        let batched = Batched::registered(data, &file, &self.base.statistics, [0; 32]);
+        let batched = Batched::registered(data, &file, &self.base, [0; 32]);
         let convert =
             |source: &Source, vectors: Vectors| self.base.record(source, &vectors, Default::default());
         let (records, _) = batched.run(entrant, None, &|_| {}, convert).await.unwrap();

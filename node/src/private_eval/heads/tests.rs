@@ -129,7 +129,12 @@ async fn a_campaign_that_does_not_match_the_head_is_refused() {
     let campaign = campaign(&lone, VALUE).await;
     let release = lone.node.runners.release(campaign.id).unwrap();
     let refusal = |statistics: &fieldmark_protocol::task::Statistics, length: u32| {
-        let base = Base::new(&release, campaign.base.head.clone(), statistics, length);
+        let base = Base::new(
+            &release,
+            campaign.base.head().unwrap().clone(),
+            statistics,
+            length,
+        );
         base.unwrap_err().message
     };
     let mut statistics = campaign.base.statistics.clone();
@@ -198,6 +203,7 @@ async fn the_result_differs_from_its_base_only_in_head_and_manifest() {
         last: RecordId::new([1; 32]),
         version: "1.1.0".to_owned(),
         lesson,
+        selection: None,
     };
     let result = Box::pin(improve::improve(node, &finished)).await.unwrap();
     let base = node.runners.release(campaign.id).unwrap();

@@ -42,11 +42,14 @@ impl ColumnLevels {
     }
 
     /// The last level. The one before it is the highest range, or that of all other categories.
-    pub(super) const fn missing_level(&self) -> usize {
+    #[must_use]
+    pub const fn missing_level(&self) -> usize {
         self.categories.len() + self.edges_micro.len() + 1
     }
 
-    pub(super) fn level_of(&self, feature: &Feature) -> Option<usize> {
+    /// The level of a value; `None` for a feature that is not a column's value.
+    #[must_use]
+    pub fn level_of(&self, feature: &Feature) -> Option<usize> {
         let category = |is_meant: &dyn Fn(&String) -> bool| {
             let listed = self.categories.iter().position(is_meant);
             listed.unwrap_or(self.categories.len())
@@ -64,7 +67,8 @@ impl ColumnLevels {
     }
 
     /// Without the categories and edges that a task cannot hold.
-    fn cleaned(mut self) -> Self {
+    #[must_use]
+    pub fn cleaned(mut self) -> Self {
         for category in std::mem::take(&mut self.categories) {
             let category = category.trim().to_owned();
             if self.categories.len() < CATEGORIES_MAX

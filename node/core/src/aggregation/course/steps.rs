@@ -18,7 +18,7 @@ pub fn is_step(store: &dyn Read, task: &TaskView) -> Result<bool, StoreError> {
     Ok(campaign.is_some_and(|campaign| follows(&campaign, task)))
 }
 
-/// Whether a task claims to be a step of a table campaign, or holds the terms of one under its id. No model runs for it.
+/// Whether a task claims to be a step of a table campaign that runs no model, or holds the terms of one under its id.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -28,7 +28,7 @@ pub fn is_table(store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
     };
     let is_terms = training.campaign == TaskPosition::default().campaign;
     let campaign = ledger::campaign(store, if is_terms { &view.id } else { &training.campaign })?;
-    Ok(campaign.is_some_and(|view| view.campaign.kind().is_table()))
+    Ok(campaign.is_some_and(|view| !view.campaign.runs_model()))
 }
 
 pub(crate) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
@@ -49,7 +49,9 @@ pub(crate) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
             campaign.campaign.task(&position)
         }
         Step::Comparison => match task.statistics.releases.as_slice() {
-            [_, result] => campaign.campaign.compared(&position, *result),
+            [_, result] if campaign.campaign.improvement.is_none() => {
+                campaign.campaign.compared(&position, *result)
+            }
             _ => return false,
         },
     };

@@ -168,6 +168,7 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
             .rehearsed
             .map(|scores| scores.map(|score| u32::try_from(whole(score.clamp(0.0, 1.0) * 1e6)).unwrap_or(0))),
         counts_held_out: true,
+        improvement: None,
         head: wishes.head.map(|head| HeadPlan {
             rounds: terms.plans,
             scale_micro: whole(head.scale * 1e6),
@@ -244,6 +245,7 @@ fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
             previous: None,
             length,
             norm_max: first.norm_max,
+            is_selection: false,
             steps,
         },
         training,

@@ -18,8 +18,9 @@ use crate::specs::challenges::ranking;
 /// What taking part costs one record, if no step is repeated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cost {
-    /// Of each round, in order.
+    /// Of each training round, in order.
     pub rounds: Vec<Rho>,
+    /// Of the step on the held-out records: the comparison or the selection.
     pub comparison: Rho,
     /// Of one noisy send time, which depends on training and held-out records alike.
     pub time: Rho,
@@ -39,7 +40,7 @@ impl Cost {
         let first = TaskPosition::default();
         let mut rounds: Vec<Rho> = Vec::new();
         let plan = |number| campaign.head.as_ref().and_then(|head| head.round(number));
-        for number in 0..campaign.rounds() {
+        for number in 0..campaign.training_rounds() {
             let rho = match rounds.last() {
                 Some(rho) if plan(number) == plan(number - 1) => *rho,
                 _ => params::check(&campaign.task(&TaskPosition { number, ..first }))?,
@@ -123,10 +124,11 @@ pub(in crate::series) fn is_parallel(campaign: &Campaign, data: &Dataset, mode: 
     campaign.head.is_some() && !is_sampled(campaign, data) && !is_rescaled
 }
 
-/// The comparison with a placeholder for the result, if the campaign has one.
+/// The selection, or the comparison with a placeholder for the result, if the campaign has one.
 fn compared(campaign: &Campaign) -> Option<Task> {
     campaign.base()?;
-    Some(campaign.compared(&TaskPosition::default(), RecordId::new([0xff; 32])))
+    let comparison = || campaign.compared(&TaskPosition::default(), RecordId::new([0xff; 32]));
+    Some(campaign.selection().unwrap_or_else(comparison))
 }
 
 /// The saturating sum of costs.
@@ -146,8 +148,16 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
     let (label, release) = (base.label(), &base.release);
     let length = campaign.round.round().map_or(0, |round| round.length);
     let outputs = u32::try_from(release.labels.len().max(1)).unwrap_or(u32::MAX);
+    if let Some(terms) = &campaign.improvement
+        && (!release.labels.is_empty() && terms.classes != release.labels
+            || terms.selection_length != fieldmark_fl::holdout::length(terms.classes.len()))
+    {
+        return Some(format!(
+            "the campaign's selection does not fit the classes of {label}"
+        ));
+    }
     match (campaign.head.is_some(), release.has_head()) {
-        // Before each charge, the `Trial` port checks that the base is the constant model.
+        // Before each charge, the `Trial` port checks that the base is the constant model, or runs the one that is improved.
         _ if campaign.kind().is_table() => None,
         (false, true) => Some(format!(
             "{label} has a head, so the parameters inside its model cannot be trained"
@@ -171,7 +181,7 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
 /// About how many held-out records the comparison needs, from all companies together, to show scores despite its noise.
 #[must_use]
 pub fn held_out_needed(campaign: &Campaign) -> Option<u32> {
-    let mut task = compared(campaign)?;
+    let mut task = compared(campaign).filter(|task| !task.is_selection())?;
     let mut sites = 1;
     if task.is_per_site() {
         // Each company needs enough records for its own noise.

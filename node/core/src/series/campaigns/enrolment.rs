@@ -104,11 +104,11 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
         return not_found("campaign", wish.campaign.short());
     };
     let name = view.campaign.name().to_owned();
-    // A table campaign runs no model, so there is none to trust.
-    let mode = if view.campaign.kind().is_table() {
-        Mode::Isolated
-    } else {
+    // If no model runs, there is none to trust.
+    let mode = if view.campaign.runs_model() {
         wish.mode
+    } else {
+        Mode::Isolated
     };
     let wish = &Enrolment { mode, ..wish.clone() };
     if let Some(before) = enrolment(&ctx.view, &wish.campaign)? {
@@ -210,7 +210,7 @@ fn terms(store: &dyn Read, view: &CampaignView, is_sampled: bool) -> Checked<Cos
     Ok(cost.map_err(|why| CommandError::new("refused", format!("invalid campaign parameters: {why}"))))
 }
 
-/// The cost of the comparison that follows this step, or why nobody may report to it. Zero outside campaigns.
+/// The cost of the comparison or selection that follows this step, or why nobody may report to it. Zero outside campaigns.
 pub(crate) fn reserve(store: &dyn Read, step: &TaskView, is_sampled: bool) -> Checked<Rho> {
     let Some(training) = &step.task.training else {
         return Ok(Ok(Rho::ZERO));
@@ -220,7 +220,11 @@ pub(crate) fn reserve(store: &dyn Read, step: &TaskView, is_sampled: bool) -> Ch
         Some(_) if is_over(store, &step.task)? => "the campaign is finished",
         Some(view) => {
             let cost = or_refuse!(terms(store, &view, is_sampled)?);
-            return Ok(Ok(step.task.round().map_or(Rho::ZERO, |_| cost.comparison)));
+            return Ok(Ok(if step.task.reads_held_out() {
+                Rho::ZERO
+            } else {
+                cost.comparison
+            }));
         }
         None => "the task claims to belong to a campaign, but does not match it",
     };
@@ -272,7 +276,7 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Data
     if needed > wish.epsilon_max {
         let message = format!(
             "{} epsilon {:.2} per {}{}, but your limit is {}",
-            if cost.comparison == Rho::ZERO {
+            if cost.comparison == Rho::ZERO || view.campaign.improvement.is_some() {
                 "the campaign costs"
             } else {
                 "the rounds and the comparison cost"

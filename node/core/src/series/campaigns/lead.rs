@@ -40,7 +40,8 @@ fn check_base(ctx: &Context<'_>, campaign: &Campaign, base: &RecordId) -> Checke
             "the campaign's base release was not found on this node",
         );
     };
-    if let Some(message) = untrainable(&base) {
+    let is_own_improvement = campaign.improvement.is_some() && base.author == ctx.identity();
+    if let Some(message) = untrainable(&base).filter(|_| !is_own_improvement) {
         return refuse("refused", message);
     }
     if let Some(message) = mismatch(campaign, &base) {
@@ -69,6 +70,11 @@ pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, St
     let members = course::members(&ctx.view, &view, ctx.now)?;
     let joined = u32::try_from(members.len()).unwrap_or(u32::MAX);
     let steps = ledger::steps(&ctx.view, &view)?;
+    if let Some(selected) = course::Selected::of(&ctx.view, &view, &steps)?
+        && selected.awaits_result()
+    {
+        return make_result(ctx, &view, selected.task);
+    }
     // An author who was offline may have repeated a comparison before learning of its release.
     if course::final_step(&ctx.view, &view, &steps)?.is_some() {
         return Ok(Step::Done);
@@ -163,6 +169,16 @@ fn open(view: &CampaignView, position: &TaskPosition) -> Step {
     Step::Sign(Box::new((view.campaign.task(position), None)))
 }
 
+/// Starts the job that builds the release from the rounds up to `last`. Its result wakes the campaign.
+fn make_result(ctx: &mut Context<'_>, view: &CampaignView, last: RecordId) -> Result<Step, StoreError> {
+    if !ctx.working_on(Work::Improve(view.id))
+        && let Some(finished) = finished(&ctx.view, view, last)?
+    {
+        ctx.compute(ModelJob::Improve(Box::new(finished)), Work::Improve(view.id));
+    }
+    Ok(Step::Wait(u64::MAX))
+}
+
 /// Has the release made that came of a campaign, then opens its comparison with the base, perhaps `again`.
 fn conclude(
     ctx: &mut Context<'_>,
@@ -171,12 +187,7 @@ fn conclude(
     (position, again): (&TaskPosition, bool),
 ) -> Result<Step, StoreError> {
     let Some(result) = course::result(&ctx.view, view, steps, last)? else {
-        if !ctx.working_on(Work::Improve(view.id))
-            && let Some(finished) = finished(&ctx.view, view, last)?
-        {
-            ctx.compute(ModelJob::Improve(Box::new(finished)), Work::Improve(view.id));
-        }
-        return Ok(Step::Wait(u64::MAX));
+        return make_result(ctx, view, last);
     };
     let mut task = view.campaign.compared(position, result);
     if view.campaign.kind().is_table()

@@ -15,6 +15,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::cost::{self, Cost};
+use super::selection;
 use crate::aggregation::course::{self, Course};
 use crate::aggregation::{reveal, shares};
 use crate::registry::lifecycle::phase_name;
@@ -24,7 +25,11 @@ use crate::views::verdict::{campaign_of, named, of_campaign};
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub fn origin(store: &dyn Read, release: &ReleaseView) -> Result<Option<Origin>, StoreError> {
+pub fn origin(
+    store: &dyn Read,
+    release: &ReleaseView,
+    trust: &TrustPolicy,
+) -> Result<Option<Origin>, StoreError> {
     let Some(campaign) = campaign_of(store, release)? else {
         return Ok(None);
     };
@@ -41,10 +46,11 @@ pub fn origin(store: &dyn Read, release: &ReleaseView) -> Result<Option<Origin>,
         epsilon: paid(store, &campaign.campaign, &course)?,
         delta: campaign.campaign.round.privacy.delta(),
         per_person: campaign.campaign.round.statistics.extra.per_person,
+        selection: selection::verdict(store, &campaign, &course, trust)?,
     }))
 }
 
-/// ε of all rounds of which a share is public.
+/// ε of all rounds of which a share is public. A record is either in the training rounds or in the selection.
 fn paid(store: &dyn Read, campaign: &Campaign, course: &Course) -> Result<f64, StoreError> {
     let mut numbers = Vec::new();
     for step in &course.steps {
@@ -56,9 +62,17 @@ fn paid(store: &dyn Read, campaign: &Campaign, course: &Course) -> Result<f64, S
     }
     Ok(match Cost::of(campaign) {
         _ if numbers.is_empty() => 0.0,
-        Ok(Cost { rounds, .. }) => {
+        Ok(Cost {
+            rounds, comparison, ..
+        }) => {
             let costs = numbers.iter().filter_map(|number| rounds.get(*number).copied());
-            cost::epsilon(campaign, cost::sum(costs))
+            let selections = numbers
+                .iter()
+                .filter(|number| campaign.improvement.is_some() && **number == rounds.len());
+            cost::epsilon(
+                campaign,
+                cost::sum(costs).max(cost::sum(selections.map(|_| comparison))),
+            )
         }
         Err(_) => f64::INFINITY,
     })
@@ -82,10 +96,8 @@ pub fn summary(
     let (verdict, schedule) = (of_campaign(store, &course.steps, trust)?, schedule(campaign));
     // The verdict and the result must be of the same release.
     let result = verdict.as_ref().map(|verdict| verdict.release).or(course.result);
-    let first_bound = round
-        .round()
-        .map_or(0.0, |first| mean(campaign, first.norm_max.into()));
     Ok(CampaignSummary {
+        version: view.campaign.version.clone(),
         ranking: crate::specs::challenges::ranking::describe(&view.campaign.round.statistics.extra),
         id: view.id,
         name: campaign.name().to_owned(),
@@ -125,10 +137,7 @@ pub fn summary(
         rehearsed: campaign
             .rehearsed_micro
             .map(|scores| scores.map(|score| micro(score.into()))),
-        influence: schedule
-            .iter()
-            .map(|round| round.bound)
-            .fold(first_bound, f64::max),
+        influence: influence(campaign),
         head: campaign.head.as_ref().is_some_and(|head| !head.is_table),
         kind: campaign.kind().name().to_owned(),
         schedule,
@@ -140,7 +149,19 @@ pub fn summary(
             _ => Vec::new(),
         },
         verdict,
+        improvement: campaign.improvement.is_some(),
+        selection: selection::verdict(store, view, &course, trust)?,
     })
+}
+
+/// The largest bound of a training round.
+fn influence(campaign: &Campaign) -> f64 {
+    let first = campaign.round.round().map_or(0, |first| first.norm_max);
+    let plans = campaign.head.iter().flat_map(|head| &head.rounds);
+    mean(
+        campaign,
+        plans.map(|plan| plan.norm_max).fold(first, u32::max).into(),
+    )
 }
 
 fn participants(
@@ -168,20 +189,27 @@ fn comparison(
 }
 
 fn schedule(campaign: &Campaign) -> Vec<ScheduledRound> {
-    let scheduled = |(plan, number): (&RoundPlan, u32)| ScheduledRound {
+    let scheduled = |(plan, number): (RoundPlan, u32)| ScheduledRound {
         round: number.saturating_add(1),
         kind: kind(campaign, Some(number)),
         bound: mean(campaign, plan.norm_max.into()),
-        noise: noise(campaign, plan.sigma_squared),
+        noise: noise(campaign, Some(number), plan.sigma_squared),
     };
     let plans = campaign.head.iter().flat_map(|head| &head.rounds);
-    plans.zip(0..).map(scheduled).collect()
+    let selection = campaign.improvement.as_ref().map(|terms| RoundPlan {
+        sigma_squared: campaign.comparison.sigma_squared,
+        norm_max: terms.selection_norm_max,
+    });
+    plans.copied().chain(selection).zip(0..).map(scheduled).collect()
 }
 
 /// What the round with this number, starting at 0, releases.
 fn kind(campaign: &Campaign, number: Option<u32>) -> StepKind {
     match number {
         None => StepKind::Comparison,
+        Some(number) if campaign.improvement.is_some() && number == campaign.training_rounds() => {
+            StepKind::Selection
+        }
         Some(0) if campaign.kind().is_table() => StepKind::Histograms,
         Some(0) if campaign.head.is_some() => StepKind::Sums,
         Some(_) => StepKind::Gradients,
@@ -208,7 +236,7 @@ fn steps(store: &dyn Read, campaign: &Campaign, course: &Course) -> Result<Vec<C
                 .to_owned(),
             contributors: batch.transcript().map_or(0, |transcript| transcript.count),
             length: values.map(|values| mean(campaign, norm(values))),
-            noise: released.map(|_| noise(campaign, step.task.privacy.sigma_squared)),
+            noise: released.map(|_| noise(campaign, number(step), step.task.privacy.sigma_squared)),
             kind: kind(campaign, number(step)),
             repeated: later.any(|other| number(other) == number(step)),
             withheld: participants(store, shares::withheld(store, step)?)?,
@@ -232,9 +260,12 @@ fn mean(campaign: &Campaign, norm: f64) -> f64 {
 }
 
 /// Expected norm of all aggregators' noise in the mean, in clip norms.
-fn noise(campaign: &Campaign, sigma_squared: u64) -> f64 {
+fn noise(campaign: &Campaign, number: Option<u32>, sigma_squared: u64) -> f64 {
     let task = &campaign.round;
     let variance = sigma_squared as f64 * task.committee.len() as f64;
-    let length = task.round().map_or(0, |round| round.length);
+    let length = match &campaign.improvement {
+        Some(terms) if kind(campaign, number) == StepKind::Selection => terms.selection_length,
+        _ => task.round().map_or(0, |round| round.length),
+    };
     mean(campaign, (variance * f64::from(length)).sqrt())
 }

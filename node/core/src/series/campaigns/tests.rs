@@ -21,6 +21,7 @@ use crate::series::contributor::{self, State};
 
 mod chain;
 mod heads;
+mod improvements;
 mod tables;
 
 const OPENS_AT_MS: u64 = 100_000;
@@ -97,6 +98,11 @@ fn head_campaign(node: &mut Node, rounds: u32) -> Campaign {
     let release = with_head(Release::example().with_name("pets", "1.0.0"));
     let base = recorded(node, Command::Registry(RegistryCommand::Publish(release)));
     compose(head_wishes(base, rounds)).unwrap()
+}
+
+/// The same head campaign as an improvement of its base.
+fn improving(campaign: Campaign) -> Campaign {
+    with_selection(campaign, Vec::new(), Release::example().labels).unwrap()
 }
 
 fn recorded(node: &mut Node, command: Command) -> RecordId {

@@ -125,9 +125,9 @@ pub(super) fn reserved(
 ) -> Checked<(Filter, Option<Rho>)> {
     let store = &ctx.view;
     let (cost, windows) = or_refuse!(due(store, view, payer)?);
-    let (due, rounds) = match view.task.round() {
-        Some(_) => (cost, Vec::new()),
-        None => parallel::due(ctx, view, (payer, mode), cost)?,
+    let (due, rounds) = match view.task.reads_held_out() {
+        false => (cost, Vec::new()),
+        true => parallel::due(ctx, view, (payer, mode), cost)?,
     };
     let (id, relation) = (charge_id(view.batch()), params::relation(&view.task));
     let mut filter = or_refuse!(budgets::charged(store, &payer.source, id, relation, due)?);

@@ -1,7 +1,7 @@
 //! Parallel composition of a campaign's rounds and its comparison. `docs/explanation/training.md` has the argument.
 //!
 //! A round is always charged in full, although held-out records are not in it. That charge is their credit, and a comparison is
-//! charged only for what the credit does not cover.
+//! charged only for what the credit does not cover. The selection of an improvement campaign counts as a comparison here, never as a round.
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::{ChargeId, ChargeState};
@@ -71,7 +71,7 @@ pub(super) fn due(
             continue;
         };
         match tasks::task(store, &other.task)?.map(|found| found.task) {
-            Some(task) if task.round().is_some() => {
+            Some(task) if task.round().is_some() && !task.is_selection() => {
                 rounds.extend(is_credit(&other).then_some((other.window, id, charge)));
             }
             Some(task)
@@ -106,10 +106,10 @@ pub(super) fn with_reserve(
     (payer, mode): (&Payer, Mode),
     (cost, reserve): (Rho, Rho),
 ) -> Result<(Rho, Rho), StoreError> {
-    Ok(match (payer.split, view.task.round()) {
+    Ok(match (payer.split, view.task.reads_held_out()) {
         (None, _) => (cost, reserve),
         // A limit that allows each side allows both.
-        (Some(_), Some(_)) => (cost, Rho::ZERO),
-        (Some(_), None) => (due(ctx, view, (payer, mode), cost)?.0, reserve),
+        (Some(_), false) => (cost, Rho::ZERO),
+        (Some(_), true) => (due(ctx, view, (payer, mode), cost)?.0, reserve),
     })
 }

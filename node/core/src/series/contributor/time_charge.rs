@@ -32,7 +32,7 @@ impl TimeCharge {
         let rho = Some(params::time_cost(&view.task)).filter(|rho| *rho > Rho::ZERO)?;
         let is_shared = feedback::is_served(&view.task, &payer.dataset) && !payer.is_per_person;
         let scope = match &view.task.training {
-            Some(_) if view.task.round().is_none() => return None,
+            Some(_) if view.task.reads_held_out() => return None,
             Some(training) => format!("campaign {} {}", training.campaign, payer.source),
             None if is_shared => format!("traffic {} {}", rho.units(), payer.dataset),
             None => format!("task {}", view.id),

@@ -25,8 +25,18 @@ pub(super) fn release(
     round: RecordId,
     value: i128,
 ) -> Batch {
+    release_share(store, committee, round, &[value; 10])
+}
+
+/// The same for any share.
+pub(super) fn release_share(
+    store: &mut MemoryStore,
+    committee: &mut [Signer],
+    round: RecordId,
+    values: &[i128],
+) -> Batch {
     let view = tasks::task(&*store, &round).unwrap().unwrap();
-    let (batch, bytes) = (view.batch(), Elements::of(&[value; 10]).encode());
+    let (batch, bytes) = (view.batch(), Elements::of(values).encode());
     let transcript = Transcript {
         batch,
         count: 2,

@@ -3,7 +3,7 @@
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::registry::KindInfo;
 use fieldmark_protocol::campaign::NO_RELEASE;
-use fieldmark_protocol::task::{ColumnKind, Extra, ScoreKind, Task};
+use fieldmark_protocol::task::{ColumnKind, Extra, IMPROVEMENT_VERSION, ScoreKind, Task};
 use fieldmark_results::Remedy;
 
 use super::{Verdict, no, no_with};
@@ -58,7 +58,14 @@ pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
 pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandError> {
     let extra = &task.statistics.extra;
     // A record of a feedback series is in the slices that it names, and needs none.
-    let slices = task.recurrence.map_or(task.statistics.slices.as_slice(), |_| &[]);
+    // Nor does one of an improvement, which is the only campaign with missing views.
+    let is_improvement =
+        task.training.is_some() && task.version >= IMPROVEMENT_VERSION && extra.missing_views;
+    let slices = if task.recurrence.is_some() || is_improvement {
+        &[]
+    } else {
+        task.statistics.slices.as_slice()
+    };
     let has_label = extra.target_range.is_some() || extra.contract.iter().any(|one| !one.classes.is_empty());
     // Prompts read their own columns. Scores from a file need no labels, and nor do statistics of columns alone.
     if task.statistics.releases == [NO_RELEASE] && !has_label

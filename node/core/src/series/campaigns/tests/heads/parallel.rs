@@ -1,4 +1,4 @@
-//! What a company pays when the comparison is charged in parallel with the rounds.
+//! What a company pays when the comparison, or the selection that replaces it, is charged in parallel with the rounds.
 
 use fieldmark_api::budgets::Reconcile;
 use fieldmark_api::persons::DatasetPersons;
@@ -11,6 +11,10 @@ use crate::privacy::{budgets, datasets};
 use crate::series::campaigns::is_sampled;
 use crate::series::{consent, restore};
 
+/// Makes a head campaign end with a comparison, or with a selection.
+type Ending = fn(Campaign) -> Campaign;
+const ENDINGS: [Ending; 2] = [std::convert::identity, improving];
+
 /// A company that has sent its report to the only round of a campaign, which is released.
 struct Trained {
     company: Company,
@@ -22,11 +26,11 @@ struct Trained {
 
 impl Trained {
     /// The round has ε = 2. Without a `limit`, the company allows exactly the campaign's total.
-    fn new(comparison: f64, limit: Option<f64>, change: impl FnOnce(&mut Dataset)) -> Self {
+    fn new(ending: Ending, comparison: f64, limit: Option<f64>, change: impl FnOnce(&mut Dataset)) -> Self {
         let mut company = Company::new(|campaign| {
             let mut wishes = head_wishes(campaign.base().unwrap(), 1);
             wishes.comparison.0 = comparison;
-            *campaign = compose(wishes).unwrap();
+            *campaign = ending(compose(wishes).unwrap());
         });
         let data = register(&mut company.node, change);
         let cost = Cost::for_dataset(&company.campaign, &data, Mode::Isolated).unwrap();
@@ -85,6 +89,13 @@ impl Trained {
             opens_at_ms: self.company.node.now + 10_000,
             ..TaskPosition::default()
         };
+        if self.company.campaign.improvement.is_some() {
+            return self.company.campaign.task(&TaskPosition {
+                number: 1,
+                previous: Some(self.round),
+                ..position
+            });
+        }
         self.company.campaign.compared(&position, self.result)
     }
 
@@ -166,17 +177,19 @@ fn refund(own: &mut Contribution, filter: &mut Filter) {
 
 #[test]
 fn a_campaign_costs_the_larger_of_its_rounds_and_its_comparison() {
-    for comparison in [1.0, 3.0] {
-        for change in [|_: &mut Dataset| {}, with_persons] {
-            let mut trained = Trained::new(comparison, None, change);
-            trained.compare(1).unwrap();
-            assert_eq!(trained.spent(), trained.costs.0.max(trained.costs.1));
-            let (filter, round) = (trained.filter(), trained.own(trained.round).batch());
-            let total = epsilon(&trained.company.campaign, filter.spent());
-            assert!((total - comparison.max(2.0)).abs() < 1e-2, "{total}");
-            // The round can no longer be refunded.
-            let charge = filter.charge(&contributor::charge_id(round)).unwrap();
-            assert_eq!(charge.state, ChargeState::Committed);
+    for ending in ENDINGS {
+        for comparison in [1.0, 3.0] {
+            for change in [|_: &mut Dataset| {}, with_persons] {
+                let mut trained = Trained::new(ending, comparison, None, change);
+                trained.compare(1).unwrap();
+                assert_eq!(trained.spent(), trained.costs.0.max(trained.costs.1));
+                let (filter, round) = (trained.filter(), trained.own(trained.round).batch());
+                let total = epsilon(&trained.company.campaign, filter.spent());
+                assert!((total - comparison.max(2.0)).abs() < 1e-2, "{total}");
+                // The round can no longer be refunded.
+                let charge = filter.charge(&contributor::charge_id(round)).unwrap();
+                assert_eq!(charge.state, ChargeState::Committed);
+            }
         }
     }
 }
@@ -218,31 +231,39 @@ fn a_stated_bound_avoids_the_cost_of_sampling() {
 
 #[test]
 fn repeated_comparisons_share_the_credit_and_a_later_round_is_charged_in_full() {
-    let mut trained = Trained::new(1.3, Some(10.0), |_| {});
-    let (round, comparison) = trained.costs;
-    assert!((2 * comparison..3 * comparison).contains(&round));
-    for count in 1..=4 {
-        trained.compare(count).unwrap();
-        assert_eq!(trained.spent(), round.max(count * comparison));
+    for ending in ENDINGS {
+        let mut trained = Trained::new(ending, 1.3, Some(10.0), |_| {});
+        let (round, comparison) = trained.costs;
+        assert!((2 * comparison..3 * comparison).contains(&round));
+        for count in 1..=4 {
+            trained.compare(count).unwrap();
+            assert_eq!(trained.spent(), round.max(count * comparison));
+        }
+        trained.company.report(5);
+        assert_eq!(trained.spent(), 4 * comparison + round);
     }
-    trained.company.report(5);
-    assert_eq!(trained.spent(), 4 * comparison + round);
 }
 
 #[test]
 fn a_tight_limit_allows_another_comparison_only_after_a_refund() {
-    let mut trained = Trained::new(1.9, None, |_| {});
-    let aborted = trained.compare(1).unwrap();
-    trained.sent(aborted, refund);
-    trained.compare(2).unwrap();
-    assert_eq!(trained.compare(3), None);
-    assert_eq!(trained.spent(), trained.costs.0);
+    for ending in ENDINGS {
+        let mut trained = Trained::new(ending, 1.9, None, |_| {});
+        let aborted = trained.compare(1).unwrap();
+        trained.sent(aborted, refund);
+        trained.compare(2).unwrap();
+        assert_eq!(trained.compare(3), None);
+        assert_eq!(trained.spent(), trained.costs.0);
+    }
 }
 
 #[test]
 fn a_comparison_is_charged_in_full_unless_its_records_were_certainly_held_out() {
     type Case = (fn(&mut Dataset), fn(&mut Trained));
-    let cases: [Case; 9] = [
+    let cases: [Case; 10] = [
+        (
+            |_| {},
+            |it| drop(register(&mut it.company.node, |data| data.stated_max = Some(45))),
+        ),
         (|data| data.kind = "pictures".into(), |_| {}),
         (|data| data.records = 51, |_| {}),
         (
@@ -264,11 +285,13 @@ fn a_comparison_is_charged_in_full_unless_its_records_were_certainly_held_out() 
         (|_| {}, |it| it.sent(it.round, |own, _| own.split = None)),
     ];
     for (case, (data, change)) in cases.into_iter().enumerate() {
-        let mut trained = Trained::new(1.0, Some(10.0), data);
-        change(&mut trained);
-        let before = trained.filter().spent().units();
-        assert!(trained.compare(1).is_some(), "case {case}");
-        assert_eq!(trained.spent() - before, trained.costs.1, "case {case}");
+        for ending in ENDINGS {
+            let mut trained = Trained::new(ending, 1.0, Some(10.0), data);
+            change(&mut trained);
+            let before = trained.filter().spent().units();
+            assert!(trained.compare(1).is_some(), "case {case}");
+            assert_eq!(trained.spent() - before, trained.costs.1, "case {case}");
+        }
     }
     let inside = Cost::of(&campaign(&with_data())).unwrap();
     assert_eq!(
@@ -290,46 +313,50 @@ fn images_cost_the_sum_only_in_isolated_mode_without_a_pixel_limit() {
 
 #[test]
 fn everyone_pays_for_the_rounds_that_cover_a_comparison_interrupted_by_a_backup() {
-    let mut trained = Trained::new(1.0, None, with_persons);
-    let (task, trial) = trained.company.open(&trained.comparison(1));
-    let (job, result) = (trial.unwrap(), JobResult::Tried(Ok(500.into())));
-    trained.company.step(Input::Done { job, result });
-    let node = &mut trained.company.node;
-    let mut store = node.store().clone();
-    store
-        .commit(&restore::mark(&store, node.now, node.now).unwrap())
-        .unwrap();
-    node.start_from(store);
-    let request = Reconcile {
-        confirm: true,
-        ..Reconcile::default()
-    };
-    node.command(Command::Series(SeriesCommand::Reconcile(request)))
-        .unwrap();
-    let shown = crate::privacy::spending::with_persons(node.store(), node.now).unwrap();
-    let population = shown.into_iter().find_map(|budget| budget.population).unwrap();
-    assert!((population.epsilon_everyone - 2.0).abs() < 1e-2, "{population:?}");
-    assert_eq!(trained.own(task).split, None);
+    for ending in ENDINGS {
+        let mut trained = Trained::new(ending, 1.0, None, with_persons);
+        let (task, trial) = trained.company.open(&trained.comparison(1));
+        let (job, result) = (trial.unwrap(), JobResult::Tried(Ok(500.into())));
+        trained.company.step(Input::Done { job, result });
+        let node = &mut trained.company.node;
+        let mut store = node.store().clone();
+        store
+            .commit(&restore::mark(&store, node.now, node.now).unwrap())
+            .unwrap();
+        node.start_from(store);
+        let request = Reconcile {
+            confirm: true,
+            ..Reconcile::default()
+        };
+        node.command(Command::Series(SeriesCommand::Reconcile(request)))
+            .unwrap();
+        let shown = crate::privacy::spending::with_persons(node.store(), node.now).unwrap();
+        let population = shown.into_iter().find_map(|budget| budget.population).unwrap();
+        assert!((population.epsilon_everyone - 2.0).abs() < 1e-2, "{population:?}");
+        assert_eq!(trained.own(task).split, None);
+    }
 }
 
 #[test]
 fn a_restored_node_assumes_a_comparison_that_its_limit_allowed_only_in_parallel() {
-    let mut trained = Trained::new(3.0, None, |_| {});
-    let (task, node) = (trained.comparison(1), &mut trained.company.node);
-    let mut store = node.store().clone();
-    store
-        .commit(&restore::mark(&store, node.now, task.closes_at_ms).unwrap())
-        .unwrap();
-    node.now = task.closes_at_ms;
-    node.start_from(store);
-    node.learn(&author(), Kind::Task, task.encode());
-    let request = Reconcile {
-        confirm: true,
-        ..Reconcile::default()
-    };
-    node.command(Command::Series(SeriesCommand::Reconcile(request)))
-        .unwrap();
-    assert_eq!(trained.spent(), trained.costs.0 + trained.costs.1);
+    for ending in ENDINGS {
+        let mut trained = Trained::new(ending, 3.0, None, |_| {});
+        let (task, node) = (trained.comparison(1), &mut trained.company.node);
+        let mut store = node.store().clone();
+        store
+            .commit(&restore::mark(&store, node.now, task.closes_at_ms).unwrap())
+            .unwrap();
+        node.now = task.closes_at_ms;
+        node.start_from(store);
+        node.learn(&author(), Kind::Task, task.encode());
+        let request = Reconcile {
+            confirm: true,
+            ..Reconcile::default()
+        };
+        node.command(Command::Series(SeriesCommand::Reconcile(request)))
+            .unwrap();
+        assert_eq!(trained.spent(), trained.costs.0 + trained.costs.1);
+    }
 }
 
 #[test]
@@ -377,4 +404,34 @@ fn a_campaign_pays_for_one_send_time_on_top_of_the_larger_side() {
             epsilon(&company.campaign, cost.time)
         );
     }
+}
+
+#[test]
+fn a_sample_pays_four_times_for_the_rounds_and_for_the_selection() {
+    let mut trained = Trained::new(improving, 2.0, None, |data| data.records = 51);
+    trained.compare(1).unwrap();
+    let stated = Cost::of(&trained.company.campaign).unwrap();
+    let both = stated.rounds[0].units() + stated.comparison.units();
+    assert!(trained.spent().abs_diff(4 * both) <= 8);
+}
+
+#[test]
+fn a_company_reports_to_no_comparison_or_disguised_round_of_an_improvement() {
+    let mut trained = Trained::new(improving, 1.0, Some(10.0), |_| {});
+    let mut disguised = trained.comparison(1);
+    first_round(&mut disguised).is_selection = false;
+    assert_eq!(trained.company.open(&disguised).1, None);
+    let company = &mut trained.company;
+    let position = TaskPosition {
+        campaign: company.id,
+        window: 2,
+        ..TaskPosition::default()
+    };
+    let comparison = company.campaign.compared(&position, trained.result);
+    let id = company.node.learn(&author(), Kind::Task, comparison.encode());
+    let view = fieldmark_ledger::tasks::task(company.node.store(), &id)
+        .unwrap()
+        .unwrap();
+    assert!(!is_step(company.node.store(), &view).unwrap());
+    assert_eq!(trained.spent(), trained.costs.0);
 }

@@ -1,0 +1,257 @@
+//! An improvement campaign at its author, from its record to either outcome, and its terms at a company.
+
+use fieldmark_api::campaigns::{Outcome, SelectionDecision, StepKind};
+use fieldmark_fl::head::Label;
+use fieldmark_fl::holdout::{self, Selector};
+use fieldmark_fl::table::Layout;
+use fieldmark_ledger::campaigns::CampaignView;
+use fieldmark_ledger::catalogue;
+use fieldmark_ledger::tasks::TaskView;
+use fieldmark_protocol::campaign::Participation;
+use fieldmark_protocol::machine::{Batch, Column, Store as _};
+use fieldmark_protocol::task::ColumnLevels;
+use fieldmark_protocol::trust::TrustPolicy;
+
+use super::chain::{aggregators, release_share};
+use super::*;
+use crate::views::simulated::Signer;
+
+/// An improvement of a table model or a head, with two training rounds. Its base is published.
+fn improvement(node: &mut Node, is_table: bool) -> Campaign {
+    let base = if is_table {
+        node.release
+    } else {
+        head_campaign(node, 2).base().unwrap()
+    };
+    let mut wishes = head_wishes(base, 2);
+    wishes.statistics.records_max = 10_000;
+    wishes.statistics.slices = vec!["clean".into()];
+    wishes.statistics.extra.missing_views = true;
+    if !is_table {
+        return improving(compose(wishes).unwrap());
+    }
+    let columns = vec![ColumnLevels {
+        name: "age".into(),
+        categories: Vec::new(),
+        edges_micro: vec![1, 2],
+    }];
+    let classes = Release::example().labels;
+    wishes.length = Layout::of_levels(&columns, &classes, None)
+        .unwrap()
+        .length(2)
+        .unwrap();
+    wishes.head.as_mut().unwrap().is_table = true;
+    with_selection(compose(wishes).unwrap(), columns, classes).unwrap()
+}
+
+/// The author of a campaign whose selection is open.
+struct Author {
+    node: Node,
+    view: CampaignView,
+    committee: [Signer; 2],
+}
+
+impl Author {
+    fn new(is_table: bool) -> Self {
+        let mut node = Node::keeping(0, 1_000_000);
+        let create = Request::Create(Box::new(improvement(&mut node, is_table)));
+        let campaign = recorded(&mut node, Command::Campaign(create));
+        for seed in [60, 61] {
+            let joined = Participation {
+                campaign,
+                leaves: false,
+            };
+            node.learn(
+                &SecretKey::from_seed(&[seed; 32]),
+                Kind::Participation,
+                joined.encode(),
+            );
+        }
+        let view = ledger::campaign(node.store(), &campaign).unwrap().unwrap();
+        let mut author = Self {
+            node,
+            view,
+            committee: aggregators(),
+        };
+        for _ in 0..2 {
+            let length = author.latest().task.round().unwrap().length;
+            let blob = author.release(&vec![100_000; length as usize]);
+            assert!(author.restart(&blob).is_none());
+        }
+        author
+    }
+
+    fn latest(&self) -> TaskView {
+        ledger::steps(self.node.store(), &self.view)
+            .unwrap()
+            .pop()
+            .unwrap()
+    }
+
+    /// Releases the latest round, and returns the write that stores its blob.
+    fn release(&mut self, share: &[i128]) -> Batch {
+        let mut store = self.node.store().clone();
+        let round = self.latest().id;
+        let blob = release_share(&mut store, &mut self.committee, round, share);
+        self.node.start_from(store);
+        blob
+    }
+
+    /// Releases a selection in which the correction adds `gain` to the logit of each record's class.
+    fn select(&mut self, gain: f32) -> Batch {
+        let lesson = lesson(self.node.store(), &self.latest().task).unwrap().unwrap();
+        assert!(lesson.is_selection && lesson.recipe.rounds == 2);
+        let person = |at: usize| {
+            let mut corrected = vec![0.1, 0.0];
+            corrected[at % 2] += gain;
+            vec![holdout::Outcome {
+                label: Some(Label::Class(at % 2)),
+                parent: vec![0.1, 0.0],
+                corrected,
+            }]
+        };
+        let report = Selector::new(2, None).report(lesson.shape().unwrap(), (0..1_000).map(person));
+        self.release(&Vec::from_iter(report.into_iter().map(i128::from)))
+    }
+
+    /// Restarts the node after a write, and returns its job for the next version.
+    fn restart(&mut self, writes: &Batch) -> Option<(JobId, Box<Finished>)> {
+        let mut store = self.node.store().clone();
+        store.commit(writes).unwrap();
+        for output in self.node.start_from(store) {
+            if let Output::Compute { job, work } = output
+                && let Job::Model(ModelJob::Improve(finished)) = *work
+            {
+                return Some((job, finished));
+            }
+        }
+        None
+    }
+
+    /// A release that claims to follow from the latest round.
+    fn next_version(&self) -> Release {
+        Release {
+            parent: self.view.campaign.base(),
+            trained: Some(self.latest().id),
+            ..Release::example().with_name("pets", "1.1.0")
+        }
+    }
+
+    fn claim(&mut self) -> RecordId {
+        let publish = RegistryCommand::Publish(self.next_version());
+        recorded(&mut self.node, Command::Registry(publish))
+    }
+
+    fn summary(&self) -> CampaignSummary {
+        summary(self.node.store(), &self.view, &TrustPolicy::default()).unwrap()
+    }
+
+    fn origin(&self, release: RecordId) -> Option<Origin> {
+        let release = catalogue::release(self.node.store(), &release).unwrap().unwrap();
+        origin(self.node.store(), &release, &TrustPolicy::default()).unwrap()
+    }
+}
+
+#[test]
+fn a_kept_correction_becomes_the_next_version_without_a_comparison() {
+    for is_table in [false, true] {
+        let mut author = Author::new(is_table);
+        let blob = author.select(1.0);
+        let (job, finished) = author.restart(&blob).unwrap();
+        assert_eq!(finished.last, author.latest().id);
+        assert_eq!(finished.lesson.released.len(), 2);
+        assert_eq!(author.summary().stage, "comparing");
+        let result = JobResult::Improved(Ok(Box::new(author.next_version())));
+        let node = &mut author.node;
+        node.driver
+            .step([(node.now, Input::Done { job, result })])
+            .unwrap();
+        assert!(author.restart(&Batch::new()).is_none());
+
+        let shown = author.summary();
+        assert_eq!((shown.stage.as_str(), shown.comparison), ("finished", None));
+        assert_eq!((shown.steps.len(), shown.steps[2].kind), (3, StepKind::Selection));
+        assert!((1.99..=2.0).contains(&shown.epsilon_total), "{shown:?}");
+        let origin = author.origin(shown.result.unwrap().release).unwrap();
+        assert_eq!(
+            (origin.epsilon, &origin.selection),
+            (shown.epsilon_total, &shown.selection)
+        );
+        let verdict = shown.selection.unwrap();
+        assert_eq!(verdict.kept, finished.selection.unwrap().kept());
+        assert!(verdict.describe().starts_with("significantly better"));
+        assert_eq!(verdict.metrics[0].outcome, Outcome::Better);
+        assert_eq!(verdict.recalls[1].outcome, Outcome::Better);
+    }
+}
+
+#[test]
+fn a_selection_that_keeps_nothing_has_no_result_whatever_a_release_claims() {
+    for is_table in [false, true] {
+        let mut author = Author::new(is_table);
+        let blob = author.select(-1.0);
+        assert!(author.summary().lacks_sums(None));
+        let without_sum = author.node.store().clone();
+        assert!(author.restart(&blob).is_none());
+        let claimed = author.claim();
+        let shown = author.summary();
+        assert_eq!((shown.stage.as_str(), shown.steps.len()), ("finished", 3));
+        assert_eq!((shown.result, author.origin(claimed)), (None, None));
+        assert_eq!(
+            shown.selection.unwrap().decision,
+            SelectionDecision::NoSignificantGain
+        );
+        assert!(is_over(author.node.store(), &author.latest().task).unwrap());
+
+        author.node.start_from(without_sum);
+        let claimed = author.claim();
+        assert_eq!((author.summary().result, author.origin(claimed)), (None, None));
+    }
+}
+
+#[test]
+fn a_withheld_selection_is_repeated_and_still_counts_if_it_kept_nothing() {
+    for (gain, stands) in [(2.0, true), (-1.0, false)] {
+        let mut author = Author::new(false);
+        let first = author.latest();
+        let late = author.select(gain);
+        let mut withheld = Batch::new();
+        let key = [&b"x"[..], first.id.as_bytes(), committee()[1].identity.as_bytes()].concat();
+        withheld.put(Column::Downloads, key, Vec::<u8>::new());
+        author.node.now = first.task.due_at_ms() + 60_000;
+        author.restart(&withheld);
+        assert_ne!(author.latest().id, first.id);
+        let blob = author.select(1.0);
+        author.restart(&blob).unwrap();
+        let result = author.claim();
+        assert!(author.origin(result).unwrap().epsilon > 2.5);
+        assert!(author.restart(&late).is_none());
+        assert_eq!(author.origin(result).is_some(), stands);
+    }
+}
+
+#[test]
+fn a_company_chooses_the_mode_needs_no_slice_and_checks_the_classes() {
+    let joined = |change: fn(&mut Campaign)| {
+        let mut node = with_data();
+        let mut campaign = improvement(&mut node, true);
+        change(&mut campaign);
+        let campaign = node.learn(&author(), Kind::Campaign, campaign.encode());
+        let wish = Enrolment {
+            campaign,
+            dataset: "july".into(),
+            epsilon_max: 2.0,
+            mode: Mode::Trusted,
+            vendor_trust: false,
+        };
+        let reply = node
+            .command(Command::Campaign(Request::Join(wish)))
+            .map_err(|error| error.message);
+        reply.map(|_| enrolment(node.store(), &campaign).unwrap().unwrap().mode)
+    };
+    assert_eq!(joined(|_| {}), Ok(Mode::Trusted));
+    let swapped = joined(|it| it.improvement.as_mut().unwrap().classes.reverse());
+    assert!(swapped.unwrap_err().contains("does not fit the classes"));
+    let quiet = joined(|it| it.comparison.sigma_squared /= 2);
+    assert!(quiet.unwrap_err().contains("but its noise gives"));
+}
