@@ -41,8 +41,13 @@ pub(crate) enum CampaignAction {
     ///
     /// If the file's `model` is the path of a package, relative to the file, the package is published first. An additive
     /// campaign publishes the constant model of its data contract.
-    #[command(after_help = "Example:\n  fieldmark campaign create digits-on-tills.toml")]
-    Create(Create),
+    ///
+    /// With --improve, the campaign makes the next version of a model that you published, and needs no file. Its committee,
+    /// companies and levels are those of the model's feedback series, or else the network's defaults and the model's own levels.
+    #[command(
+        after_help = "Examples:\n  fieldmark campaign create --improve churn\n  fieldmark campaign create digits-on-tills.toml"
+    )]
+    Create(Box<Create>),
     /// List campaigns
     #[command(after_help = "Example:\n  fieldmark campaign list")]
     List,
@@ -102,14 +107,62 @@ pub(crate) struct Show {
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     /// Campaign specification (TOML)
-    #[arg(value_name = "FILE.toml")]
-    pub(crate) file: PathBuf,
+    #[arg(value_name = "FILE.toml", required_unless_present = "improve")]
+    pub(crate) file: Option<PathBuf>,
     /// Confirm that the licence allows you to redistribute the base model, as with `publish`
-    #[arg(long)]
+    #[arg(long, conflicts_with = "improve")]
     pub(crate) confirm_redistribution: bool,
     /// Publish a base model or data contract that comes from private records, although it may reveal them
-    #[arg(long)]
+    #[arg(long, conflicts_with = "improve")]
     pub(crate) allow_private_data: bool,
+    #[command(flatten)]
+    pub(crate) improvement: Improve,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Improve {
+    /// Improve your published table model, or model with a head, on the companies' data
+    #[arg(long, value_name = "MODEL", conflicts_with = "file")]
+    pub(crate) improve: Option<String>,
+    /// Print what to expect of --improve, and create nothing
+    #[arg(long, conflicts_with = "file")]
+    pub(crate) dry_run: bool,
+    /// Total ε (epsilon) per record [default: 4]
+    #[arg(long, value_parser = text::finite, conflicts_with = "file")]
+    pub(crate) epsilon: Option<f64>,
+    /// Number of companies to wait for [default: as in the series, or 3]
+    #[arg(long, value_name = "N", conflicts_with = "file")]
+    pub(crate) companies: Option<u32>,
+    /// Most records per company [default: 5 times the series' limit; for a head, twice]
+    #[arg(long, value_name = "N", conflicts_with = "file")]
+    pub(crate) records: Option<u32>,
+    /// Name of the campaign [default: MODEL-improved]
+    #[arg(long, conflicts_with = "file", hide_short_help = true)]
+    pub(crate) name: Option<String>,
+    /// 2 to 5 aggregators by name or identity, leader first
+    #[arg(
+        long,
+        value_name = "A,B,…",
+        value_delimiter = ',',
+        conflicts_with = "file",
+        hide_short_help = true
+    )]
+    pub(crate) committee: Option<Vec<String>>,
+    /// Companies that may join: names, @invited or @members
+    #[arg(
+        long,
+        value_name = "A,B,…",
+        value_delimiter = ',',
+        conflicts_with = "file",
+        hide_short_help = true
+    )]
+    pub(crate) eligible: Option<Vec<String>>,
+    /// Admit the companies that one of these identities has endorsed
+    #[arg(long, value_name = "A,B,…", value_delimiter = ',', conflicts_with_all = ["file", "eligible"], hide_short_help = true)]
+    pub(crate) endorsed_by: Option<Vec<String>>,
+    /// Let anyone join; hostile participants can then spoil the result
+    #[arg(long, conflicts_with_all = ["file", "eligible", "endorsed_by"], hide_short_help = true)]
+    pub(crate) open: bool,
 }
 
 #[derive(Debug, Args)]
@@ -122,9 +175,10 @@ pub(crate) struct Join {
     pub(crate) dataset: String,
     /// Limit on the ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison
     ///
-    /// A file that is not registered yet also gets this privacy budget.
+    /// A file that is not registered yet also gets this privacy budget. Required, except for a campaign that improves a published
+    /// model, where the default limit is 4.5.
     #[arg(long = "budget", alias = "epsilon-max", value_name = "EPSILON", value_parser = text::finite)]
-    pub(crate) epsilon_max: f64,
+    pub(crate) epsilon_max: Option<f64>,
     /// Check the dataset and the budget without joining
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -1,6 +1,7 @@
 //! `campaign`: dispatches the subcommands, and implements `verify`.
 
 mod create;
+mod improve;
 mod join;
 mod oversize;
 mod plan;
@@ -28,7 +29,10 @@ use crate::text;
 pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         CampaignAction::Plan(args) => plan::plan(global, args, out),
-        CampaignAction::Create(args) => create::create(global, args, out),
+        CampaignAction::Create(args) => match &args.file {
+            Some(path) => create::create(global, args, path, out),
+            None => improve::create(global, &args.improvement, out),
+        },
         CampaignAction::List => show::list(global, out),
         CampaignAction::Show(args) => show::show(global, args, out),
         CampaignAction::Join(args) => {

@@ -61,9 +61,9 @@ pub(super) fn task_named(client: &Client, name: &str) -> anyhow::Result<Task> {
 /// Whether a task that [`task_named`] found is of a campaign on tables, which runs no model on the records.
 pub(super) fn is_table_campaign(global: &Global, name: &str, task: &Task) -> anyhow::Result<bool> {
     Ok(task.round().is_some()
-        && campaigns::find(&Client::connect(global)?, name)?
+        && !campaigns::find(&Client::connect(global)?, name)?
             .summary
-            .is_table())
+            .runs_model())
 }
 
 /// How a file is read for a task, as far as `options` leave that open.

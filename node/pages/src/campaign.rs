@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::budgets::format_epsilon;
-use fieldmark_api::campaigns::{JointTable, Outcome, StepKind, Verdict};
+use fieldmark_api::campaigns::{JointTable, Outcome, SelectionVerdict, StepKind, Verdict};
 use fieldmark_api::per_person;
 use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use fieldmark_node_core::views::board::Board;
@@ -71,7 +71,7 @@ fn entry(campaign: &CampaignSummary) -> Markup {
 fn purpose(campaign: &CampaignSummary, improves: &str) -> Markup {
     html! {
         @if campaign.is_statistics() { "Joint statistics of a table" }
-        @else if campaign.is_table() { "Additive model of a table" }
+        @else if !campaign.runs_model() { "Additive model of a table" }
         @else { (improves) (release(campaign.base.as_ref())) }
     }
 }
@@ -92,6 +92,7 @@ fn badge(campaign: &CampaignSummary) -> Markup {
     };
     html! {
         span class={ "badge " (class) } { span aria-hidden="true" { (sign) } " " (campaign.stage) }
+        @if campaign.kept_nothing() { " " span.badge { "no new version" } }
         @if campaign.is_open() { " " span.badge.warn { "open to anyone" } }
     }
 }
@@ -176,6 +177,7 @@ pub fn campaign(
         (leaderboard::class_shares::section(shares, &counted))
         (table::sections(campaign, joint))
         @if let Some(board) = board { (comparison(campaign, board, &setting)) }
+        @if let Some(verdict) = campaign.selection.as_ref().filter(|verdict| !verdict.metrics.is_empty()) { (selection(verdict)) }
         (rounds(campaign, identities))
         (crate::contract::section(&campaign.name, campaign.contract.as_deref()))
         (privacy(campaign))
@@ -199,6 +201,7 @@ fn standing(campaign: &CampaignSummary) -> Markup {
                     ("stopped", _) => { "Stopped by its operator." },
                     (_, Some(result)) => { "Resulting release: " (release(Some(result))) "." },
                     ("finished", _) if campaign.is_statistics() => { "The joint statistics are released." },
+                    _ if campaign.kept_nothing() => { (release(campaign.base.as_ref())) " gets no new version." },
                     ("gathering", _) => {
                         (companies(campaign)) " of " (campaign.participants_expected) " have joined. The first round opens when all \
                         have joined, or with at least " (campaign.min_batch) " on " (text::time(campaign.gathers_until_ms)) "."
@@ -208,6 +211,7 @@ fn standing(campaign: &CampaignSummary) -> Markup {
             }
             @if let Some(reason) = &campaign.stopped { p { "Reason: " q { (reason) } } }
             (verdict(campaign.verdict.as_ref()))
+            @if let Some(verdict) = &campaign.selection { p { "Verdict: " (verdict.describe()) "." } }
             @if campaign.can_be_refitted() && campaign.stage == "finished" {
                 p {
                     "Adapt it to your own data, at no privacy cost, with "
@@ -254,11 +258,23 @@ fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) 
     }
 }
 
+fn selection(verdict: &SelectionVerdict) -> Markup {
+    Region::new("selection", "Before and after").around(html! {
+        p.note { (verdict.caption()) }
+        div.scroll role="region" aria-label="Held-out scores" tabindex="0" {
+            table.plain {
+                thead { tr { @for name in verdict.header() { th scope="col" { (name) } } } }
+                tbody { @for row in verdict.rows() { tr { @for cell in row { td { (cell) } } } } }
+            }
+        }
+    })
+}
+
 fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
     let released: Vec<(&CampaignStep, f64, f64)> = campaign
         .steps
         .iter()
-        .filter(|step| step.kind != StepKind::Histograms)
+        .filter(|step| !matches!(step.kind, StepKind::Histograms | StepKind::Selection))
         .filter_map(|step| Some((step, step.length?, step.noise?)))
         .collect();
     let most = released
@@ -369,13 +385,13 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
                 "The privacy loss over all rounds is at most ε = " (campaign.epsilon) " at δ = " (text::power(campaign.delta))
                 " per " (per_person::unit(campaign.per_person)) ", and the rounds released so far have spent " (format_epsilon(campaign.epsilon_released))
                 @if !campaign.is_statistics() {
-                    ". The comparison, on held-out records, costs ε = " (campaign.epsilon_comparison) ", for a total of "
+                    ". The " (campaign.held_out_step()) ", on held-out records, costs ε = " (campaign.epsilon_comparison) ", for a total of "
                     (format_epsilon(campaign.epsilon_total))
                 }
                 ". This also holds against the campaign's operator, provided that one \
                 aggregator is honest. It protects " (if campaign.per_person { "persons" } else { "records" })
                 ", not companies: patterns shared by many of a company's records can be revealed."
-                @if !campaign.is_statistics() { " The comparison's " (per_person::intervals(campaign.per_person)) "." }
+                @if !campaign.is_statistics() { " The " (campaign.held_out_step()) "'s " (per_person::intervals(campaign.per_person)) "." }
             }
             @if campaign.per_site {
                 li {
@@ -393,9 +409,9 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
                 li { "Anyone may join, so one party can act as several companies and multiply its influence." }
             }
             li { "The participants and the number of reports per round are public." }
-            @if !campaign.is_statistics() {
+            @if !campaign.is_statistics() && !campaign.kept_nothing() {
                 li {
-                    "The result is determined by the " (if campaign.is_table() { "data contract" } else { "base model" })
+                    "The result is determined by the " (if campaign.runs_model() { "base model" } else { "data contract" })
                     " and the released rounds: " code { "fieldmark campaign verify " (campaign.name) } " recomputes it."
                 }
             }
@@ -420,7 +436,9 @@ fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
         }
         h3 { "Committee" }
         (names(&campaign.committee))
-        @if campaign.is_table() { p.note { "Participants run only Fieldmark's own code on their records." } } @else {
+        @if !campaign.runs_model() { p.note { "Participants run only Fieldmark's own code on their records." } }
+        @else if campaign.is_table() { p.note { "Participants run the base model on their records once, and train a correction of its output." } }
+        @else {
             p.note {
                 "The campaign trains "
                 @if campaign.head { "a head with " (text::plural(campaign.numbers.into(), "parameter")) " on the frozen features of the base model" }

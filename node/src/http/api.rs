@@ -21,6 +21,7 @@ pub(super) mod explanations;
 pub mod guard;
 pub mod held;
 pub mod identities;
+mod improvements;
 pub mod invites;
 pub mod issues;
 pub(super) mod joining;
@@ -200,6 +201,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(site::file))
         .routes(routes!(campaigns::list, campaigns::create))
         .routes(routes!(campaigns::preview))
+        .routes(routes!(improvements::create))
         .routes(routes!(campaigns::show))
         .routes(routes!(campaigns::fetch_sums))
         .routes(routes!(campaigns::join))

@@ -16,10 +16,10 @@ use fieldmark_results::number::significant;
 const DIFFERENCE_MIN: f64 = 0.2;
 const STANDARD_ERRORS: f64 = 4.0;
 
-/// What a table campaign has released; `None` for other campaigns, and while the sum of round 1 is not on this node.
+/// What a table campaign has released; `None` for campaigns that run a model, and while the sum of round 1 is not on this node.
 pub(crate) fn joint(store: &dyn Read, view: &CampaignView) -> Result<Option<JointTable>, StoreError> {
     let campaign = &view.campaign;
-    let Some(Ok(setup)) = campaign.kind().is_table().then(|| Setup::of(campaign)) else {
+    let Some(Ok(setup)) = (!campaign.runs_model()).then(|| Setup::of(campaign)) else {
         return Ok(None);
     };
     let released = campaigns::course(store, view)?.released;

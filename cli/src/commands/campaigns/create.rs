@@ -25,17 +25,18 @@ use crate::output::{Output, causes};
 use crate::text;
 
 /// `campaign create`
-pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Result<()> {
-    let mut file = Written::<CampaignSpec>::read(&args.file)?;
+pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) -> anyhow::Result<()> {
+    let mut file = Written::<CampaignSpec>::read(path)?;
     if let Some(rows) = &mut file.spec_mut().public_rows {
-        *rows = public_rows(&args.file.with_file_name(&*rows), out)?;
+        *rows = public_rows(&path.with_file_name(&*rows), out)?;
     }
     let scratch = tempfile::tempdir()?;
-    if let Some(directory) = checked_base(global, args, &mut file, scratch.path(), out)? {
+    if let Some(directory) = checked_base(global, args, path, &mut file, scratch.path(), out)? {
         let request = args::Publish {
             dir: directory,
             license: None,
             no_onnx: false,
+            next_version: false,
             dry_run: false,
             confirm_redistribution: args.confirm_redistribution,
             allow_private_data: args.allow_private_data,
@@ -60,24 +61,10 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
     {
         out.warning(&text::plain(&warning));
     }
-    out.result(&created, || {
-        let (expected, least) = (created.summary.participants_expected, created.summary.min_batch);
-        let deadline = text::when(created.summary.gathers_until_ms);
-        let otherwise =
-            (least < expected).then(|| format!(", or with at least {least} companies {deadline}"));
-        format!(
-            "created campaign '{}'; the first round opens when {} companies have joined{}\n\n{}",
-            spec.name,
-            expected.max(least),
-            otherwise.unwrap_or_default(),
-            show::summary(&created)
-        )
-    })?;
-    // The name is ambiguous if an earlier campaign has it too.
-    let by_name = Client::connect(global).and_then(|client| super::find(&client, &spec.name));
+    out.result(&created, || created_text(&created))?;
     out.note(&format!(
         "Companies join with `fieldmark campaign join {} --dataset NAME --budget {:.1}`.",
-        by_name.map_or_else(|_| created.summary.id.short(), |_| spec.name.clone()),
+        reference(global, &created),
         (created.summary.epsilon_total * 10.0).ceil() / 10.0
     ));
     oversize::caveat(&created)
@@ -86,8 +73,28 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
     Ok(())
 }
 
+pub(super) fn created_text(created: &CampaignDetail) -> String {
+    let (expected, least) = (created.summary.participants_expected, created.summary.min_batch);
+    let deadline = text::when(created.summary.gathers_until_ms);
+    let otherwise = (least < expected).then(|| format!(", or with at least {least} companies {deadline}"));
+    format!(
+        "created campaign '{}'; the first round opens when {} companies have joined{}\n\n{}",
+        created.summary.name,
+        expected.max(least),
+        otherwise.unwrap_or_default(),
+        show::summary(created)
+    )
+}
+
+/// Its name, or its ID if an earlier campaign has that name too.
+pub(super) fn reference(global: &Global, created: &CampaignDetail) -> String {
+    let name = &created.summary.name;
+    let by_name = Client::connect(global).and_then(|client| super::find(&client, name));
+    by_name.map_or_else(|_| created.summary.id.short(), |_| name.clone())
+}
+
 /// A warning if companies that rely on the network's defaults will refuse the committee.
-fn uncovered(global: &Global, created: &CampaignDetail) -> Option<String> {
+pub(super) fn uncovered(global: &Global, created: &CampaignDetail) -> Option<String> {
     let (home, store) = crate::commands::feedback::stored(global).ok()?;
     let view = fieldmark_ledger::campaigns::campaign(&store, &created.summary.id).ok()??;
     fieldmark_node_core::kernel::coverage::for_operator(&store, &home.trust, &view.campaign.round).ok()?
@@ -97,12 +104,13 @@ fn uncovered(global: &Global, created: &CampaignDetail) -> Option<String> {
 fn checked_base(
     global: &Global,
     args: &Create,
+    path: &Path,
     file: &mut Written<'_, CampaignSpec>,
     scratch: &Path,
     out: &Output,
 ) -> anyhow::Result<Option<PathBuf>> {
     let (spec, kind) = (file.spec(), file.spec().kind());
-    let directory = package_path(&args.file, &spec.model);
+    let directory = package_path(path, &spec.model);
     let mistake = match (kind, &directory) {
         (CampaignKind::Additive, _) if !spec.model.is_empty() => Some(Mistake::new(
             "model",

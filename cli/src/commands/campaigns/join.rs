@@ -16,7 +16,7 @@ use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::task::Task;
 use serde_json::{Value, json};
 
-use super::{futile_comparison, invalid, listed, oversize, registered, signed};
+use super::{futile_comparison, improve, invalid, listed, oversize, registered, signed};
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::campaigns::Join;
@@ -49,7 +49,15 @@ struct Joining<'a> {
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
     let mode = joining.mode()?;
-    if joining.kind.is_table() {
+    let summary = &joining.campaign.summary;
+    if args.epsilon_max.is_none() && !summary.improvement {
+        let cost = oversize::ceiling(summary.epsilon_total);
+        return Err(Failure::usage(format!(
+            "state your limit with --budget <EPSILON>; this campaign costs ε = {cost}"
+        ))
+        .into());
+    }
+    if !summary.runs_model() {
         if args.trust_models || !args.runner.is_default() || args.runner.isolation.is_some() {
             let message = "--trust-models and the options for devices, runners and isolation do not apply, because a campaign on tables \
                            runs no model on your records; omit them";
@@ -64,16 +72,20 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
         crate::commands::isolation::check_device(&joining.client, args.runner.device)?;
     }
-    let data = joining.data();
+    let mut check = Check::new(&joining.task, mode);
+    if summary.improvement || args.dry_run && summary.runs_model() {
+        check = check.with_models(global, out);
+    }
+    let data = joining.data(&check);
     if data.may_remap {
         dataset::state_bounds(&joining.client, &data, out)?;
     }
     let named = dataset::find(&joining.client, &data, out)?;
     if args.dry_run {
-        return joining.dry_run(&named, mode);
+        return joining.dry_run(&named, &check);
     }
-    if matches!(named, Named::File(..)) && joining.campaign.summary.contract.is_some() {
-        contract::refuse_errors(&named.findings(&joining.client, &Check::new(&joining.task, mode), &data))?;
+    if matches!(named, Named::File(..)) && joining.checks_data() {
+        contract::refuse_errors(&named.findings(&joining.client, &check, &data))?;
     }
     let dataset = named.register(&joining.client, &joining.task, &data, out)?;
     let dataset = dataset.map_or_else(|| registered(&joining.client, named.name()), Ok)?;
@@ -86,15 +98,16 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         );
         return Err(Failure::new("refused", message).into());
     }
-    submit(&joining, &dataset, mode)
+    submit(&joining, &dataset, &check)
 }
 
 /// Checks the data, joins or requests approval, and prints the result.
-fn submit(joining: &Joining<'_>, dataset: &Dataset, mode: Mode) -> anyhow::Result<()> {
+fn submit(joining: &Joining<'_>, dataset: &Dataset, check: &Check<'_>) -> anyhow::Result<()> {
+    let mode = check.mode;
     let Joining {
         global, args, out, ..
     } = joining;
-    let found = joining.check_data(dataset, mode)?;
+    let found = joining.check_data(dataset, check)?;
     let mut warnings = found.warnings.clone();
     warnings.extend(joining.confirm_sample(dataset, mode)?);
     let features = (mode == Mode::Trusted)
@@ -107,6 +120,13 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, mode: Mode) -> anyhow::Resul
     more.extend(futile_comparison(&joining.campaign));
     more.iter().for_each(|warning| out.warning(warning));
     warnings.append(&mut more);
+    if args.epsilon_max.is_none() {
+        let cost = oversize::ceiling(joining.campaign.summary.epsilon_total);
+        out.note(&format!(
+            "the campaign costs ε = {cost}, and at most {} if rounds are repeated (--budget)",
+            joining.limit()
+        ));
+    }
     let response = joining.post(dataset, mode, false)?;
     let Some(joined) = approvers::joined::<CampaignDetail>(global, &response, out)? else {
         return Ok(());
@@ -131,6 +151,9 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, mode: Mode) -> anyhow::Resul
             ),
             None if joined.summary.head => {
                 " in isolated mode; the features are computed once, in its first round".to_owned()
+            }
+            None if joined.summary.improvement => {
+                " in isolated mode; the model runs once, in the first round".to_owned()
             }
             None => String::new(),
         };
@@ -197,17 +220,28 @@ impl<'a> Joining<'a> {
         Ok(Mode::Trusted)
     }
 
-    fn data(&self) -> DataChoice<'a> {
+    /// The most ε that the campaign may cost. Joining again keeps it.
+    fn limit(&self) -> f64 {
+        let known = self.campaign.own.as_ref().map(|own| own.epsilon_max);
+        self.args.epsilon_max.or(known).unwrap_or(improve::LIMIT_DEFAULT)
+    }
+
+    /// Whether a contract, or else the model that is improved, states what the data must hold.
+    const fn checks_data(&self) -> bool {
+        self.campaign.summary.contract.is_some() || self.campaign.summary.improvement
+    }
+
+    fn data<'c>(&'c self, check: &'c Check<'_>) -> DataChoice<'c> {
         let (args, summary) = (self.args, &self.campaign.summary);
         DataChoice {
             dataset: &args.dataset,
             registration: &args.registration,
-            budget: Some(args.epsilon_max),
+            budget: args.epsilon_max,
             // The total is a rounded upper bound; the node compares exactly.
             cost: (summary.epsilon_total * 100.0).floor() / 100.0,
             has_scores: false,
             may_remap: !args.dry_run && self.campaign.own.is_none(),
-            models: &[],
+            models: if summary.improvement { check.models() } else { &[] },
             refreshes: false,
         }
     }
@@ -215,7 +249,7 @@ impl<'a> Joining<'a> {
     fn post(&self, dataset: &Dataset, mode: Mode, dry_run: bool) -> anyhow::Result<String> {
         let body = JoinCampaign {
             dataset: dataset.name.clone(),
-            epsilon_max: self.args.epsilon_max,
+            epsilon_max: self.limit(),
             mode,
             vendor_trust: mode == Mode::Trusted && !self.args.trust_models,
             dry_run,
@@ -225,21 +259,17 @@ impl<'a> Joining<'a> {
     }
 
     /// Prints the preview, every mismatch, and whether the node would join.
-    fn dry_run(&self, named: &Named, mode: Mode) -> anyhow::Result<()> {
-        let task = &self.task;
+    fn dry_run(&self, named: &Named, check: &Check<'_>) -> anyhow::Result<()> {
+        let &Check { task, mode, .. } = check;
         let dataset = match named {
             Named::File(..) => None,
             _ => Some(registered(&self.client, named.name())?),
         };
-        let mut check = Check::new(task, mode);
-        if !self.kind.is_table() {
-            check = check.with_models(self.global, self.out);
-        }
-        let mut found = named.findings(&self.client, &check, &self.data());
-        let outcome = self.verdict(&found, dataset.as_ref(), mode);
+        let mut found = named.findings(&self.client, check, &self.data(check));
+        let outcome = self.verdict(&found, dataset.as_ref(), check);
         let refused = outcome.as_ref().err().map(crate::output::causes);
         if refused.is_none() && self.has_scores() {
-            chance::check(self.global, &self.args.runner, &check, &mut found, self.out);
+            chance::check(self.global, &self.args.runner, check, &mut found, self.out);
         }
         let campaign = &self.campaign.summary;
         let path = format!("campaigns/{}", campaign.id);
@@ -269,7 +299,7 @@ impl<'a> Joining<'a> {
         }
         let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms });
         self.out.result(&value, || {
-            let comparison = if self.kind == CampaignKind::Statistics {
+            let comparison = if self.kind == CampaignKind::Statistics || campaign.improvement {
                 ""
             } else {
                 " and the comparison"
@@ -280,7 +310,7 @@ impl<'a> Joining<'a> {
             let mut parts = Vec::from_iter(preview::own_totals(PerSite::of(task)));
             parts.push(match refused.as_deref() {
                 None if dataset.is_none() => preview::unregistered(&self.args.dataset, named.name()),
-                None if self.kind.is_table() => text::plain(&format!(
+                None if !campaign.runs_model() => text::plain(&format!(
                     "Nothing was sent or charged. Joining '{}' would succeed.",
                     task.name
                 )),
@@ -293,24 +323,23 @@ impl<'a> Joining<'a> {
     }
 
     /// Whether the join would succeed. The node decides only about a registered `dataset`.
-    fn verdict(&self, found: &Findings, dataset: Option<&Dataset>, mode: Mode) -> anyhow::Result<()> {
+    fn verdict(&self, found: &Findings, dataset: Option<&Dataset>, check: &Check<'_>) -> anyhow::Result<()> {
         contract::refuse_errors(found)?;
         if let Some(data) = &found.data {
             self.unknown_labels(data)?;
         }
         let Some(dataset) = dataset else {
             anyhow::ensure!(!self.campaign.summary.has_ended(), "the campaign has ended");
-            return dataset::check_options(&self.task, &self.data());
+            return dataset::check_options(&self.task, &self.data(check));
         };
-        self.post(dataset, mode, true).map(drop)
+        self.post(dataset, check.mode, true).map(drop)
     }
 
     /// Prints how the labels are mapped, and checks the dataset against the contract.
-    fn check_data(&self, dataset: &Dataset, mode: Mode) -> anyhow::Result<Findings> {
-        let task = &self.task;
-        let check = Check::new(task, mode);
+    fn check_data(&self, dataset: &Dataset, check: &Check<'_>) -> anyhow::Result<Findings> {
+        let &Check { task, mode, .. } = check;
         let mut found = Findings::default();
-        if self.campaign.summary.contract.is_some() {
+        if self.checks_data() {
             found = check.dataset(self.client.home(), dataset);
             if self.campaign.own.is_none() {
                 found.refuse_coded_labels();
@@ -322,7 +351,7 @@ impl<'a> Joining<'a> {
         // Only for a user who can be asked, and for a campaign that the node would join.
         if self.has_scores() && self.out.can_ask() && !self.args.yes && self.post(dataset, mode, true).is_ok()
         {
-            chance::check(self.global, &self.args.runner, &check, &mut found, self.out);
+            chance::check(self.global, &self.args.runner, check, &mut found, self.out);
         }
         contract::warn_of_own_totals(task, &mut found);
         contract::confirm(&found, self.args.yes, self.out)?;
@@ -417,7 +446,7 @@ impl<'a> Joining<'a> {
             "no training record of dataset '{}' has one of the campaign's classes ({}), so it would spend privacy budget and \
              add nothing; check its label column",
             dataset.name,
-            listed(self.base.iter().flat_map(|base| &base.labels))
+            listed(&self.classes)
         ))
     }
 

@@ -62,6 +62,6 @@ pub(super) fn warning(campaign: &CampaignDetail, dataset: &Dataset, preview: &Jo
 }
 
 /// Rounds up to one decimal, so that a budget of that size is enough.
-fn ceiling(epsilon: f64) -> f64 {
+pub(super) fn ceiling(epsilon: f64) -> f64 {
     (epsilon * 10.0).ceil() / 10.0
 }

@@ -149,6 +149,12 @@ fn base_and_result(campaign: &CampaignSummary) -> anyhow::Result<(RecordId, Reco
              `fieldmark campaign show {name} --dataset NAME`"
         )));
     }
+    if campaign.improvement {
+        return Err(refused(format!(
+            "campaign '{name}' makes the next version of a published model, which is used as it is and cannot be refitted; \
+             `fieldmark campaign show {name}` prints its gain on your own held-out records"
+        )));
+    }
     if !campaign.can_be_refitted() {
         return Err(refused(format!(
             "campaign '{name}' trains parameters inside a TorchScript model; only a head or an additive model can be refitted"

@@ -12,7 +12,9 @@ use fieldmark_api::campaigns::{
     StepKind, Verdict, WORSE_LABEL, worse_warning,
 };
 use fieldmark_api::per_person;
+use fieldmark_node::training::features::own_gain;
 
+use super::improve;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::campaigns::Show;
@@ -50,6 +52,7 @@ fn list_text(campaigns: &[CampaignSummary]) -> String {
         let open = if campaign.is_open() { " (open)" } else { "" };
         let stage = match campaign.worse_than_parent() {
             Some(_) => format!("{} (result {WORSE_LABEL})", campaign.stage),
+            None if campaign.kept_nothing() => format!("{} (no new version)", campaign.stage),
             None => campaign.stage.clone(),
         };
         let author = text::named(campaign.author_name.as_deref(), &campaign.author);
@@ -82,7 +85,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     let mut found = client.get::<CampaignDetail>(&path)?;
     // What would fail after the wait fails now.
     outcome::check([&args.html])?;
-    if !found.summary.is_table() && (args.dataset.is_some() || args.html.is_some()) {
+    if found.summary.runs_model() && (args.dataset.is_some() || args.html.is_some()) {
         table::released(&found)?;
     }
     if let Some(dataset) = &args.dataset {
@@ -118,11 +121,17 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     if let Some(local) = &local {
         add_field(&mut value, "local", local);
     }
+    let kept = campaign.selection.as_ref().and_then(|verdict| verdict.kept);
+    let gain = kept.and_then(|kept| own_gain(client.home(), campaign.id, kept));
+    if let Some(gain) = &gain {
+        add_field(&mut value, "own_gain", gain);
+    }
     out.result(&value, || {
         let joint = found
             .table
             .iter()
-            .map(|joint| table::describe(campaign, joint, local.as_ref()));
+            .map(|joint| table::describe(campaign, joint, local.as_ref()))
+            .chain(gain.iter().map(improve::own_gain_text));
         Vec::from_iter([show_text(&found, args.verbose)].into_iter().chain(joint)).join("\n\n")
     })?;
     if let Some(difference) = campaign.worse_than_parent() {
@@ -144,7 +153,7 @@ fn wait(client: &Client, campaign: &CampaignSummary, out: &Output) -> anyhow::Re
     // By ID, because another campaign may take the same name meanwhile.
     let path = format!("campaigns/{}", campaign.id);
     let bar = out.bar(
-        u64::from(campaign.rounds) + u64::from(!campaign.is_statistics()),
+        u64::from(campaign.rounds) + u64::from(!campaign.is_statistics() && !campaign.improvement),
         "",
     );
     let ended = loop {
@@ -152,6 +161,14 @@ fn wait(client: &Client, campaign: &CampaignSummary, out: &Output) -> anyhow::Re
             Ok(found) if !found.summary.has_ended() => {
                 bar.set_position(found.summary.released as u64);
                 bar.set_message(activity(&found));
+                // A node that took no part sees the end of an improvement only in the selection's sum.
+                if campaign.improvement
+                    && found.summary.lacks_sums(None)
+                    && let Err(error) =
+                        client.post::<CampaignDetail>(&format!("{path}/fetch"), &serde_json::json!({}))
+                {
+                    bar.set_message(text::plain(&error.to_string()));
+                }
             }
             ended => break ended,
         }
@@ -182,6 +199,14 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
     let dataset = found.own.as_ref().map(|own| own.dataset.as_str());
     Some(match (campaign.stage.as_str(), dataset) {
         ("stopped", _) => return None,
+        _ if campaign.kept_nothing() => return None,
+        ("finished", _) if campaign.improvement => format!(
+            "See the new version's findings with `fieldmark show {}`, and recompute it with `fieldmark campaign verify {name}`.",
+            campaign.result.as_ref()?.name.as_ref()?
+        ),
+        ("gathering", None) if campaign.improvement => {
+            format!("Join with `{}`.", improve::join_command(name, found))
+        }
         ("finished", _) if campaign.is_statistics() => format!(
             "Compare your own data locally with `fieldmark campaign show {name} --dataset {} --html statistics.html`.",
             dataset.unwrap_or("NAME")
@@ -207,7 +232,7 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     let started = campaign.steps.iter().map(|step| row(found, step));
     let upcoming = campaign.upcoming().map(|round| upcoming_row(campaign, round));
     let mut rows: Vec<Vec<String>> = started.chain(upcoming).collect();
-    if campaign.is_table() && !is_verbose {
+    if (campaign.is_table() || campaign.improvement) && !is_verbose {
         // Dozens of rounds would bury the statistics.
         let current = campaign.steps.last().filter(|_| !campaign.has_ended());
         rows = Vec::from_iter(current.map(|step| row(found, step)));
@@ -231,9 +256,11 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
         ]
         .map(format_epsilon);
         parts.push(format!(
-            "The rounds alone cost ε = {rounds} ({released} released), and the comparison {comparison}."
+            "The rounds alone cost ε = {rounds} ({released} released), and the {} {comparison}.",
+            campaign.held_out_step()
         ));
     }
+    parts.extend(campaign.selection.as_ref().and_then(improve::selection_text));
     parts.extend(findings(found));
     rows.iter_mut().for_each(|row| row.truncate(header.len()));
     parts.extend(campaign.contract.as_deref().map(contract::describe));
@@ -340,6 +367,10 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     };
     let trains = match campaign.head {
         _ if campaign.is_statistics() => "no model; it releases a histogram of each column".to_owned(),
+        false if campaign.improvement => {
+            "a correction of the base model's output, with one effect for each level of each column"
+                .to_owned()
+        }
         _ if campaign.is_table() => {
             "an additive model, with one effect for each bin of each column".to_owned()
         }
@@ -351,6 +382,9 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         ),
     };
     let verdict = match campaign.verdict.as_ref().map(Verdict::describe) {
+        None if campaign.improvement => {
+            text::optional(campaign.selection.as_ref().map(|verdict| verdict.describe()))
+        }
         None if campaign.stage == "finished" && !campaign.is_statistics() => {
             "too few held-out records for an estimate".to_owned()
         }
@@ -371,7 +405,9 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         ("training", training(campaign)),
         (
             "slices",
-            text::optional((!campaign.is_table()).then(|| text::joined(&campaign.slices))),
+            text::optional(
+                (!campaign.is_table() && !campaign.improvement).then(|| text::joined(&campaign.slices)),
+            ),
         ),
         (
             "rounds",
@@ -397,6 +433,10 @@ fn training(campaign: &CampaignSummary) -> String {
     let sums = StepKind::Sums.label(&campaign.loss);
     match (campaign.head, campaign.schedule.len().saturating_sub(1)) {
         _ if campaign.is_statistics() => String::new(),
+        (_, rounds) if campaign.improvement => format!(
+            "{}, then a selection on held-out records",
+            text::plural(rounds, "training round")
+        ),
         (_, later) if campaign.is_table() => format!(
             "histograms, then {}: {}",
             text::plural(later, "gradient round"),
@@ -464,7 +504,9 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
 /// This node's dataset, and its report for the current step.
 fn own_part(campaign: &CampaignSummary, own: &OwnPart) -> [(&'static str, String); 2] {
     let account = account(own.epsilon_spent, own.epsilon_max, campaign.delta);
-    let mode = (!campaign.is_table()).then(|| format!(" in {} mode", own.mode.name()));
+    let mode = campaign
+        .runs_model()
+        .then(|| format!(" in {} mode", own.mode.name()));
     let data = format!("dataset '{}'{}: {account}", own.dataset, text::optional(mode));
     let has_site = own.report.as_ref().is_some_and(|report| report.site.is_some());
     let current = campaign
@@ -474,12 +516,12 @@ fn own_part(campaign: &CampaignSummary, own: &OwnPart) -> [(&'static str, String
     let report = current
         .zip(own.report.as_ref())
         .map(|(step, report)| format!("{}: {}", step.title(), own_text(report)));
-    // A table campaign runs no model, so it has no mode.
+    // Without a model there is no mode.
     let report = report.map(|report| {
-        if campaign.is_table() {
-            report.replace("; isolated mode", "")
-        } else {
+        if campaign.runs_model() {
             report
+        } else {
+            report.replace("; isolated mode", "")
         }
     });
     [("your data", data), ("your report", report.unwrap_or_default())]

@@ -38,7 +38,7 @@ pub(in crate::commands) struct DataChoice<'a> {
     pub(in crate::commands) has_scores: bool,
     /// Whether `--label-map` may replace the map of a registered file that nothing is using.
     pub(in crate::commands) may_remap: bool,
-    /// For a feedback series: the models under whose inputs a file is read.
+    /// For a feedback series or an improvement campaign: the models under whose inputs a file is read.
     pub(in crate::commands) models: &'a [Signature],
     /// Whether the join reads a registered file again if it has changed.
     pub(in crate::commands) refreshes: bool,
@@ -462,7 +462,7 @@ fn read_for<T>(
     let mut stated = args.options()?;
     stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
     let options = contract::reading(task, path, stated.clone())?;
-    if task.recurrence.is_some() {
+    if task.recurrence.is_some() || task.training.is_some() && !args.models.is_empty() {
         return read(&model_inputs::reading(args.models, path, options));
     }
     let needs_labels = task.statistics.extra.contract.is_some() || !args.has_scores;

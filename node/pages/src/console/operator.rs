@@ -35,6 +35,8 @@ pub struct SeriesProgress {
     pub min_batch: u32,
     /// The companies that have joined a campaign.
     pub joined: Vec<Participant>,
+    /// The verdict of an improvement campaign.
+    pub verdict: Option<String>,
 }
 
 /// This node's series and invites, and the members of a private network.
@@ -101,6 +103,7 @@ pub fn series(series: &SeriesProgress, progress: &WindowProgress, invited: &[Inv
             ("Reports", reports.map_or_else(|| "–".to_owned(), text::count).render()),
             ("Needed for a result", series.min_batch.render()),
         ]))
+        @if let Some(verdict) = &series.verdict { p { a href={ "/campaigns/" (series.id) } { "Verdict" } ": " (verdict) "." } }
         section #reports { h2 { "Companies" } (table(["Company", "Status"], rows, empty)) }
         (invites(invited.iter().filter(|invite| invite.series == Some(series.id))))
     };

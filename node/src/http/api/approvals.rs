@@ -79,7 +79,7 @@ pub(crate) async fn decide_as(
 /// Reads the dataset as a join does before anything is scheduled, because that takes a time that depends on the records.
 async fn prepare(handle: &NodeHandle, terms: &ApprovalTerms) -> Result<(), CommandError> {
     let campaign = fieldmark_ledger::campaigns::campaign(&handle.store, &terms.record).map_err(storage)?;
-    if let Some(view) = campaign.filter(|view| view.campaign.kind().is_table()) {
+    if let Some(view) = campaign.filter(|view| !view.campaign.runs_model()) {
         private_eval::tables::prepare(handle, &view, &terms.data.name, false).await?;
     } else if terms.kind == JoinKind::Challenge && terms.mode == Mode::Isolated {
         private_eval::file(handle, &private_eval::find(handle, &terms.data.name)?).await?;

@@ -136,7 +136,7 @@ fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Optio
 }
 
 /// The parameters of a part of a release, from its file on this machine. The empty part is its head.
-fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, Mistake> {
+pub(super) fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, Mistake> {
     let file = if part.is_empty() {
         HEAD_FILE
     } else {
@@ -294,12 +294,7 @@ pub(crate) async fn verify(
     handle: NodeHandle,
     Path(reference): Path<String>,
 ) -> JsonResult<VerifiedCampaign> {
-    let (view, course) = super::read(&handle, move |store| {
-        let view = find(store, &reference)?;
-        let course = campaigns::progress(store, &view)?;
-        Ok((view, course))
-    })
-    .await?;
+    let view = super::read(&handle, move |store| find(store, &reference)).await?;
     let name = view.campaign.name().to_owned();
     if view.campaign.base().is_none() {
         return Err(Failure::refused(format!(
@@ -307,13 +302,14 @@ pub(crate) async fn verify(
              this node from the aggregators' signed shares"
         )));
     }
+    if view.campaign.improvement.is_some() {
+        // The selection's sum decides whether there is a result.
+        handle.command(Command::FetchShares { campaign: view.id }).await?;
+    }
+    let of = view.clone();
+    let course = super::read(&handle, move |store| Ok(campaigns::progress(store, &of)?)).await?;
     let (Some(last), Some(result)) = (course.released.last(), course.result) else {
-        return Err(Failure::refused(format!(
-            "campaign '{name}' has no result yet: {} of {} rounds are released, and it is {}",
-            course.released.len(),
-            view.campaign.rounds(),
-            course.stage.name()
-        )));
+        return Err(no_result(&view, &course));
     };
     let (last, rounds) = (last.task.id, course.released.len());
     handle.command(Command::FetchShares { campaign: view.id }).await?;
@@ -335,7 +331,7 @@ pub(crate) async fn verify(
     let pull = Command::Pull {
         release: finished.lesson.base,
     };
-    if finished.lesson.table.is_none() {
+    if finished.lesson.table.is_none() || finished.lesson.improvement.is_some() {
         handle.command(pull).await?;
     }
     let file = improve::trained_file(&base, &finished.lesson).to_owned();
@@ -361,4 +357,19 @@ pub(crate) async fn verify(
         published: hash,
         computed: hash,
     }))
+}
+
+fn no_result(view: &CampaignView, course: &campaigns::Course) -> Failure {
+    let name = view.campaign.name();
+    Failure::refused(match course.stage {
+        campaigns::Stage::Finished => format!(
+            "campaign '{name}' proposed no version, so it has no model to verify; `fieldmark campaign show {name}` gives the reason"
+        ),
+        stage => format!(
+            "campaign '{name}' has no result yet: {} of {} rounds are released, and it is {}",
+            course.released.len(),
+            view.campaign.rounds(),
+            stage.name()
+        ),
+    })
 }

@@ -169,15 +169,21 @@ fn for_campaign(
     shown.reveals = reveals(round, campaigns::epsilon(campaign, rho), Some(rho))?;
     shown.sampled = data.is_some_and(|data| campaigns::is_sampled(campaign, data));
     if campaign.kind().is_table() {
-        for_tables(shown, round, campaign.base().is_some());
+        for_tables(shown, campaign);
     }
     Ok(())
 }
 
-/// Makes a preview state what a table campaign sends, and that no model runs.
-fn for_tables(preview: &mut JoinPreview, round: &Task, is_additive: bool) {
+/// Makes a preview state what a table campaign sends, and whether a model runs.
+fn for_tables(preview: &mut JoinPreview, campaign: &Campaign) {
+    let round = &campaign.round;
     let histograms = "histograms of each column of the contract and of the label, with missing values";
-    let (words, totals) = match is_additive {
+    let (words, totals) = match campaign.base().is_some() {
+        true if campaign.runs_model() => (
+            "round 1: histograms of each corrected column, the label and the model's predictions; later rounds: clipped gradients; \
+             the selection: held-out scores".to_owned(),
+            "your record count, the distribution of each column and how it relates to the model's errors, and scores",
+        ),
         true => (
             format!("round 1: {histograms}; later rounds: clipped gradients; the comparison: scores"),
             "your record count, the distribution of each column and how it relates to the label, and scores",
@@ -198,8 +204,10 @@ fn for_tables(preview: &mut JoinPreview, round: &Task, is_additive: bool) {
         Some(totals),
         preview.per_site,
     );
-    preview.shows.retain(|line| line != FETCHED);
-    (preview.models, preview.isolation) = (Vec::new(), None);
+    if !campaign.runs_model() {
+        preview.shows.retain(|line| line != FETCHED);
+        (preview.models, preview.isolation) = (Vec::new(), None);
+    }
 }
 
 /// Adds who would be in the report. If the file cannot be read, joining reports that.

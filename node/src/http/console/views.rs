@@ -254,6 +254,7 @@ async fn operated(visit: &Visit) -> Result<Vec<SeriesProgress>, Failure> {
             reports: row.latest.reports,
             min_batch: row.latest.min_batch,
             joined: Vec::new(),
+            verdict: None,
         });
     let campaigns = campaigns
         .into_iter()
@@ -268,6 +269,7 @@ async fn operated(visit: &Visit) -> Result<Vec<SeriesProgress>, Failure> {
             reports: row.steps.last().map_or(0, |step| step.contributors),
             min_batch: row.min_batch,
             joined: row.participants,
+            verdict: row.selection.map(|verdict| verdict.describe()),
         });
     Ok(series.chain(campaigns).collect())
 }

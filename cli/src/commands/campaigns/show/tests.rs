@@ -200,3 +200,28 @@ fn unexpected_labels_are_shown_after_the_first_round_of_a_table() {
         assert!(shown.contains(words), "{words}: {shown}");
     }
 }
+
+#[test]
+fn an_improvement_without_a_version_shows_the_reason_and_each_recall() {
+    let id = "cd".repeat(32);
+    let estimate = |value: f64| json!({ "value": value, "lo": value - 0.1, "hi": value + 0.1 });
+    let recall = json!({
+        "name": "fraud", "parent": estimate(0.5), "candidate": estimate(0.2), "difference": estimate(-0.3), "outcome": "worse",
+    });
+    let found = campaign(&json!({
+        "stage": "finished", "kind": "additive", "improvement": true,
+        "selection": {
+            "decision": "lowers-recall", "records": 600, "metrics": [], "recalls": [recall],
+            "parent": { "release": id }, "task": id, "trusted": true,
+        },
+    }));
+    let shown = lines(&show_text(&found, false)).join("\n");
+    for expected in [
+        "verdict no new version, because the correction lowers the recall",
+        "recall of 'fraud' 0.500 [0.400, 0.600] 0.200 [0.100, 0.300] -0.300 [-0.400, -0.200] significantly worse",
+    ] {
+        assert!(shown.contains(expected), "{shown}");
+    }
+    assert_eq!(next_command(&found), None);
+    assert!(list_text(&[found.summary]).contains("finished (no new version)"));
+}

@@ -37,7 +37,7 @@ const SUMS_SHARE: f64 = 0.6;
 /// Default of `scale` for classes.
 const CLASS_SCALE: f64 = 20.0;
 /// Default of `first_round_seconds`, unless `round_seconds` is longer.
-const FIRST_ROUND_SECONDS: u64 = 3_600;
+pub(super) const FIRST_ROUND_SECONDS: u64 = 3_600;
 
 /// A part of a model that is trained.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -270,7 +270,7 @@ pub fn preview(
 }
 
 /// The mistakes in a file itself, and in the names that this node must know, except for the model.
-fn known(spec: &CampaignSpec, store: &dyn Read, author: &PublicKey) -> Result<Checks, StoreError> {
+pub(super) fn known(spec: &CampaignSpec, store: &dyn Read, author: &PublicKey) -> Result<Checks, StoreError> {
     let mut checks = Checks(spec.alone());
     if let Some((before, stage)) = under_way(store, author, &spec.name)? {
         let (name, before, stage) = (&spec.name, before.short(), stage.name());
@@ -361,7 +361,7 @@ fn unsuited(spec: &CampaignSpec, view: &ReleaseView) -> Option<Mistake> {
 }
 
 /// What a file without mistakes asks for.
-fn wishes(
+pub(super) fn wishes(
     spec: &CampaignSpec,
     store: &dyn Read,
     now_ms: u64,
@@ -443,7 +443,7 @@ fn head_wishes(spec: &CampaignSpec) -> HeadWishes {
 }
 
 /// An error as the mistake of a key, with its fix. `outputs` are those of the head, if one is trained.
-fn refused(error: &ComposeError, outputs: Option<usize>) -> Refused {
+pub(super) fn refused(error: &ComposeError, outputs: Option<usize>) -> Refused {
     let dimension_of = |length: u32, outputs: usize| (length as usize / outputs).saturating_sub(1);
     let (key, message) = match (error, outputs) {
         (ComposeError::Length { length }, Some(outputs)) => {

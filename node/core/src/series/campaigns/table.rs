@@ -15,7 +15,7 @@ use crate::specs::challenges::{edges, target_range};
 use crate::specs::spec_file::{Checks, Spec as _};
 
 /// The slice that holds a table's rows.
-const SLICE: &str = "clean";
+pub(super) const SLICE: &str = "clean";
 /// Default of `version`.
 const VERSION: &str = "1.1.0";
 /// The fewest bins of a comparison, unless `bins` is lower.

@@ -119,10 +119,10 @@ impl Offer {
         }
     }
 
-    /// The campaign, if it is one on tables.
+    /// The campaign, if it is one on tables that runs no model.
     pub(crate) fn table_campaign(&self) -> Option<&CampaignView> {
         match &self.signed {
-            Signed::Campaign(view) if view.campaign.kind().is_table() => Some(view),
+            Signed::Campaign(view) if !view.campaign.runs_model() => Some(view),
             _ => None,
         }
     }

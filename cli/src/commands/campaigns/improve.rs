@@ -1,0 +1,142 @@
+//! `campaign create --improve`, and the verdict of such a campaign as text.
+
+use fieldmark_api::campaigns::{
+    CampaignDetail, CreatedImprovement, ImproveModel, ImprovementForecast, SelectionVerdict,
+};
+use fieldmark_node::training::features::OwnGain;
+use fieldmark_node_core::series::feedback::IMPROVEMENT_EPSILON;
+use fieldmark_results::number::significant;
+use serde_json::json;
+
+use super::{create, oversize};
+use crate::args::Global;
+use crate::args::campaigns::Improve;
+use crate::client::Client;
+use crate::output::{Output, add_field};
+use crate::text;
+
+/// A join's limit as a multiple of the campaign's ε. It leaves room for a few repeated rounds.
+const MARGIN: f64 = 1.125;
+/// The limit of a join without `--budget`. It is a constant, so that no operator chooses it.
+pub(super) const LIMIT_DEFAULT: f64 = IMPROVEMENT_EPSILON * MARGIN;
+
+/// `campaign create --improve`
+pub(super) fn create(global: &Global, args: &Improve, out: &Output) -> anyhow::Result<()> {
+    let request = ImproveModel {
+        model: args.improve.clone().unwrap_or_default(),
+        name: args.name.clone(),
+        epsilon: args.epsilon,
+        companies: args.companies,
+        records: args.records,
+        committee: args.committee.clone(),
+        eligible: args.eligible.clone(),
+        endorsed_by: args.endorsed_by.clone(),
+        open: args.open,
+        dry_run: args.dry_run,
+    };
+    let response = Client::connect(global)?.post::<CreatedImprovement>("improvements", &request)?;
+    let CreatedImprovement { forecast, campaign } = response.into_read();
+    crate::commands::releases::tell_withdrawn(global, &request.model, out);
+    let Some(created) = campaign else {
+        out.note("Nothing was signed; omit --dry-run to create the campaign.");
+        return out.result(&json!({ "forecast": forecast }), || forecast_text(&forecast));
+    };
+    if created.summary.is_open() && !args.open {
+        out.warning("anyone can join this campaign, and hostile participants can spoil its result; --eligible or --endorsed-by restricts it");
+    }
+    if let Some(warning) = create::uncovered(global, &created) {
+        out.warning(&text::plain(&warning));
+    }
+    let command = join_command(&create::reference(global, &created), &created);
+    let mut value = serde_json::to_value(&created)?;
+    add_field(&mut value, "forecast", &forecast);
+    add_field(&mut value, "join_command", &command);
+    out.result(&value, || {
+        format!(
+            "{}\n\n{}",
+            create::created_text(&created),
+            forecast_text(&forecast)
+        )
+    })?;
+    out.note(&format!(
+        "Companies join with `{command}`, where NAME is a registered dataset or its file."
+    ));
+    oversize::caveat(&created)
+        .iter()
+        .for_each(|caveat| out.note(caveat));
+    Ok(())
+}
+
+/// The command that joins an improvement campaign.
+pub(super) fn join_command(reference: &str, campaign: &CampaignDetail) -> String {
+    let limit = oversize::ceiling(campaign.summary.epsilon_total * MARGIN);
+    format!("fieldmark campaign join {reference} --dataset NAME --budget {limit}")
+}
+
+fn forecast_text(forecast: &ImprovementForecast) -> String {
+    let ImprovementForecast {
+        model,
+        version,
+        companies,
+        records,
+        epsilon,
+        ..
+    } = forecast;
+    let trained = match forecast.columns.len() {
+        0 => format!("the head of {model}"),
+        count => format!(
+            "a correction of {model} over the levels of {}",
+            text::plural(count, "column")
+        ),
+    };
+    let mut lines = vec![format!(
+        "The campaign trains {trained}. Version {version} is published only if it is significantly better on held-out records."
+    )];
+    lines.extend(forecast.detectable_gain.map(|gain| {
+        let outlook = match forecast.regression {
+            _ if gain >= 1.0 => "a new version is unlikely; it needs more records or a larger ε".to_owned(),
+            true => format!(
+                "that is likely if the RMSE falls by about {}% or more",
+                significant(100.0 * gain, 2)
+            ),
+            false => format!(
+                "that is likely if the log-loss falls by about {} or more",
+                significant(gain, 2)
+            ),
+        };
+        format!("With {companies} companies of about {records} records at ε = {epsilon}, {outlook}.")
+    }));
+    lines.push(match (&forecast.series, forecast.findings.as_deref()) {
+        (Some(series), Some([])) => format!("'{series}' found no weakness, so the gain may be too small for a new version."),
+        (Some(series), Some(_)) => format!("What to expect for the findings of '{series}':"),
+        _ => "No feedback series has scored this version by condition, so it is unknown whether there is anything to correct.".to_owned(),
+    });
+    let findings = forecast.findings.iter().flatten();
+    lines.extend(findings.map(|finding| format!("  {}: {}", finding.condition, finding.explanation)));
+    text::paragraph(&lines)
+}
+
+/// The metrics and each class's recall, against the parent's; `None` without estimates.
+pub(super) fn selection_text(verdict: &SelectionVerdict) -> Option<String> {
+    let rows = verdict.rows();
+    (!rows.is_empty()).then(|| {
+        format!(
+            "{}\n\n{}",
+            verdict.caption(),
+            text::table(&verdict.header(), &rows)
+        )
+    })
+}
+
+pub(super) fn own_gain_text(gain: &OwnGain) -> String {
+    let metrics = gain.metrics.iter().map(|metric| {
+        let [parent, candidate] = [metric.parent, metric.candidate].map(|score| significant(score, 3));
+        format!("{} {parent} → {candidate}", metric.name)
+    });
+    format!(
+        "On your {} held-out records of '{}': {}. These scores have no noise, and stay on this machine.",
+        gain.records,
+        gain.dataset,
+        Vec::from_iter(metrics).join(", ")
+    )
+}

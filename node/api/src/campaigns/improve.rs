@@ -1,0 +1,80 @@
+//! The request to improve a published model, and what can be expected of it.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::CampaignDetail;
+
+/// Request for a campaign that improves one of this identity's models. What it leaves out comes from the model's feedback series,
+/// or else from the network's defaults.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImproveModel {
+    /// The release: `name`, `name@version` or a record ID.
+    pub model: String,
+    /// Campaign name. Default: `MODEL-improved`, with a number if that is taken.
+    pub name: Option<String>,
+    /// Total ε per record or person. Default: 4.
+    pub epsilon: Option<f64>,
+    /// Number of companies that the first round waits for.
+    pub companies: Option<u32>,
+    /// Maximum number of records per company, which the forecast then assumes.
+    pub records: Option<u32>,
+    /// Aggregators, leader first.
+    pub committee: Option<Vec<String>>,
+    /// Eligible companies, as in a campaign file.
+    pub eligible: Option<Vec<String>>,
+    /// The identities whose endorsement a company needs.
+    pub endorsed_by: Option<Vec<String>>,
+    /// Whether anyone may participate.
+    #[serde(default)]
+    pub open: bool,
+    /// Return only the forecast, and sign nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// An improvement campaign with its forecast.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct CreatedImprovement {
+    /// What can be expected.
+    pub forecast: ImprovementForecast,
+    /// The signed campaign; absent in a dry run.
+    pub campaign: Option<CampaignDetail>,
+}
+
+/// What can be expected of an improvement campaign. It follows from public results, and costs no privacy budget.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ImprovementForecast {
+    /// The base release, as `name@version`.
+    pub model: String,
+    /// The version that the result would get.
+    pub version: String,
+    /// The series that supplied the defaults and the findings.
+    pub series: Option<String>,
+    /// Assumed number of companies.
+    pub companies: u32,
+    /// Assumed number of records or persons of each.
+    pub records: u32,
+    /// Total ε.
+    pub epsilon: f64,
+    /// The columns whose levels are corrected; empty for a head.
+    pub columns: Vec<String>,
+    /// Whether the model predicts a value.
+    pub regression: bool,
+    /// About the fall in log-loss, or the relative fall in a regressor's RMSE, that gets a version four times in five.
+    pub detectable_gain: Option<f64>,
+    /// The release's findings in that series; absent if it has no scores by condition.
+    pub findings: Option<Vec<FindingForecast>>,
+}
+
+/// Whether the campaign can help with one finding.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FindingForecast {
+    /// The records on which the model fails.
+    pub condition: String,
+    /// `likely`, `possible`, `hard` (its errors have no significant direction) or `unreachable` (no parameter corrects it).
+    pub reach: String,
+    /// The same as a sentence, with the reason.
+    pub explanation: String,
+}

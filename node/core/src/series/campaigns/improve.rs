@@ -1,0 +1,282 @@
+//! From a published model and its feedback series to the campaign that improves it, without a file or a sample.
+
+use fieldmark_api::campaigns::{CampaignSpec, ImproveModel, ImprovementForecast};
+use fieldmark_api::challenges::Mistake;
+use fieldmark_fl::head::{Objective, plan};
+use fieldmark_fl::improvement::{LEARNING_RATE, ROUNDS, detectable_gain};
+use fieldmark_fl::table::{Layout, Scenario};
+use fieldmark_ledger::campaigns as ledger;
+use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_protocol::campaign::{Campaign, CampaignKind};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::release::next_version;
+use fieldmark_protocol::task::{
+    BATCH_MIN, ColumnLevels, Extra, IMPROVEMENT_VERSION, PIXELS_DEFAULT, RECORDS_MAX,
+};
+
+use super::compose::compose_for;
+use super::draft::{FIRST_ROUND_SECONDS, known, refused, wishes};
+use super::{Stage, Trained, progress, table, with_selection};
+use crate::privacy::budgets::DELTA_DEFAULT;
+use crate::series::feedback::{IMPROVEMENT_EPSILON, RECORDS_DEFAULT};
+use crate::specs::challenges::{is_slow, text_limit};
+use crate::specs::spec_file::{Refused, Spec as _};
+
+mod series;
+
+pub use series::ModelSeries;
+
+/// The expected number of companies, if no series shows it.
+const COMPANIES_DEFAULT: u32 = 3;
+/// A series samples a dataset above its limit at no cost, but a campaign does not, so its limit is this many times higher.
+const TABLE_HEADROOM: u32 = 5;
+/// The same for a head. Isolated mode plans the backbone's time for the whole limit.
+const HEAD_HEADROOM: u32 = 2;
+
+/// A release of this identity, with what its files and its series show.
+#[derive(Debug)]
+pub struct Improvable {
+    /// The release.
+    pub base: ReleaseView,
+    /// Its model's series, if it has one.
+    pub series: Option<ModelSeries>,
+    /// The levels of a table model's columns.
+    pub columns: Vec<ColumnLevels>,
+    /// The parameters of its head; `None` for a table model.
+    pub head: Option<Trained>,
+    /// The range of a regressor's target, as far as the model shows it.
+    pub target_range: Option<[f64; 2]>,
+}
+
+impl Improvable {
+    /// The campaign that a request asks for, and its forecast.
+    ///
+    /// # Errors
+    /// [`Refused`] with all that keeps the campaign from being signed.
+    pub fn draft(
+        &self,
+        request: &ImproveModel,
+        store: &dyn Read,
+        now_ms: u64,
+    ) -> Result<(Campaign, ImprovementForecast), Refused> {
+        let mut spec = self.spec(request, store)?;
+        Refused::if_any(known(&spec, store, &self.base.author)?.0)?;
+        let series = self.series.as_ref();
+        let records = request
+            .records
+            .or(series.map(|series| series.records))
+            .unwrap_or(RECORDS_DEFAULT);
+        let mut extra = self.measures();
+        let labels = &self.base.release.labels;
+        let classes = if labels.is_empty() { &extra.classes } else { labels }.clone();
+        if classes.is_empty() {
+            let stated = series.and_then(|series| series.task.statistics.extra.target_range);
+            spec.target_range = stated.map(|range| range.ends().into()).or(self.target_range);
+        }
+        let trained = self.add_training(&mut spec, &classes, records)?;
+        let mut wishes = wishes(&spec, store, now_ms, (self.base.id, trained))?;
+        // One record in five is held out.
+        wishes.records = (spec.companies.saturating_mul(records).saturating_mul(4) / 5).max(1);
+        extra.score = wishes.statistics.extra.score;
+        extra.target_range = wishes.statistics.extra.target_range;
+        wishes.statistics.extra = extra;
+        wishes.statistics.paired = false;
+        if let Some(series) =
+            series.filter(|_| !spec.open && spec.eligible.is_none() && spec.endorsed_by.is_none())
+        {
+            wishes.eligibility = series.task.eligibility.clone();
+        }
+        let campaign = compose_for(wishes, IMPROVEMENT_VERSION)
+            .and_then(|campaign| with_selection(campaign, self.columns.clone(), classes))
+            .map_err(|error| refused(&error, self.head.as_ref().map(|_| labels.len().max(1))))?;
+        Ok((campaign, self.forecast(spec, records)))
+    }
+
+    /// The request with its defaults, except for the settings of the trainer.
+    fn spec(&self, request: &ImproveModel, store: &dyn Read) -> Result<CampaignSpec, StoreError> {
+        let series = self.series.as_ref();
+        let task = series.map(|series| &series.task);
+        let seats = task.iter().flat_map(|task| &task.committee);
+        let epsilon = request.epsilon.unwrap_or(IMPROVEMENT_EPSILON);
+        let listed = crate::specs::challenges::listed(request.eligible.as_deref())
+            .and_then(|list| u32::try_from(list.len()).ok());
+        let companies = request
+            .companies
+            .or(listed)
+            .or(series.map(|series| series.companies))
+            .unwrap_or(COMPANIES_DEFAULT);
+        let min_batch = task.map_or(BATCH_MIN, |task| task.min_batch).min(companies);
+        let headroom = if self.head.is_some() {
+            HEAD_HEADROOM
+        } else {
+            TABLE_HEADROOM
+        };
+        let records_max = task.map_or(RECORDS_DEFAULT, |task| task.statistics.records_max);
+        let window_seconds = task.map_or(0, |task| {
+            task.closes_at_ms.saturating_sub(task.opens_at_ms) / 1_000
+        });
+        Ok(CampaignSpec {
+            name: request.name.clone().map_or_else(|| self.free_name(store), Ok)?,
+            about: format!("Improves {} on the companies' data.", self.base.label()),
+            version: self.free_version(store)?,
+            slices: vec![table::SLICE.to_owned()],
+            committee: (request.committee.clone())
+                .unwrap_or_else(|| seats.map(|seat| seat.node_key.to_string()).collect()),
+            epsilon,
+            delta: DELTA_DEFAULT,
+            companies,
+            min_batch: min_batch.max(companies.saturating_sub(1)).max(BATCH_MIN),
+            records: request
+                .records
+                .unwrap_or(records_max.saturating_mul(headroom).min(RECORDS_MAX)),
+            // The first round runs the model, as a window does.
+            first_round_seconds: Some(window_seconds.max(FIRST_ROUND_SECONDS)),
+            eligible: request.eligible.clone(),
+            endorsed_by: request.endorsed_by.clone(),
+            open: request.open,
+            ..CampaignSpec::example()
+        })
+    }
+
+    /// The terms of the series that decide which datasets are accepted, and how the model reads them.
+    fn measures(&self) -> Extra {
+        let release = &self.base.release;
+        let stated = self
+            .series
+            .as_ref()
+            .map(|series| series.task.statistics.extra.clone());
+        let stated = stated.unwrap_or_else(|| Extra {
+            text_bytes_max: text_limit(release).unwrap_or(0),
+            plans_by_size: is_slow(release),
+            ..Extra::default()
+        });
+        let extra = Extra {
+            missing_views: true,
+            classes: stated.classes,
+            positive: stated.positive,
+            threshold_micro: stated.threshold_micro,
+            per_person: stated.per_person,
+            text_bytes_max: stated.text_bytes_max,
+            // Without a stated limit, an image would pay for both the training and the selection.
+            pixels_max: match stated.pixels_max {
+                0 if self.head.is_some() => PIXELS_DEFAULT,
+                pixels => pixels,
+            },
+            plans_by_size: stated.plans_by_size && self.head.is_some(),
+            ..Extra::default()
+        };
+        extra.with_contract(stated.contract.map(|contract| *contract))
+    }
+
+    /// Sets the trainer's settings for so many records of each company, and returns what it trains.
+    fn add_training(
+        &self,
+        spec: &mut CampaignSpec,
+        classes: &[String],
+        records: u32,
+    ) -> Result<Trained, Refused> {
+        let unfit = |message: String| Refused::Mistakes(vec![Mistake::new("model", message)]);
+        if classes.is_empty() && spec.target_range.is_none() {
+            let label = self.base.label();
+            return Err(unfit(format!(
+                "{label} has no classes and no public target range; first create a feedback series that states the range"
+            )));
+        }
+        spec.comparison_epsilon = spec.epsilon;
+        let Some(head) = &self.head else {
+            spec.kind = Some(CampaignKind::Additive.name().to_owned());
+            spec.rounds = ROUNDS;
+            spec.learning_rate = LEARNING_RATE;
+            let layout = Layout::of_levels(&self.columns, classes, spec.target_range.map(Into::into));
+            return Ok(Trained {
+                parameters: vec!["effects".to_owned()],
+                length: layout
+                    .and_then(|layout| layout.length(ROUNDS))
+                    .map_err(|error| unfit(error.message))?,
+            });
+        };
+        let outputs = classes.len().max(1);
+        let scenario = plan::Scenario {
+            companies: spec.companies,
+            records,
+            aggregators: u8::try_from(spec.committee.len()).unwrap_or(u8::MAX),
+            delta: spec.delta,
+            plans_by_size: self.measures().plans_by_size,
+            objective: spec
+                .target_range
+                .map_or(Objective::Classes, |[low, high]| Objective::Value { low, high }),
+            outputs,
+            dimension: Some((head.length as usize / outputs).saturating_sub(1)),
+            seed: 0,
+            scoring: None,
+        };
+        let settings = plan::improving(&scenario, spec.epsilon);
+        // The settings' bounds are fractions of the expected records, and a campaign's of its limit.
+        let filled = f64::from(records) / f64::from(spec.records);
+        spec.bounds = Some(settings.bounds.iter().map(|bound| bound * filled).collect());
+        spec.rounds = settings.rounds;
+        spec.clip = settings.clip;
+        spec.learning_rate = settings.learning_rate;
+        spec.sums_share = Some(settings.sums_share);
+        spec.scale = Some(settings.scale);
+        spec.prior = Some(settings.prior);
+        Ok(head.clone())
+    }
+
+    fn forecast(&self, spec: CampaignSpec, records: u32) -> ImprovementForecast {
+        let series = self.series.as_ref();
+        ImprovementForecast {
+            model: self.base.label(),
+            version: spec.version,
+            series: series.map(|series| series.task.name.clone()),
+            companies: spec.companies,
+            records,
+            epsilon: spec.epsilon,
+            columns: self.columns.iter().map(|column| column.name.clone()).collect(),
+            regression: spec.target_range.is_some(),
+            detectable_gain: detectable_gain(&Scenario {
+                companies: spec.companies,
+                records,
+                aggregators: u32::try_from(spec.committee.len()).unwrap_or(u32::MAX),
+                epsilon: spec.epsilon,
+                delta: spec.delta,
+            }),
+            findings: series.and_then(|series| series.forecasts(self)),
+        }
+    }
+
+    /// A name that no known campaign has, so that companies can join by it.
+    fn free_name(&self, store: &dyn Read) -> Result<String, StoreError> {
+        let taken = ledger::campaigns(store)?;
+        let stem = format!("{:.48}-improved", self.base.release.name);
+        let numbered = (2..taken.len() + 2).map(|number| format!("{stem}-{number}"));
+        let mut names = std::iter::once(stem.clone()).chain(numbered);
+        Ok(names
+            .find(|name| taken.iter().all(|view| view.campaign.name() != name))
+            .unwrap_or_default())
+    }
+
+    /// The next minor version that is neither published nor the result of a running campaign.
+    fn free_version(&self, store: &dyn Read) -> Result<String, StoreError> {
+        let releases = catalogue::of_model(store, &self.base.model())?;
+        let mut taken = Vec::from_iter(releases.iter().map(|view| view.release.version.clone()));
+        for view in ledger::campaigns(store)? {
+            if view.author == self.base.author
+                && releases
+                    .iter()
+                    .any(|release| view.campaign.base() == Some(release.id))
+                && !matches!(progress(store, &view)?.stage, Stage::Finished | Stage::Stopped)
+            {
+                taken.push(view.campaign.version);
+            }
+        }
+        let mut version = next_version(&self.base.release.version);
+        while taken.contains(&version) {
+            version = next_version(&version);
+        }
+        Ok(version)
+    }
+}
+
+#[cfg(test)]
+mod tests;

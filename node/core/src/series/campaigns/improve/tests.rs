@@ -1,0 +1,103 @@
+//! The defaults and the forecast of an improvement campaign.
+
+use fieldmark_protocol::{Kind, RecordId};
+
+use super::*;
+use crate::series::campaigns::{Cost, epsilon};
+use crate::testing::{Field, release};
+
+/// A model whose author has measured it, and found it weak on dark images.
+fn measured(labels: &[&str]) -> (Field, RecordId) {
+    let mut field = Field::new();
+    let model = release("1.0.0").with_labels(labels).encode();
+    let model = field.operator.say(&mut field.store, Kind::Release, model);
+    field.by_brightness(None, &[model], &[[60, 90, 90]]);
+    (field, model)
+}
+
+fn table_model(field: &Field, model: RecordId) -> Improvable {
+    let base = catalogue::release(&field.store, &model).unwrap().unwrap();
+    Improvable {
+        series: ModelSeries::of(&field.store, &base, &field.policy()).unwrap(),
+        base,
+        columns: vec![ColumnLevels {
+            name: "age".into(),
+            edges_micro: vec![30_000_000],
+            ..ColumnLevels::default()
+        }],
+        head: None,
+        target_range: None,
+    }
+}
+
+fn drafted(field: &Field, model: &Improvable) -> (Campaign, ImprovementForecast) {
+    let (campaign, forecast) = model.draft(&ImproveModel::default(), &field.store, 0).unwrap();
+    assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
+    let total = epsilon(&campaign, Cost::of(&campaign).unwrap().total());
+    assert!((3.9..=4.0).contains(&total), "{total}");
+    (campaign, forecast)
+}
+
+#[test]
+fn a_campaign_takes_the_terms_of_the_series_and_a_free_name_and_version() {
+    let (mut field, model) = measured(&["no", "yes"]);
+    let model = table_model(&field, model);
+    let (first, forecast) = drafted(&field, &model);
+    assert_eq!(
+        (first.name(), first.version.as_str()),
+        ("digits-improved", "1.1.0")
+    );
+    assert_eq!(first.round.eligibility, field.eligibility);
+    assert_eq!(
+        first.round.committee,
+        model.series.as_ref().unwrap().task.committee
+    );
+    assert_eq!((forecast.companies, forecast.records), (5, 400));
+    let finding = &forecast.findings.unwrap()[0];
+    assert_eq!(
+        (finding.condition.as_str(), finding.reach.as_str()),
+        ("dark images", "unreachable")
+    );
+
+    field
+        .operator
+        .say(&mut field.store, Kind::Campaign, first.encode());
+    let (second, _) = drafted(&field, &model);
+    assert_eq!(
+        (second.name(), second.version.as_str()),
+        ("digits-improved-2", "1.2.0")
+    );
+}
+
+#[test]
+fn a_head_starts_from_the_published_one() {
+    let (field, model) = measured(&["a", "b", "c"]);
+    let model = Improvable {
+        columns: Vec::new(),
+        head: Some(Trained::head(16, 3)),
+        ..table_model(&field, model)
+    };
+    let (campaign, _) = drafted(&field, &model);
+    assert_eq!((campaign.kind(), campaign.records), (CampaignKind::Head, 1_600));
+    assert!(campaign.head.unwrap().prior_micro > 0);
+}
+
+#[test]
+fn a_regressor_needs_a_target_range() {
+    let (field, model) = measured(&[]);
+    let mut model = table_model(&field, model);
+    let refusal = model
+        .draft(&ImproveModel::default(), &field.store, 0)
+        .unwrap_err();
+    assert!(refusal.to_string().contains("target range"), "{refusal}");
+    model.target_range = Some([0.0, 9.0]);
+    assert!(drafted(&field, &model).1.regression);
+}
+
+#[test]
+fn the_series_of_another_operator_is_ignored() {
+    let mut field = Field::new();
+    let model = field.ada.release(&mut field.store, "1.0.0");
+    field.by_brightness(None, &[model], &[[60, 90, 90]]);
+    assert!(table_model(&field, model).series.is_none());
+}

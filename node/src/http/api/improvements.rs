@@ -1,0 +1,103 @@
+//! Creates a campaign that improves a published model, from the model's files, its series and the network's defaults.
+
+use fieldmark_api::campaigns::{CreatedImprovement, ImproveModel};
+use fieldmark_api::challenges::ShowWindow;
+use fieldmark_ledger::catalogue;
+use fieldmark_node_core::io::Command;
+use fieldmark_node_core::series::campaigns::{Improvable, ModelSeries, Request};
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::task::{ColumnLevels, FAMILIES_MAX};
+
+use super::campaigns;
+use super::extract::{Json, JsonResult, Path, Query};
+use crate::home::now_ms;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+use crate::training::improve::correctable;
+
+/// Forecasts and signs a campaign that makes the next version of one of this identity's models.
+#[utoipa::path(post, path = "/improvements", responses((status = OK, body = CreatedImprovement), Failure))]
+pub(crate) async fn create(
+    handle: NodeHandle,
+    Json(mut request): Json<ImproveModel>,
+) -> JsonResult<CreatedImprovement> {
+    let is_dry_run = request.dry_run;
+    let (drafted, forecast) = super::read_with(&handle, move |node, store| {
+        let model = improvable(node, store, &request.model)?;
+        if model.series.is_none() {
+            add_network_defaults(node, &mut request)?;
+        }
+        let (drafted, forecast) = model.draft(&request, store, now_ms())?;
+        drafted
+            .check()
+            .map_err(|error| Failure::invalid(error.to_string()))?;
+        Ok((Box::new(drafted), forecast))
+    })
+    .await?;
+    let mut campaign = None;
+    if !is_dry_run {
+        let id = super::models::sign(&handle, Command::Campaign(Request::Create(drafted))).await?;
+        let shown = campaigns::show(handle, Path(id.to_string()), Query(ShowWindow::default()));
+        campaign = Some(Box::pin(shown).await?.0);
+    }
+    Ok(Json(CreatedImprovement { forecast, campaign }))
+}
+
+fn improvable(node: &NodeHandle, store: &dyn Read, reference: &str) -> Result<Improvable, Failure> {
+    let base = catalogue::release(store, &catalogue::resolve(store, reference)?)?;
+    let base =
+        base.ok_or_else(|| Failure::not_found(format!("release '{reference}' not found on this node")))?;
+    if base.author != node.home.identity.public() {
+        return Err(Failure::refused(format!(
+            "only the author of {} can sign its next version; if its licence allows, publish a copy and improve that",
+            base.label()
+        )));
+    }
+    let series = ModelSeries::of(store, &base, &node.trust()?)?;
+    let mut levels = series.as_ref().map(ModelSeries::levels).unwrap_or_default();
+    // A campaign publishes its levels and its range, so a restricted model gets only those of its series.
+    let is_public = base.release.restriction.is_none();
+    let facts = node.runners.table_facts(&base.release).unwrap_or_default();
+    if levels.is_empty() {
+        let known = facts.columns.into_iter().map(ColumnLevels::cleaned);
+        levels.extend(known.filter(ColumnLevels::has_levels).take(FAMILIES_MAX));
+        if !is_public && !levels.is_empty() && !base.release.has_head() {
+            return Err(Failure::refused(format!(
+                "{0} is restricted, and a campaign would publish its categories and split points; first run \
+                 `fieldmark feedback create {0}` with --publish-levels or --public-rows",
+                base.label()
+            )));
+        }
+    }
+    let head = base
+        .release
+        .has_head()
+        .then(|| campaigns::trained(node, &base.release, ""));
+    Ok(Improvable {
+        columns: correctable(node, base.id, &levels)?,
+        head: head
+            .transpose()
+            .map_err(|mistake| Failure::invalid(mistake.message))?,
+        target_range: facts.target_range.filter(|_| is_public),
+        base,
+        series,
+    })
+}
+
+fn add_network_defaults(node: &NodeHandle, request: &mut ImproveModel) -> Result<(), Failure> {
+    let has_eligibility = request.open || request.eligible.is_some() || request.endorsed_by.is_some();
+    let Some(defaults) = node.home.defaults()?.map(|adopted| adopted.defaults) else {
+        let message = "the model has no feedback series and this node has no network defaults; name the aggregators with \
+                       --committee A,B, and state who may join with --eligible, --endorsed-by or --open";
+        return (has_eligibility && request.committee.is_some())
+            .then_some(())
+            .ok_or_else(|| Failure::invalid(message));
+    };
+    let [committee, endorsers] = [defaults.committee, defaults.endorsers]
+        .map(|parties| Vec::from_iter(parties.iter().map(|one| one.identity.to_string())));
+    request.committee.get_or_insert(committee);
+    if !has_eligibility && !endorsers.is_empty() {
+        request.endorsed_by = Some(endorsers);
+    }
+    Ok(())
+}
