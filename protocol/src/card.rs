@@ -255,23 +255,44 @@ fn license(licenses: Vec<String>, name: &str) -> Result<String, CardError> {
     }
 }
 
-/// What a program left for the author to say and still stands there, a line each.
+/// One line on what a generated card still lacks, if anything.
 #[must_use]
-pub fn placeholders(text: &str) -> Vec<String> {
+pub fn unfinished(text: &str) -> Option<String> {
     let mut found = Vec::new();
     if Card::parse(text).is_ok_and(|card| card.license == UNSTATED) {
         found.push(format!(
-            "its licence is '{UNSTATED}': users cannot know its terms of use"
+            "its licence is '{UNSTATED}', so users cannot know its terms of use"
         ));
     }
-    for line in body(text).lines().map(str::trim) {
-        if line == PURPOSE || line == TRAINING || line == "What it is not for." || line.ends_with(": …") {
-            found.push(format!(
-                "'{line}' in README.md is a placeholder that still needs to be filled in"
-            ));
-        }
+    if body(text).lines().any(is_placeholder) {
+        found.push("it still has placeholders, which pages leave out".to_owned());
     }
-    found
+    (!found.is_empty()).then(|| format!("the model card (README.md) is unfinished: {}", found.join("; ")))
+}
+
+/// A card or a summary without its placeholders, and without the sections that had nothing else.
+#[must_use]
+pub fn without_placeholders(text: &str) -> String {
+    let lines = Vec::from_iter(text.split_inclusive('\n'));
+    let is_filled = |section: &&[&str]| {
+        let is_text =
+            |line: &&str| !(line.trim().is_empty() || line.starts_with("## ") || is_placeholder(line));
+        section.iter().any(is_text) || !section.iter().copied().any(is_placeholder)
+    };
+    let sections = lines
+        .chunk_by(|_, next| !next.starts_with("## "))
+        .filter(is_filled);
+    sections
+        .flatten()
+        .copied()
+        .filter(|line| !is_placeholder(line))
+        .collect()
+}
+
+fn is_placeholder(line: &str) -> bool {
+    let line = line.trim();
+    [PURPOSE, TRAINING, "What it is not for."].contains(&line)
+        || line.starts_with("- ") && line.ends_with(": …")
 }
 
 /// Whether the header has `gated:` with any value but `false`. Hugging Face also writes `auto` and `manual`.
@@ -428,8 +449,16 @@ mod tests {
         let begun = format!(
             "---\nlicense: other\nlicense_name: {UNSTATED}\n---\n# M\n\n{PURPOSE}\n\n- Input `x`: FP32 [1]: …\n"
         );
-        assert_eq!(placeholders(&begun).len(), 3);
-        assert!(placeholders("---\nlicense: mit\n---\n# M\n\nReads digits … quickly.\n").is_empty());
+        let line = unfinished(&begun).unwrap();
+        assert!(line.contains(UNSTATED) && line.contains("placeholders") && !line.contains('\n'));
+        let done = "---\nlicense: mit\n---\n# M\n\nReads digits … quickly.\n## Empty\n";
+        assert_eq!(unfinished(done), None);
+        assert_eq!(
+            without_placeholders(&format!("{done}## Training\n\n{TRAINING}\n")),
+            done
+        );
+        assert_eq!(without_placeholders(body(&begun)).trim(), "# M");
+        assert_eq!(without_placeholders(PURPOSE), "");
     }
 
     #[test]

@@ -16,10 +16,12 @@ mod example;
 mod labels;
 mod origin;
 mod restriction;
+mod version;
 
 pub use decision::{ClassScores, Decision, Threshold};
 pub use origin::HubOrigin;
 pub use restriction::{Access, LICENSE_BYTES_MAX, MIRRORS_MAX, Restriction};
+pub use version::next_version;
 
 /// Most files of a package. With the usual names of shards, they take 28 KiB of a record's 32.
 pub const ARTIFACTS_MAX: usize = 256;

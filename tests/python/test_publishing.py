@@ -145,8 +145,9 @@ class Publishing(unittest.TestCase):
         model.C = 0.001
         model.fit(rows, self.truth)
         with self.assertRaisesRegex(fieldmark.FieldmarkError, "raise the version$"):
-            self.node.publish(model, rows, name="changing")
-        self.assertEqual(self.node.publish(model, rows, name="changing", version="1.1.0"), "changing@1.1.0")
+            self.node.publish(model, rows, name="changing", version="1.0.0")
+        self.assertEqual(self.node.publish(model, rows, name="changing"), "changing@1.1.0")
+        self.assertEqual(self.node.publish(model, rows, name="changing", version="2.0.0"), "changing@2.0.0")
 
     def test_releases_are_shown_and_withdrawn_and_others_invited(self) -> None:
         model = LogisticRegression().fit(self.rows[["age", "y"]], self.truth)

@@ -130,6 +130,9 @@ pub(crate) struct Publish {
     /// Do not export a Hugging Face model to ONNX; run it with transformers
     #[arg(long)]
     pub(crate) no_onnx: bool,
+    /// Write the next version and the parent into the manifest, if the model has changed [default for a model file]
+    #[arg(long)]
+    pub(crate) next_version: bool,
     /// Check and run the package and show what would be published, without signing anything
     #[arg(long)]
     pub(crate) dry_run: bool,

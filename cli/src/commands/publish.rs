@@ -1,6 +1,7 @@
 //! `publish`, and its dry run.
 
 mod importing;
+mod versions;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -78,6 +79,9 @@ fn prepare(
     let client = Client::connect(global)?;
     let located = importing::package(global, args, out)?;
     let folder = super::absolute(&located.folder)?;
+    if args.next_version || args.dir.exists() && located.folder != args.dir {
+        versions::assign(&client, &folder, out)?;
+    }
     super::compress::parent::fill_in(global, &folder, args.dry_run, out)?;
     // The node reports why a directory is not a valid package.
     let package = Package::read(&folder).ok();

@@ -140,7 +140,7 @@ pub use table_file::TableFile;
 pub use texts::{pair, standing_out};
 pub use truth::columns_of_labels;
 pub use used::{UsedColumns, as_written, is_spelling, shortest_form};
-pub use value::{Decimal, is_gap, is_missing_id, is_sql_null, whole_number};
+pub use value::{Decimal, GAPS, is_gap, is_missing_id, is_sql_null, whole_number};
 pub use weights::{VALID_WEIGHT, ignored_weights_warning, sample_weight, unapplied_weights};
 
 use std::path::Path;

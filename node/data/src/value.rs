@@ -43,7 +43,7 @@ impl Decimal {
 }
 
 /// What spreadsheets and data frames write where there is no value.
-const GAPS: [&str; 19] = [
+pub const GAPS: [&str; 19] = [
     "NA", "N/A", "n/a", "NaN", "nan", "NAN", "-nan", "-NaN", "null", "NULL", "Null", "<NA>", "#N/A", "#NA",
     "?", "-", "–", "--", ".",
 ];

@@ -24,7 +24,7 @@ pub(crate) fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Re
         license: release.license.clone(),
         tags: release.tags.clone(),
         task: release.task.clone(),
-        summary: release.summary.clone(),
+        summary: fieldmark_protocol::card::without_placeholders(&release.summary),
         runtime: release.runtime.to_string(),
         size_bytes: release.size(),
         held_bytes,

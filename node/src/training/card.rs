@@ -1,9 +1,11 @@
-//! The model card of a head campaign's result.
+//! The model card of a head campaign's result, and of an improved model.
 
 use fieldmark_api::budgets::format_epsilon;
+use fieldmark_fl::table::TableTraining;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_package::table::largest_corrections;
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
@@ -16,7 +18,8 @@ use crate::support::storage;
 /// differs from its base's.
 pub(super) fn campaign(node: &NodeHandle, lesson: &Lesson) -> Result<Option<CampaignView>, CommandError> {
     let view = ledger::campaign(&node.store, &lesson.campaign).map_err(storage)?;
-    Ok(view.filter(|view| lesson.head.is_some() && view.campaign.round.version > HEAD_VERSION))
+    let has_card = lesson.head.is_some() || lesson.improvement.is_some();
+    Ok(view.filter(|view| has_card && view.campaign.round.version > HEAD_VERSION))
 }
 
 /// The result's card. It keeps the header of `base_card`, which states the licence and the task.
@@ -52,10 +55,59 @@ pub(super) fn of_result(view: &CampaignView, base: &Release, base_card: &str) ->
         companies = campaign.round.min_batch,
         epsilon = format_epsilon(privacy.epsilon()),
         delta = privacy.delta(),
-        unit = if campaign.round.statistics.extra.per_person {
-            "person"
-        } else {
-            "record"
-        },
+        unit = unit(view),
     )
+}
+
+/// The card of a model's next version: its parent's, with a section on the change.
+pub(super) fn of_improvement(
+    view: &CampaignView,
+    base: &Release,
+    base_card: &str,
+    lesson: &Lesson,
+    kept: f64,
+) -> String {
+    let campaign = &view.campaign;
+    let parent = format!("{}@{}", base.name, base.version);
+    let inherited = base_card.replace(card::PURPOSE, &format!("{parent}, improved on private data."));
+    let corrections = lesson.table.as_ref().map(|setup| {
+        let training = TableTraining::new(setup, &lesson.released);
+        largest_corrections(
+            &setup.layout,
+            &training.correction(kept),
+            training.statistics(),
+            campaign,
+        )
+    });
+    format!(
+        "{inherited}\n\n## Changes in version {version}\n\n\
+         The sections above describe `{parent}`. The campaign `{title}` trained a correction to it on the records of at least \
+         {companies} participants, with differential privacy: ε = {epsilon} at δ = {delta:e} per {unit}, plus the cost of any \
+         repeated round. This version keeps {percent:.0}% of the correction, as chosen on held-out records.\n\n\
+         `fieldmark campaign show {id}` compares the two versions, and `fieldmark campaign verify {id}` recomputes this one.\n{}",
+        corrections.unwrap_or_default(),
+        inherited = card::without_placeholders(&inherited).trim_end(),
+        version = campaign.version,
+        title = campaign.name(),
+        companies = campaign.round.min_batch,
+        epsilon = format_epsilon(
+            campaign
+                .round
+                .privacy
+                .epsilon()
+                .max(campaign.comparison.epsilon())
+        ),
+        delta = campaign.round.privacy.delta().max(campaign.comparison.delta()),
+        unit = unit(view),
+        percent = 100.0 * kept,
+        id = view.id.short(),
+    )
+}
+
+const fn unit(view: &CampaignView) -> &'static str {
+    if view.campaign.round.statistics.extra.per_person {
+        "person"
+    } else {
+        "record"
+    }
 }

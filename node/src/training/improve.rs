@@ -1,9 +1,10 @@
 //! The release that comes of a campaign: its base with other weights. Anyone with the base and the released rounds computes the same
 //! bytes.
 //!
-//! Only the manifest and one file change: the head file of a head campaign, or else the TorchScript archive. A head's result
-//! may also have its own [`card`], whose text is not verified.
+//! Only the manifest and one file change: the head file of a head campaign, the graph of a corrected table model, or else the
+//! TorchScript archive. The first two may also have their own [`card`], whose text is not verified.
 
+mod correction;
 pub(crate) mod table;
 
 use std::fs::{self, File, OpenOptions};
@@ -18,6 +19,8 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
 use toml_edit::{DocumentMut, Item, value};
+
+pub(crate) use correction::correctable;
 
 use super::card;
 use crate::services::handle::NodeHandle;
@@ -34,6 +37,8 @@ pub(crate) async fn improve(node: &NodeHandle, finished: &Finished) -> Result<Re
     let packed = packed.map_err(|error| CommandError::new("runner", error.to_string()))?;
     Ok(Release {
         trained: Some(finished.last),
+        // Grants are for a model, so whoever may download the base may download the result.
+        restriction: node.runners.release(finished.lesson.base)?.restriction,
         ..packed.release
     })
 }
@@ -50,8 +55,8 @@ pub(crate) fn trained_file<'r>(release: &'r Release, lesson: &Lesson) -> &'r str
 fn hash(node: &NodeHandle, finished: &Finished) -> Result<ContentHash, CommandError> {
     let lesson = &finished.lesson;
     let base = node.runners.release(lesson.base)?;
-    if let Some(start) = lesson.head {
-        return Ok(hash_of(&trained_head(node, &base, lesson, start)?));
+    if let Some(bytes) = trained_bytes(node, &base, finished)? {
+        return Ok(hash_of(&bytes));
     }
     let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(storage)?;
     let archive = folder.path().join("archive");
@@ -63,26 +68,30 @@ fn hash(node: &NodeHandle, finished: &Finished) -> Result<ContentHash, CommandEr
     Ok(ContentHash::new(*hasher.finalize().as_bytes()))
 }
 
-/// Checks that a release has the weights that the rounds give. In a head campaign, it must also have the recomputed manifest, and
+/// Checks that a release has the weights that the rounds give. A head or a correction must also have the recomputed manifest, and
 /// otherwise be its base. Only the base's artifacts have to be on this node.
 ///
 /// # Errors
 /// `refused`, naming the first difference.
 pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) -> Result<(), CommandError> {
     let lesson = &finished.lesson;
-    if let Some(setup) = &lesson.table {
+    if let Some(setup) = &lesson.table
+        && lesson.improvement.is_none()
+    {
         return table::check(node, finished, setup, result);
     }
     let base = node.runners.release(lesson.base)?;
-    let mut expected = vec![(trained_file(&base, lesson), hash(node, finished)?)];
-    if lesson.head.is_some() {
+    let trained = trained_file(&base, lesson);
+    let is_archive = lesson.head.is_none() && lesson.table.is_none();
+    let mut expected = vec![(trained, hash(node, finished)?)];
+    if !is_archive {
         let manifest = manifest(node, &base, finished)?;
         expected.push((MANIFEST_FILE, hash_of(manifest.as_bytes())));
         let unchanged = base
             .artifacts
             .iter()
             .map(|file| (file.path.as_str(), file.blake3));
-        expected.extend(unchanged.filter(|(path, _)| ![HEAD_FILE, MANIFEST_FILE].contains(path)));
+        expected.extend(unchanged.filter(|(path, _)| ![trained, MANIFEST_FILE].contains(path)));
         if card::campaign(node, lesson)?.is_some() {
             expected.retain(|(path, _)| *path != CARD_FILE);
             let own = result.artifacts.iter().filter(|file| file.path == CARD_FILE);
@@ -115,7 +124,7 @@ pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) ->
     if result.entry != base.entry {
         return refused(format!("its model file is {}, not {}", result.entry, base.entry));
     }
-    if lesson.head.is_none() {
+    if is_archive {
         return Ok(());
     }
     let mut paths = result.artifacts.iter().map(|file| file.path.as_str());
@@ -124,16 +133,33 @@ pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) ->
             "it has the file {added}, which the base release does not have"
         ));
     }
-    let is_alike = result.runtime == base.runtime
-        && result.labels == base.labels
-        && result.inputs == base.inputs
-        && result.outputs == base.outputs;
-    if !is_alike {
+    if !is_alike(result, &base) {
         return refused(
             "its runtime, labels, inputs or outputs differ from those of the base release".to_owned(),
         );
     }
     Ok(())
+}
+
+fn is_alike(result: &Release, base: &Release) -> bool {
+    result.runtime == base.runtime
+        && result.labels == base.labels
+        && result.decision == base.decision
+        && result.inputs == base.inputs
+        && result.outputs == base.outputs
+}
+
+/// The result's [`trained_file`], unless it is a TorchScript archive.
+fn trained_bytes(
+    node: &NodeHandle,
+    base: &Release,
+    finished: &Finished,
+) -> Result<Option<Vec<u8>>, CommandError> {
+    match (&finished.lesson.table, finished.lesson.head) {
+        (Some(setup), _) => correction::graph(node, base, finished, setup).map(Some),
+        (None, Some(start)) => trained_head(node, base, finished, start).map(Some),
+        (None, None) => Ok(None),
+    }
 }
 
 fn hash_of(bytes: &[u8]) -> ContentHash {
@@ -153,7 +179,9 @@ fn held(node: &NodeHandle, base: &Release, path: &str) -> Result<PathBuf, Comman
 /// Writes the package of the result. Unchanged files are links into the blob store, and are only read.
 fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), CommandError> {
     let lesson = &finished.lesson;
-    if let Some(setup) = &lesson.table {
+    if let Some(setup) = &lesson.table
+        && lesson.improvement.is_none()
+    {
         return table::lay_out(node, finished, setup, folder);
     }
     let base = node.runners.release(lesson.base)?;
@@ -168,11 +196,15 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
             && let Some(campaign) = card::campaign(node, lesson)?
         {
             let text = fs::read_to_string(source).map_err(storage)?;
-            fs::write(target, card::of_result(&campaign, &base, &text)).map_err(storage)?;
+            let text = match lesson.improvement {
+                Some(_) => card::of_improvement(&campaign, &base, &text, lesson, correction::kept(finished)?),
+                None => card::of_result(&campaign, &base, &text),
+            };
+            fs::write(target, text).map_err(storage)?;
         } else if artifact.path != trained_file(&base, lesson) {
             place::share(&source, &target).map_err(storage)?;
-        } else if let Some(start) = lesson.head {
-            fs::write(target, trained_head(node, &base, lesson, start)?).map_err(storage)?;
+        } else if let Some(bytes) = trained_bytes(node, &base, finished)? {
+            fs::write(target, bytes).map_err(storage)?;
         } else {
             write_archive(&source, &target, lesson)?;
         }
@@ -195,9 +227,10 @@ fn manifest(node: &NodeHandle, base: &Release, finished: &Finished) -> Result<St
 fn trained_head(
     node: &NodeHandle,
     base: &Release,
-    lesson: &Lesson,
+    finished: &Finished,
     start: Start,
 ) -> Result<Vec<u8>, CommandError> {
+    let lesson = &finished.lesson;
     let Head { projection, linear } = features::read_head(base, node.runners.file_of(base, HEAD_FILE))?;
     let parameters = head::length(linear.dimension(), linear.outputs());
     if u32::try_from(parameters) != Ok(lesson.length) {
@@ -207,7 +240,11 @@ fn trained_head(
         );
         return Err(invalid(message));
     }
-    let linear = features::replay(lesson, start, &linear).result();
+    let trained = features::replay(lesson, start, &linear).result();
+    let linear = match lesson.improvement {
+        Some(_) => correction::head(&linear, &trained, finished)?,
+        None => trained,
+    };
     Ok(fieldmark_package::head::encode(&Head { projection, linear }))
 }
 

@@ -227,6 +227,43 @@ fn publish_imports_a_model_once_and_never_signs_a_stale_package() -> Result<()> 
 
 #[test]
 #[ignore = "slow: starts many processes"]
+fn a_changed_model_file_becomes_the_next_version() -> Result<()> {
+    let fixture = Fixture::with_digits("mit")?;
+    let (node, _) = Node::started(&fixture.ada, fixture.dir.path(), &NodeOptions::default())?;
+    let publish = |model: &str, flags: &[&str]| {
+        fs::copy(
+            format!("{ASSETS}/../../tests/fixtures/tabular/{model}.onnx"),
+            fixture.path("fraud.onnx"),
+        )?;
+        let mut command = fixture.ada.programs().fieldmark();
+        command.args(["--json", "publish", "fraud.onnx"]).args(flags);
+        command
+            .current_dir(fixture.dir.path())
+            .env("FIELDMARK_DATA", &fixture.ada.data);
+        answer(fixture.ada.programs(), command, COMMAND_MAX)?
+            .success()?
+            .json()
+    };
+    let first = publish("fraud-a", &["--license", "mit"])?;
+    ensure!(first.to_string().matches("README.md").count() == 1, "{first}");
+    for _ in 0..2 {
+        let second = publish("fraud-b", &[])?;
+        ensure!(at(&second, "/version")? == "1.1.0", "{second}");
+    }
+    let shown = fixture.ask(&["show", "fraud"])?;
+    ensure!(
+        at(&shown, "/parent")? == at(&first, "/release")? && at(&shown, "/license")? == "mit",
+        "{shown}"
+    );
+    ensure!(
+        at(&shown, "/summary")? == "" && !at(&shown, "/card_text")?.to_string().contains('…'),
+        "{shown}"
+    );
+    node.stop()
+}
+
+#[test]
+#[ignore = "slow: starts many processes"]
 fn commands_that_take_a_package_take_a_name() -> Result<()> {
     let fixture = Fixture::with_digits("mit")?;
     let (data, pixels) = (fixture.path("digits.csv"), vec!["0"; 64].join(","));

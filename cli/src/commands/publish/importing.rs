@@ -1,7 +1,7 @@
 //! `publish MODEL` for a model that is not a package yet: imports it as `import` does, or finds the package of an earlier run.
 //!
 //! A hidden file, which is not published, records what the package was imported from. So a repeated command keeps the user's edits,
-//! and never publishes the package of another model, or of an earlier state of this one.
+//! and never publishes the package of another model. A local model that has changed is imported again.
 
 use std::fs;
 use std::io;
@@ -57,11 +57,76 @@ pub(super) fn package(global: &Global, args: &args::Publish, out: &Output) -> an
         // Only the import knows the directory of a local model, whose name may be stored inside it.
         Err(error) => match error.downcast_ref::<PackageError>() {
             Some(PackageError::Exists { path }) if path.ends_with(MANIFEST_FILE) => {
-                reuse(path.parent().unwrap_or(path).to_owned(), &source, args, out)
+                let folder = path.parent().unwrap_or(path);
+                let has_changed =
+                    fs::read_to_string(folder.join(SOURCE_FILE)).is_ok_and(|earlier| earlier != source);
+                if named.is_none()
+                    && has_changed
+                    && let Some(started) = import_again(global, folder, args, out)?
+                {
+                    return imported(started, &source, out);
+                }
+                reuse(folder.to_owned(), &source, args, out)
             }
             _ => Err(import_failure(error, &args.dir)),
         },
     }
+}
+
+/// Replaces the package of an earlier import, and keeps its card and licence. Returns `None`, and changes nothing, if the new model
+/// has other labels, or another positive class or kind of decision, which the user may have edited.
+fn import_again(
+    global: &Global,
+    folder: &Path,
+    args: &args::Publish,
+    out: &Output,
+) -> anyhow::Result<Option<Started>> {
+    existing(folder.to_owned(), args)?;
+    let earlier = Package::read(folder)?;
+    let old = &earlier.manifest().model;
+    if args.dir.canonicalize()?.starts_with(folder.canonicalize()?) {
+        return Ok(None);
+    }
+    let scratch = tempfile::Builder::new()
+        .prefix(&format!(".{}-", earlier.title()))
+        .tempdir_in(".")?;
+    let import = Import {
+        from: args.dir.clone(),
+        dir: Some(scratch.path().join(&old.name)),
+        license: args.license.clone(),
+        no_onnx: args.no_onnx,
+        ..Import::default()
+    };
+    let mut started = packages::create(global, &import, None, true, out)
+        .map_err(|error| import_failure(error, &args.dir))?;
+    let package = Package::read(&started.folder)?;
+    let new = &package.manifest().model;
+    if new.labels != old.labels
+        || new.positive != old.positive
+        || new.threshold.is_some() != old.threshold.is_some()
+    {
+        return Ok(None);
+    }
+    for entry in fs::read_dir(folder)? {
+        let name = entry?.file_name();
+        let target = started.folder.join(&name);
+        let is_license = name.to_string_lossy().starts_with("LICEN") && folder.join(&name).is_file();
+        if name == CARD_FILE || is_license && !target.exists() {
+            // The imported card may be a link to the model's own.
+            fs::remove_file(&target).ok();
+            fs::copy(folder.join(&name), target)?;
+        }
+    }
+    started.written.retain(|name| *name != CARD_FILE);
+    let backup = scratch.keep().join(earlier.title());
+    fs::rename(folder, &backup)?;
+    fs::rename(&started.folder, folder)?;
+    out.note(&format!(
+        "the model has changed; its card is kept, and the earlier package is now in {}",
+        backup.display()
+    ));
+    folder.clone_into(&mut started.folder);
+    Ok(Some(started))
 }
 
 fn is_package(folder: &Path) -> bool {
@@ -94,8 +159,7 @@ fn reuse(folder: PathBuf, source: &str, args: &args::Publish, out: &Output) -> a
     if fs::read_to_string(folder.join(SOURCE_FILE)).ok().as_deref() != Some(source) {
         let message = format!(
             "{package} is already a package, which this command did not import from the current version of {model}. To publish that \
-             package, run `fieldmark publish {package}`. Otherwise move it away, and repeat the command; a new version of a published \
-             model also needs a new `version` in {MANIFEST_FILE}"
+             package, run `fieldmark publish {package}`. Otherwise move it away, and repeat the command with --next-version"
         );
         return Err(Failure::new("conflict", message).into());
     }

@@ -57,7 +57,7 @@ fn published(model: &Model, release: &ReleaseView) -> News {
         version: release.release.version.clone(),
         at_ms: release.created_at_ms,
         title: format!("{} was published", release.label()),
-        detail: release.release.summary.clone(),
+        detail: fieldmark_protocol::card::without_placeholders(&release.release.summary),
         path: format!("/models/{}", release.id),
         records: vec![release.id],
         warnings: Vec::new(),

@@ -404,7 +404,8 @@ pub fn column_names(conditions: &Conditions) -> impl Iterator<Item = &String> {
 }
 
 /// The input of a model that takes a column, and the column's index there.
-fn input_of<'m>(model: &'m Signature, name: &str) -> Option<(&'m Input, usize)> {
+#[must_use]
+pub fn input_of<'m>(model: &'m Signature, name: &str) -> Option<(&'m Input, usize)> {
     let mut inputs = model.inputs.iter();
     inputs.find_map(|input| Some((input, position(model.column_names(input), name)?)))
 }

@@ -4,10 +4,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use fieldmark_fl::registry::Kind;
-use fieldmark_protocol::manifest::Role;
+use fieldmark_protocol::manifest::{Output, Role};
 use fieldmark_protocol::release::Threshold;
 
 use crate::kinds::{self, Generator};
+use crate::outputs::Share;
 use crate::{
     Classifier, Embedding, Independent, ModelKind, Regressor, Settings, Signature, Structured, Unfit, Word,
 };
@@ -31,7 +32,61 @@ pub enum Decoder {
     Structured(Arc<dyn Structured>),
 }
 
+/// The outputs that hold the prediction of a classifier or a regressor.
+#[derive(Debug, Clone)]
+pub struct PredictionOutputs<'s> {
+    /// The probabilities, logits or value.
+    pub scores: &'s Output,
+    /// How many of them a record has. A single score is that of the second class.
+    pub width: usize,
+    /// Whether they are logits.
+    pub are_logits: bool,
+    /// The classes; none for regression.
+    pub classes: Vec<String>,
+    /// The predicted class.
+    pub label: Option<&'s Output>,
+    /// Whether a number in `label` is an index into the classes.
+    pub is_index: bool,
+    /// As [`Classifier::threshold`].
+    pub threshold: Option<(u16, Threshold)>,
+}
+
 impl Decoder {
+    /// The outputs from which it reads probabilities or a value.
+    ///
+    /// # Errors
+    /// Why there are none and what to do, as a clause.
+    pub fn prediction_outputs(self, signature: &Signature) -> Result<PredictionOutputs<'_>, String> {
+        const REMEDY: &str =
+            "publish a version that outputs one number, or the probability of each of its `labels`";
+        let find = |name: &str| signature.outputs.iter().find(|output| output.name == name);
+        let (scores, classifier) = match self {
+            Self::Value(regressor) => (find(&regressor.output), Classifier::default()),
+            Self::Class(classifier) if !classifier.assumed => match classifier.limitation() {
+                Some(reason) => return Err(format!("{reason}; {REMEDY}")),
+                None => (
+                    classifier.scores.as_ref().and_then(|scores| find(&scores.output)),
+                    classifier,
+                ),
+            },
+            _ => (None, Classifier::default()),
+        };
+        let share = classifier.scores.as_ref().map(|scores| scores.share);
+        let (Share::Each(width) | Share::Whole(width)) = share.unwrap_or(Share::Each(1));
+        Ok(PredictionOutputs {
+            scores: scores
+                .ok_or_else(|| format!("it predicts neither a number nor a declared class; {REMEDY}"))?,
+            width,
+            are_logits: classifier
+                .scores
+                .is_some_and(|scores| scores.role == Some(Role::Logits)),
+            classes: classifier.classes,
+            label: classifier.name.as_ref().and_then(|name| find(&name.output)),
+            is_index: classifier.name.is_some_and(|name| !name.by_label),
+            threshold: classifier.threshold,
+        })
+    }
+
     /// The decoder that follows from the model alone.
     #[must_use]
     pub fn of(signature: &Signature) -> Self {

@@ -32,7 +32,7 @@ mod tests;
 
 pub use categories::{InputColumn, StringInputs};
 pub use classifier::Classifier;
-pub use decoder::Decoder;
+pub use decoder::{Decoder, PredictionOutputs};
 pub use error::{RecordError, Unfit};
 pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use kinds::{

@@ -24,7 +24,7 @@ pub const CARD_BYTES_MAX: usize = 64 << 10;
 pub fn card(source: &str) -> Markup {
     html! {
         @if let Ok(card) = Card::parse(source) { (metadata(&card)) }
-        (markdown(card::body(source)))
+        (markdown(&card::without_placeholders(card::body(source))))
     }
 }
 

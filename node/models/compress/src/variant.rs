@@ -99,6 +99,19 @@ pub fn set_parent(folder: &Path, parent: RecordId) -> Result<(), ConvertError> {
     })
 }
 
+/// Writes the version and the parent into a package's manifest.
+///
+/// # Errors
+/// As [`set_parent`].
+pub fn set_version(folder: &Path, version: &str, parent: Option<RecordId>) -> Result<(), ConvertError> {
+    change_table(folder, "model", |model| {
+        model.insert("version", value(version));
+        if let Some(parent) = parent {
+            model.insert("parent", value(parent.to_string()));
+        }
+    })
+}
+
 /// Names the tensor of a variant's ONNX file that its head reads.
 pub(crate) fn set_hidden_layer(folder: &Path, tensor: &str) -> Result<(), ConvertError> {
     change_table(folder, "head", |head| {

@@ -76,10 +76,10 @@ impl Package {
         advice
     }
 
-    /// What the card still leaves open, a line each.
+    /// What the card still leaves open, in at most one line.
     #[must_use]
     pub fn placeholders(&self) -> Vec<String> {
-        card::placeholders(&self.card)
+        card::unfinished(&self.card).into_iter().collect()
     }
 }
 

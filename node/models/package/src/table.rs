@@ -15,7 +15,9 @@ use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
 use crate::PackageError;
 use crate::head::{REFITTED, write_atomically};
 
+pub use card::largest_corrections;
 pub use onnx::average::{Correspondence, Mergeable, PROBABILITY_MIN};
+pub use onnx::correction::Correctable;
 
 /// The model file of the package.
 pub const MODEL_FILE: &str = "model.onnx";

@@ -9,6 +9,7 @@ use fieldmark_package::{Package, Source as Files};
 use fieldmark_pipeline::{Fact, Host, block_on};
 use fieldmark_prediction::{DatasetSchema, Signature};
 use fieldmark_protocol::campaign::Loss;
+use fieldmark_protocol::release::next_version;
 use fieldmark_results::CommandError;
 
 use super::{Request, add_metric, data, least_epsilon};
@@ -224,25 +225,5 @@ impl Forecast {
             rehearsed: spec.target_range.is_none().then_some(scores),
             ..spec
         }
-    }
-}
-
-/// The next minor version.
-fn next_version(version: &str) -> String {
-    let mut parts = version.split('.').map(|part| part.parse::<u64>().ok());
-    match (parts.next().flatten(), parts.next().flatten()) {
-        (Some(major), Some(minor)) => format!("{major}.{}.0", minor.saturating_add(1)),
-        _ => format!("{version}-trained"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_result_gets_the_next_minor_version() {
-        assert_eq!(next_version("1.0.3"), "1.1.0");
-        assert_eq!(next_version("2024-05"), "2024-05-trained");
     }
 }

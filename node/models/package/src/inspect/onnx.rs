@@ -27,7 +27,7 @@ use fieldmark_protocol::Runtime;
 use prost::Message as _;
 
 pub(super) use columns::{Evidence, Scaling, Traced, WIDTH_MAX};
-pub(crate) use extend::extend;
+pub(crate) use extend::{CORRECTION_PREFIX, correct, extend, parent_output};
 pub(crate) use hidden::hidden_layer;
 pub(super) use import::write;
 pub use pooling::{Pooling, TextVector};
@@ -220,7 +220,7 @@ pub(super) fn inspect(model: impl Read + Seek) -> Result<(Finding, Mend), Inspec
 
 /// The categories that the graph's encoders know, and the columns that may have missing values.
 pub(super) fn encoders(model: impl Read + Seek) -> Result<Encoders, InspectError> {
-    let (model, _) = decode_with(model, VALUES_BYTES_MAX, CATEGORIES_BYTES_MAX)?;
+    let model = extend::uncorrected(decode_with(model, VALUES_BYTES_MAX, CATEGORIES_BYTES_MAX)?.0);
     let mut traced = columns::trace(&model, false).unwrap_or_default().columns;
     traced.retain(|_, evidence| evidence.accepts_missing());
     let graph = model.graph.unwrap_or_default();
@@ -244,13 +244,13 @@ pub(super) fn traced(mut model: impl Read + Seek) -> Option<Traced> {
             model.rewind().ok()?;
             let (decoded, _) =
                 decode_with(&mut model, bytes_max, bytes_max.max(CATEGORIES_BYTES_MAX)).ok()?;
-            columns::trace(&decoded, true)
+            columns::trace(&extend::uncorrected(decoded), true)
         })
 }
 
 /// The roles that follow from the operators. The outputs of a linear layer count as logits.
 pub(super) fn roles(model: impl Read + Seek) -> Result<super::Roles, InspectError> {
-    let graph = decode(model)?.0.graph.unwrap_or_default();
+    let graph = extend::uncorrected(decode(model)?.0).graph.unwrap_or_default();
     let mut outputs: Vec<Slot> = graph
         .outputs
         .iter()
@@ -454,6 +454,13 @@ fn size(size: &Size) -> i64 {
     } else {
         -1
     }
+}
+
+/// The `TensorProto.DataType` of an Open Inference Protocol name; 0 if it is unknown.
+pub(crate) fn datatype_number(name: &str) -> usize {
+    (0..=16)
+        .position(|number| datatype(number) == Some(name))
+        .unwrap_or(0)
 }
 
 /// Open Inference Protocol name of a `TensorProto.DataType`.

@@ -1,7 +1,8 @@
 //! The card of an additive model. Cards show no images, so the effects are drawn with block characters.
 
 use fieldmark_fl::cast::to_usize;
-use fieldmark_fl::table::Cells;
+use fieldmark_fl::table::{Cells, Correction, Histograms, Layout};
+use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::card::{ADDITIVE_TAG, UNSTATED};
 use fieldmark_protocol::text::is_obeyed;
 use fieldmark_results::number::significant;
@@ -17,6 +18,8 @@ const BAR_LENGTH: usize = 8;
 /// Lines of a numeric column's plot, and its minimum width in characters.
 const HEIGHT: usize = 4;
 const WIDTH_MIN: usize = 24;
+/// Most columns of a correction that are drawn.
+const CORRECTED_COLUMNS_MAX: usize = 5;
 
 pub(super) fn text(new: &NewModel<'_>, interface: &Interface<'_>) -> String {
     let (task, output) = match new.layout.target_range() {
@@ -91,12 +94,34 @@ pub(super) fn text(new: &NewModel<'_>, interface: &Interface<'_>) -> String {
     text
 }
 
+/// The part of a card that draws the columns with the largest corrections.
+#[must_use]
+pub fn largest_corrections(
+    layout: &Layout,
+    correction: &Correction,
+    statistics: Option<&Histograms>,
+    campaign: &Campaign,
+) -> String {
+    let all = effects(layout, &correction.model, statistics, Some(campaign));
+    let largest = all
+        .iter()
+        .filter_map(|outputs| outputs.first())
+        .take(CORRECTED_COLUMNS_MAX);
+    format!(
+        "\n### Largest corrections\n\nThe model multiplies its parent's {} by {}, and adds a constant and one effect for each \
+         column. Effects include privacy noise, and are not causal. Each plot has its own scale.\n{}",
+        layout.target_range().map_or("log-odds", |_| "prediction"),
+        significant(correction.slope.into(), 3),
+        String::from_iter(largest.map(plot))
+    )
+}
+
 /// A caption and an indented code block, which no name can end.
 fn plot(effect: &Effect<'_>) -> String {
     let code = |name: &str| format!("`{}`", name.replace(|c| c == '`' || is_obeyed(c), " "));
     let lines = match &effect.column.cells {
-        Cells::Edges(edges) => steps(edges, &effect.values),
-        Cells::Categories(_) => bars(effect),
+        Cells::Edges(edges) if !effect.column.is_level => steps(edges, &effect.values),
+        _ => bars(effect),
     };
     format!(
         "\n**{}** changes the {} by {} on average:\n\n    {}\n",

@@ -3,6 +3,7 @@
 //! Fields are written by their numbers in `onnx.proto`, so that the bytes do not depend on a library's version.
 
 pub(super) mod average;
+pub(super) mod correction;
 
 use fieldmark_fl::table::{Cells, Column};
 use prost::encoding::encode_varint;
@@ -63,11 +64,7 @@ pub(super) fn add_model(graph: &mut Graph, new: &NewModel<'_>, columns: &[String
         sum = graph.node("Mul", &[&sum, &second], &[]);
     }
     let prediction = match layout.target_range() {
-        Some((low, high)) => {
-            #[expect(clippy::cast_possible_truncation, reason = "the model computes in FP32")]
-            let [low, high] = [low, high].map(|end| graph.floats(&[], &[end as f32]));
-            graph.node("Clip", &[&sum, &low, &high], &[])
-        }
+        Some(range) => graph.clip(&sum, range),
         None => graph.node("Softmax", &[&sum], &[]),
     };
     graph.named_node("Flatten", &[&prediction], &[], output);
@@ -79,6 +76,8 @@ pub(super) struct Graph {
     nodes: Vec<u8>,
     initializers: Vec<u8>,
     tensors: usize,
+    /// What the names of its tensors start with, instead of [`PREFIX`].
+    prefix: Option<&'static str>,
 }
 
 impl Graph {
@@ -94,8 +93,18 @@ impl Graph {
         if input.columns.len() == 1 {
             return input.name.to_owned();
         }
+        self.column(input.name, at)
+    }
+
+    fn column(&mut self, matrix: &str, at: usize) -> String {
         let at = self.index(at);
-        self.node("Gather", &[input.name, &at], &[int_attribute("axis", 1)])
+        self.node("Gather", &[matrix, &at], &[int_attribute("axis", 1)])
+    }
+
+    fn clip(&mut self, values: &str, (low, high): (f64, f64)) -> String {
+        #[expect(clippy::cast_possible_truncation, reason = "the model computes in FP32")]
+        let [low, high] = [low, high].map(|end| self.floats(&[], &[end as f32]));
+        self.node("Clip", &[values, &low, &high], &[])
     }
 
     /// The cell of each value.
@@ -112,18 +121,32 @@ impl Graph {
             }
             Cells::Categories(categories) => {
                 let keys = categories.iter().map(String::as_str).chain([""]);
-                let cells = keys
-                    .clone()
-                    .flat_map(|key| integer(8, column.of_category(key).into()));
-                let attributes = [
-                    attribute("keys_strings", 8, keys.flat_map(|key| bytes(9, key)).collect()),
-                    attribute("values_int64s", 7, cells.collect()),
-                    int_attribute("default_int64", categories.len()),
-                    bytes(7, ML_DOMAIN),
-                ];
-                self.node("LabelEncoder", &[values], &attributes)
+                let cells = keys.clone().map(|key| usize::from(column.of_category(key)));
+                let keys = attribute("keys_strings", 8, keys.flat_map(|key| bytes(9, key)).collect());
+                self.look_up(values, keys, cells, categories.len())
             }
         }
+    }
+
+    /// The cell of each value that the attribute `keys` lists, or else `other`.
+    fn look_up(
+        &mut self,
+        values: &str,
+        keys: Vec<u8>,
+        cells: impl Iterator<Item = usize>,
+        other: usize,
+    ) -> String {
+        let attributes = [
+            keys,
+            attribute(
+                "values_int64s",
+                7,
+                cells.flat_map(|cell| integer(8, cell)).collect(),
+            ),
+            int_attribute("default_int64", other),
+            bytes(7, ML_DOMAIN),
+        ];
+        self.node("LabelEncoder", &[values], &attributes)
     }
 
     fn node(&mut self, operator: &str, inputs: &[&str], fields: &[Vec<u8>]) -> String {
@@ -166,7 +189,7 @@ impl Graph {
 
     fn next_name(&mut self) -> String {
         self.tensors += 1;
-        format!("{PREFIX}{}", self.tensors)
+        format!("{}{}", self.prefix.unwrap_or(PREFIX), self.tensors)
     }
 }
 
@@ -177,7 +200,7 @@ fn value_info(name: &str, datatype: usize, width: usize) -> Vec<u8> {
     [bytes(1, name), bytes(2, bytes(1, tensor))].concat()
 }
 
-/// An attribute of a node. Its `AttributeType` is 2 for an integer, 7 for integers and 8 for strings.
+/// An attribute of a node. Its `AttributeType` is 2 for an integer, 6 for floats, 7 for integers and 8 for strings.
 fn attribute(name: &str, kind: usize, value: Vec<u8>) -> Vec<u8> {
     bytes(5, [bytes(1, name), value, integer(20, kind)].concat())
 }

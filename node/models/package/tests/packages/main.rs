@@ -1,5 +1,6 @@
 //! Packages that are built and run by real runners.
 
+mod corrections;
 mod environments;
 mod exports;
 mod heads;

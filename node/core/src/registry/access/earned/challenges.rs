@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_ledger::endorsement;
 use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_ledger::{campaigns, endorsement};
+use fieldmark_protocol::campaign::TaskPosition;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Eligibility, RESTRICTED_VERSION, Task};
@@ -62,7 +63,12 @@ pub fn objection(
     let refused = |message: String| CommandError::new("refused", message);
     for view in restricted(store, task)? {
         let (label, role) = (view.label(), operator_role(&view.release.name));
-        if task.training.is_some() {
+        if let Some(training) = &task.training {
+            // The rounds of an improvement publish only a correction, which the vendor may choose to do.
+            let campaign = campaigns::campaign(store, &training.campaign)?;
+            if view.author == *operator && campaign.is_some_and(|own| own.campaign.improvement.is_some()) {
+                continue;
+            }
             return Ok(untrainable(&view).map(refused));
         }
         let publisher = BTreeSet::from([view.author]);
@@ -112,6 +118,9 @@ pub(super) fn verdict(
     }
     if let Some(objection) = objection(store, &view.author, task)? {
         return Ok(Verdict::Deny(objection.message));
+    }
+    if task.training.is_some() {
+        return deny("a campaign grants no access to its model");
     }
     if now_ms >= task.closes_at_ms || batch::batch(store, view.batch())?.phase != Phase::Open {
         return deny("the challenge's window is closed");
@@ -178,7 +187,17 @@ pub(crate) fn request(
 /// Why this node cannot contribute to a task because of its restricted releases, if it cannot. One that is already here needs no
 /// grant, so a customer whose grant has ended can still earn a renewal.
 pub(crate) fn refusal(ctx: &Context<'_>, view: &TaskView) -> Result<Option<CommandError>, StoreError> {
-    if let Some(objection) = objection(&ctx.view, &view.author, &view.task)? {
+    // At a join, the view has a campaign's id and its template of rounds, which names no campaign yet.
+    let position = TaskPosition {
+        campaign: view.id,
+        ..TaskPosition::default()
+    };
+    let first_round = campaigns::campaign(&ctx.view, &view.id)?.map(|own| own.campaign.task(&position));
+    if let Some(objection) = objection(
+        &ctx.view,
+        &view.author,
+        first_round.as_ref().unwrap_or(&view.task),
+    )? {
         return Ok(Some(objection));
     }
     for release in restricted(&ctx.view, &view.task)? {

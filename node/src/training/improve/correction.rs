@@ -1,0 +1,110 @@
+//! Whether a published model can be improved, and the graph or head of its next version.
+
+use std::fs;
+
+use fieldmark_fl::head::Linear;
+use fieldmark_fl::holdout::Selection;
+use fieldmark_fl::table::{Setup, TableTraining};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::campaigns::Finished;
+use fieldmark_package::table::Correctable;
+use fieldmark_protocol::manifest::MANIFEST_FILE;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::ColumnLevels;
+use fieldmark_protocol::{RecordId, Runtime};
+
+use super::held;
+use crate::services::handle::NodeHandle;
+use crate::support::{invalid, storage};
+
+/// Checks that a campaign can make the next version of a release. Returns those `columns` that a correction can read; none for a
+/// model with a head. It blocks.
+///
+/// # Errors
+/// `refused` with the reason and what to do, or `not-found` if the release's files are not here.
+pub(crate) fn correctable(
+    node: &NodeHandle,
+    base: RecordId,
+    columns: &[ColumnLevels],
+) -> Result<Vec<ColumnLevels>, CommandError> {
+    let release = node.runners.release(base)?;
+    held(node, &release, MANIFEST_FILE)?;
+    let path = held(node, &release, &release.entry)?;
+    if release.has_head() {
+        return Ok(Vec::new());
+    }
+    let facts = node.runners.table_facts(&release).unwrap_or_default();
+    let reason = if !facts.positional.is_empty() {
+        "it does not name its columns; list them as `columns` in [[input]] of its fieldmark.toml, and publish that version"
+    } else if facts.columns.is_empty() {
+        "it takes no table, and has no head to train; fit a head on public examples with \
+         `fieldmark campaign plan MODEL --dataset FILE --companies N --records N --out FILE`, then \
+         publish the package that it writes, and improve that"
+    } else if release.runtime != Runtime::Onnx {
+        "a correction can only be added to an ONNX graph; publish it as an ONNX file, or as a saved scikit-learn, XGBoost, \
+         LightGBM or .pt2 model"
+    } else {
+        let file = fs::read(path).map_err(storage)?;
+        let signature = node.runners.signature(base)?;
+        let model = Correctable::new(&file, &signature).map_err(|reason| refused(&release, &reason))?;
+        let readable = Vec::from_iter(columns.iter().filter(|column| model.reads(column)).cloned());
+        if !readable.is_empty() {
+            return Ok(readable);
+        }
+        "none of its columns has known categories or ranges; create its feedback series with --public-rows"
+    };
+    Err(refused(&release, reason))
+}
+
+/// The fraction of the correction that the held-out records chose.
+pub(super) fn kept(finished: &Finished) -> Result<f64, CommandError> {
+    let kept = finished.selection.as_ref().and_then(Selection::kept);
+    kept.ok_or_else(|| CommandError::new("refused", "the campaign kept no correction, so it has no result"))
+}
+
+/// The base's graph with the kept correction.
+pub(super) fn graph(
+    node: &NodeHandle,
+    base: &Release,
+    finished: &Finished,
+    setup: &Setup,
+) -> Result<Vec<u8>, CommandError> {
+    let lesson = &finished.lesson;
+    held(node, base, MANIFEST_FILE)?;
+    let file = fs::read(held(node, base, &base.entry)?).map_err(storage)?;
+    let signature = node.runners.signature(lesson.base)?;
+    let correction = TableTraining::new(setup, &lesson.released).correction(kept(finished)?);
+    let levels = lesson.improvement.as_ref().map(|own| own.columns.as_slice());
+    Correctable::new(&file, &signature)
+        .and_then(|model| model.encode(levels.unwrap_or_default(), &setup.layout, &correction))
+        .map_err(|reason| refused(base, &reason))
+}
+
+/// The published head, moved towards the trained one by the kept fraction.
+pub(super) fn head(
+    published: &Linear,
+    trained: &Linear,
+    finished: &Finished,
+) -> Result<Linear, CommandError> {
+    #[expect(clippy::cast_possible_truncation, reason = "a head has single precision")]
+    let fraction = kept(finished)? as f32;
+    let moved = |from: &[f32], to: &[f32]| {
+        Vec::from_iter(
+            from.iter()
+                .zip(to)
+                .map(|(from, to)| from + fraction * (to - from)),
+        )
+    };
+    Linear::new(
+        moved(published.weights(), trained.weights()),
+        moved(published.bias(), trained.bias()),
+    )
+    .map_err(invalid)
+}
+
+fn refused(base: &Release, reason: &str) -> CommandError {
+    CommandError::new(
+        "refused",
+        format!("{}@{} cannot be improved: {reason}", base.name, base.version),
+    )
+}
