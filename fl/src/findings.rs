@@ -21,10 +21,13 @@ use crate::normal::{Z95, upper_quantile};
 use crate::registry::ACCURACY;
 use crate::schema::ConditionShape;
 
+mod paired;
 mod table;
 mod tally;
 #[cfg(test)]
 mod tests;
+
+pub use paired::{Gain, Paired};
 
 /// The chance of any finding for a model whose score depends on no condition: one tail of a 95% interval.
 pub const FALSE_FINDING_RATE: f64 = 0.025;
@@ -117,7 +120,8 @@ impl ConditionScore {
         self.family == other.family && self.level <= other.last() && other.level <= self.last()
     }
 
-    fn levels(&self) -> RangeInclusive<usize> {
+    /// All its levels.
+    pub fn levels(&self) -> RangeInclusive<usize> {
         usize::from(self.level)..=usize::from(self.last())
     }
 

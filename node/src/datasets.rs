@@ -2,6 +2,7 @@
 
 pub(crate) mod checked;
 pub mod fingerprint;
+pub mod held_out;
 pub mod identifiers;
 pub mod model_inputs;
 pub mod sample;
@@ -9,6 +10,7 @@ pub(crate) mod sketch;
 pub(crate) mod snapshots;
 pub(crate) mod split;
 pub(crate) mod timing;
+pub mod trained;
 
 use std::path::Path;
 

@@ -9,11 +9,12 @@ use std::sync::atomic::AtomicBool;
 
 use fieldmark_api::datasets::Datasets;
 use fieldmark_api::releases::ReleaseDetail;
-use fieldmark_node::datasets::{fingerprint, registered};
+use fieldmark_ledger::catalogue;
+use fieldmark_node::datasets::{fingerprint, registered, trained};
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_package::{Original, Package, RunnerBuilder};
-use fieldmark_pipeline::{Context, Host, Registered};
+use fieldmark_pipeline::{Context, Host, Registered, TrainingSplit};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{RecordId, Runtime};
@@ -193,6 +194,27 @@ impl Host for Command {
         let mut found = registered(&home, &dataset)?;
         found.sample = fingerprint::describe(&home, &dataset);
         Ok(Some(found))
+    }
+
+    fn training_split(
+        &self,
+        id: Option<RecordId>,
+        release: &Release,
+    ) -> anyhow::Result<Option<Arc<dyn TrainingSplit>>> {
+        let Some(home) = release.parent.and_then(|_| self.home()) else {
+            return Ok(None);
+        };
+        let store = match home.read_ledger() {
+            // A directory can be evaluated without a ledger.
+            Err(_) if id.is_none() => return Ok(None),
+            store => store?,
+        };
+        // It may be a copy of a release.
+        let reference = format!("{}@{}", release.name, release.version);
+        let Some(id) = id.or_else(|| catalogue::resolve(&store, &reference).ok()) else {
+            return Ok(None);
+        };
+        Ok(trained::split(home.path(), home.dataset_secret, &store, &id)?)
     }
 
     fn secret(&self) -> [u8; 32] {

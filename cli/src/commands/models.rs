@@ -41,8 +41,10 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         fields.insert("fits".to_owned(), json!(fits));
     }
     out.result(&sent, || {
-        let waiting = overview::waiting(&client, &model).map(|lines| lines + "\n\n");
-        text::optional(waiting) + &show_text(&model, fits.as_ref(), args.verbose)
+        let mut parts = Vec::from_iter(overview::selection(&model, args.verbose));
+        parts.extend(overview::waiting(&client, &model));
+        parts.push(show_text(&model, fits.as_ref(), args.verbose));
+        parts.join("\n\n")
     })?;
     warn_if_worse(&model.release.row, out);
     Ok(())

@@ -301,3 +301,39 @@ fn within_the_noise_the_more_important_column_leads() {
     };
     assert_eq!([0, 2, 20].map(leader), [1, 1, 0]);
 }
+
+#[test]
+fn a_paired_gain_has_the_error_of_the_disagreements_and_of_the_noise() {
+    let mut params = schema(&conditions()).params().to_owned();
+    params.models = 2;
+    params.statistics.extra.compares_versions = true;
+    params.statistics.extra.missing_views = true;
+    let schema = Schema::new(&params).unwrap();
+    // Of 1,000 records, the parent errs on 300, and the version on 276 of these.
+    let record = |at: u32| {
+        let view = |errors| {
+            vec![Some(ViewOutcome {
+                correct: at >= errors,
+                ..ViewOutcome::default()
+            })]
+        };
+        RecordOutcome::detailed(Details {
+            views: vec![view(300), view(276)],
+            conditions: vec![LevelSet::from_iter([usize::from(at >= 1_000)])],
+            ..Details::default()
+        })
+    };
+    let sum = aggregate(&schema, (0..2_000).map(record));
+    let [exact, noisy] = [0, 30].map(|records: u64| {
+        let variance = (records * schema.entries().last().unwrap().amplitude()).pow(2);
+        let release = Release::with_noise(&schema, &sum, variance.into()).unwrap();
+        let paired = Paired::new(&release, 0, 1, 0.862).unwrap();
+        assert_eq!(paired.gain(0, &(2..=2)), None);
+        paired.gain(0, &(0..=0)).unwrap()
+    });
+    assert!(
+        (exact.value - 0.024).abs() < 1e-6 && (exact.deviation - 0.005).abs() < 1e-6,
+        "{exact:?}"
+    );
+    assert!((0.030..0.033).contains(&noisy.deviation), "{noisy:?}");
+}

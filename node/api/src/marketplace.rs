@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::boards::{Cell, ContributorChange, Direction, Estimate, Unvetted, Weaknesses};
+use crate::campaigns::{MetricChange, Outcome};
 use crate::challenges::ChallengeRow;
 use crate::issues::IssueRow;
 use crate::releases::{ReleaseDetail, ReleaseRow};
@@ -166,12 +167,69 @@ pub struct FieldResult {
     pub conditions: Vec<ConditionScore>,
     /// Field scores in the trusted windows of the series, oldest first; empty for a single window.
     pub history: Vec<HistoryPoint>,
+    /// If a window compared the release with its parent: the outcome in sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub comparison: Vec<String>,
     /// The conditions under which the release fails, pooled over the latest windows; absent if none are measured.
     #[serde(flatten)]
     pub weaknesses: Option<Weaknesses>,
 }
 
+/// The most important result of an earlier version.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct EarlierResult {
+    /// ID of its Release record.
+    pub release: RecordId,
+    /// Its `name@version`.
+    pub name: String,
+    /// The result.
+    pub result: FieldResult,
+}
+
 impl ModelOverview {
+    /// How the release compared with its parent on the held-out records of the campaign that trained it, in sentences. Of the
+    /// recalls, those that fell significantly come first.
+    #[must_use]
+    pub fn selection_sentences(&self, recalls_max: usize) -> Vec<String> {
+        let Some(selection) = self
+            .release
+            .campaign
+            .as_ref()
+            .and_then(|own| own.selection.as_ref())
+        else {
+            return Vec::new();
+        };
+        let row = &self.release.row;
+        let mut sentences = vec![format!(
+            "{}@{} against {}, on about {} held-out records: {}.",
+            row.name,
+            row.version,
+            selection.parent.name.as_deref().unwrap_or("its parent"),
+            selection.records,
+            selection.describe()
+        )];
+        let figures = |one: &MetricChange| {
+            let values = one.parent.zip(one.candidate);
+            let values = values.map(|(parent, own)| format!("{} → {}, ", parent.value, own.value));
+            let mark = if one.outcome == Outcome::Worse {
+                ", significantly worse"
+            } else {
+                ""
+            };
+            format!("{}{:+}{mark}", values.unwrap_or_default(), one.difference)
+        };
+        let metrics = selection.metrics.iter().skip(1);
+        sentences.extend(metrics.map(|one| format!("Held-out {}: {}.", one.name, figures(one))));
+        let mut recalls = Vec::from_iter(&selection.recalls);
+        recalls.sort_by_key(|one| one.outcome != Outcome::Worse);
+        let first = recalls.iter().take(recalls_max);
+        sentences.extend(first.map(|one| format!("Held-out recall of '{}': {}.", one.name, figures(one))));
+        if recalls.len() > recalls_max {
+            sentences.push(format!("The JSON has the recall of {} classes.", recalls.len()));
+        }
+        sentences
+    }
+
     /// The most important result that measures conditions. One that anyone could have stuffed never leads.
     #[must_use]
     pub fn leading_findings(&self) -> Option<(&FieldResult, &Weaknesses)> {
@@ -232,6 +290,9 @@ pub struct ModelOverview {
     pub terms: AccessTerms,
     /// Results on trusted leaderboards, the most important first: those of known operators, then by contributors.
     pub results: Vec<FieldResult>,
+    /// The latest earlier versions that have a result, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_results: Vec<EarlierResult>,
     /// If there are no `results`: the latest trusted leaderboard that hides this release's score.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unscored: Option<LeaderboardSummary>,

@@ -4,12 +4,12 @@
 //! do not grow with the rows, and their order does not matter.
 
 use fieldmark_protocol::task::{ColumnLevels, ConditionFamily};
-use fieldmark_results::{ConditionsTested, Finding};
+use fieldmark_results::{ConditionsTested, Finding, Verdicts};
 use fieldmark_scorers::ABSOLUTE_ERROR;
 
 use self::report::Report;
 use self::reservoir::Reservoir;
-use self::search::Search;
+use self::search::{Search, Segment};
 use self::tally::{Origin, Tally};
 use crate::{Label, LabelMargins, RecordInfo, Row, Scope};
 
@@ -20,8 +20,10 @@ mod search;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod verdicts;
 
 pub use named::{conditions_tested, error_cap, named_findings, named_score};
+pub use verdicts::{PairedCondition, verdicts};
 
 /// The conditions that an analysis tests.
 #[derive(Debug, Default)]
@@ -36,6 +38,8 @@ pub struct ConditionPlan {
     pub untested: Vec<String>,
     /// The display name of the per-record score.
     pub score: String,
+    /// For each model, the index of its parent; may be empty.
+    pub parents: Vec<Option<usize>>,
 }
 
 impl ConditionPlan {
@@ -80,6 +84,8 @@ pub enum ColumnSource {
 #[derive(Debug)]
 pub(crate) struct ByCondition {
     plan: ConditionPlan,
+    /// Names of the models.
+    models: Vec<String>,
     is_regression: bool,
     positive: Option<String>,
     /// By model.
@@ -103,6 +109,9 @@ pub(crate) struct ModelFindings {
     pub(crate) conditions_scored: Option<usize>,
     pub(crate) detectable_drop: Option<f64>,
     pub(crate) tested: Option<ConditionsTested>,
+    pub(crate) verdicts: Option<Verdicts>,
+    /// The rows of each finding.
+    segments: Vec<Segment>,
 }
 
 impl ByCondition {
@@ -122,6 +131,7 @@ impl ByCondition {
         Self {
             positive: scope.plan.as_ref().and_then(|own| own.summary.positive.clone()),
             totals: vec![totals; scope.models.len()],
+            models: scope.models.clone(),
             sample: Reservoir::new(&plan),
             origin: Origin {
                 person: None,
@@ -178,6 +188,12 @@ impl ByCondition {
             let search = Search::new(&self.sample, &inputs, model, self.is_regression);
             Report::new(&self, &search, margins, &totals).finish(totals, &inputs)
         };
-        totals.map(of_model).collect()
+        let mut found = Vec::from_iter(totals.map(of_model));
+        let verdicts =
+            Vec::from_iter((0..found.len()).map(|model| self.verdicts(model, &found, &inputs, margins)));
+        for (own, verdicts) in found.iter_mut().zip(verdicts) {
+            own.verdicts = verdicts;
+        }
+        found
     }
 }

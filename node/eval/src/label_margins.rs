@@ -153,7 +153,7 @@ impl LabelMargins {
         self.widened(metric, bounds, |widening| widening.bounds(value, bounds))
     }
 
-    fn difference(&self, metric: &str, level: f64, difference: f64, bounds: Bounds) -> Bounds {
+    pub(crate) fn difference(&self, metric: &str, level: f64, difference: f64, bounds: Bounds) -> Bounds {
         self.widened(metric, bounds, |widening| {
             widening.difference(level, difference, bounds)
         })

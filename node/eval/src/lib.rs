@@ -21,7 +21,8 @@ pub use analysis::{
     Analysed, Analysis, Label, Labels, ModelInfo, RecordInfo, Row, RowPrediction, RunInfo, Scope, Slice,
 };
 pub use findings::{
-    ColumnSource, ConditionPlan, TestedColumn, conditions_tested, error_cap, named_findings, named_score,
+    ColumnSource, ConditionPlan, PairedCondition, TestedColumn, conditions_tested, error_cap, named_findings,
+    named_score, verdicts,
 };
 pub use label_margins::LabelMargins;
 pub use plan::{Capability, MetricPlan, Targets, ranking_metric};

@@ -52,6 +52,14 @@ pub(crate) fn of_model(overview: &ModelOverview) -> Markup {
     })
 }
 
+/// The comparison with its parent in the campaign that trained a release; nothing for other releases.
+pub(crate) fn selection(overview: &ModelOverview) -> Markup {
+    headlines(&Conclusion {
+        headlines: overview.selection_sentences(UNFOLDED_MAX),
+        ..Conclusion::default()
+    })
+}
+
 /// All findings of a local evaluation; nothing if it tested no conditions.
 pub(crate) fn of_evaluation(models: &[&LocalScores], conclusion: &Conclusion) -> Markup {
     if models.iter().all(|model| model.conditions_scored.is_none()) {
@@ -76,6 +84,7 @@ pub(crate) fn of_evaluation(models: &[&LocalScores], conclusion: &Conclusion) ->
         section aria-labelledby="findings" {
             h2 #findings { "Findings" }
             @for model in models {
+                (statements(model.verdicts.iter().flat_map(|own| own.sentences(&model.name, UNFOLDED_MAX))))
                 (statements(sentences(model)))
                 (chart(&model.name, &model.findings, model.tested.as_ref()))
             }
@@ -103,7 +112,7 @@ pub(crate) fn headlines(conclusion: &Conclusion) -> Markup {
 }
 
 /// Sentences contain names of classes, columns and topics, which an operator chose.
-fn statements(sentences: impl IntoIterator<Item = String>) -> Markup {
+pub(crate) fn statements(sentences: impl IntoIterator<Item = String>) -> Markup {
     html! { @for sentence in sentences { p.statement.typed { bdi { (sentence) } } } }
 }
 

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::sites::SiteAnalysis;
-use crate::{Breakdown, Conclusion, ConditionsTested, Curves, Finding, MetricSummary, MetricValue, Sample};
+use crate::{
+    Breakdown, Conclusion, ConditionsTested, Curves, Finding, MetricSummary, MetricValue, Sample, Verdicts,
+};
 
 /// Scores of models on the same private records.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -217,6 +219,9 @@ pub struct LocalScores {
     /// What was tested, and the score under each condition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<ConditionsTested>,
+    /// What became of its parent's findings, if that is among the models.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdicts: Option<Verdicts>,
     /// Response statistics, for a language model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answering: Option<Answering>,

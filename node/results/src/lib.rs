@@ -17,6 +17,7 @@ pub mod sites;
 mod structured;
 pub mod traffic;
 mod trial;
+mod verdicts;
 mod warning;
 
 pub use conclusion::{Conclusion, ModelDifference, RankedModel};
@@ -29,6 +30,7 @@ pub use profile::{ColumnProfile, Profile, Spread};
 pub use sample::Sample;
 pub use structured::{Breakdown, Mark, MarkedBox, MarkedPassage, MarkedText, RecordDisplay, TypeMetrics};
 pub use trial::Trial;
+pub use verdicts::{ConditionChange, ConditionVerdict, Verdicts};
 pub use warning::{
     AnalysisWarning, BoardWarning, LogWarning, SampleWarning, Severity, TrafficWarning, Warning,
 };

@@ -149,6 +149,14 @@ fn findings(found: &Evaluated, is_verbose: bool) -> Vec<String> {
     };
     let mut lines = Vec::new();
     for model in ranked(found) {
+        lines.extend(
+            model
+                .verdicts
+                .iter()
+                .flat_map(|own| own.sentences(&model.name, shown_max)),
+        );
+    }
+    for model in ranked(found) {
         let first = model.findings.iter().take(shown_max);
         lines.extend(first.map(|finding| format!("{} {}", model.name, finding.describe("records"))));
         if let (more @ 1.., Some(last)) = (model.findings.len().saturating_sub(shown_max), lines.last_mut()) {

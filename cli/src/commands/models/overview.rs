@@ -5,8 +5,9 @@ use fieldmark_api::boards::{Direction, Estimate};
 use fieldmark_api::campaigns::WORSE_LABEL;
 use fieldmark_api::challenges::ChallengeDetail;
 use fieldmark_api::marketplace::{
-    AccessTerms, ConditionScore, FetchStep, FieldResult, HistoryPoint, LeaderboardEntry, ModelOverview,
-    OpenChallenge, OpenIssueRow, TaskLeaderboard, TaskList, TaskOverview, TaskSummary, VersionRow,
+    AccessTerms, ConditionScore, EarlierResult, FetchStep, FieldResult, HistoryPoint, LeaderboardEntry,
+    ModelOverview, OpenChallenge, OpenIssueRow, TaskLeaderboard, TaskList, TaskOverview, TaskSummary,
+    VersionRow,
 };
 use fieldmark_protocol::release::Access;
 
@@ -67,7 +68,8 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
             .weaknesses
             .as_ref()
             .map(|it| text::paragraph(&it.summary(&name, &board.metric, board.in_production, most)));
-        let mut lines = Vec::from_iter(findings.clone().filter(|_| is_leading(one)));
+        let mut lines = Vec::from_iter(one.comparison.iter().map(|line| text::plain(line)));
+        lines.extend(findings.clone().filter(|_| is_leading(one)));
         lines.extend([heading(board), score(one)]);
         if is_verbose {
             lines.extend(findings.filter(|_| !is_leading(one)));
@@ -98,9 +100,42 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         )
     }));
     if parts.is_empty() {
-        parts.push("No field results yet.".to_owned());
+        parts.push(match model.earlier_results.is_empty() {
+            true => "No field results yet.".to_owned(),
+            false => text::plain(&format!("No field results yet for {name}.")),
+        });
     }
+    parts.extend(earlier(model, is_verbose));
     parts
+}
+
+/// The result of the previous version, or with `is_verbose` of all earlier ones. Their findings are left to any verdicts.
+fn earlier(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
+    let has_verdicts = model
+        .leading_findings()
+        .is_some_and(|(_, own)| own.since_parent.is_some());
+    let described = |EarlierResult { name, result, .. }: &EarlierResult| {
+        let board = &result.evidence.leaderboard;
+        let mut lines = vec![text::plain(&format!("Earlier version {name}:"))];
+        if let Some(own) = result.weaknesses.as_ref().filter(|_| is_verbose || !has_verdicts) {
+            lines.push(text::paragraph(&own.summary(
+                name,
+                &board.metric,
+                board.in_production,
+                BRIEF_MAX,
+            )));
+        }
+        lines.extend([heading(board), score(result)]);
+        lines.join("\n")
+    };
+    let most = if is_verbose { usize::MAX } else { 1 };
+    model.earlier_results.iter().take(most).map(described).collect()
+}
+
+/// The comparison with its parent in the campaign that trained a release.
+pub(super) fn selection(model: &ModelOverview, is_verbose: bool) -> Option<String> {
+    let sentences = model.selection_sentences(if is_verbose { usize::MAX } else { BRIEF_MAX });
+    (!sentences.is_empty()).then(|| text::paragraph(&sentences))
 }
 
 /// Open challenges, versions and open issues.
@@ -219,8 +254,13 @@ pub(super) fn waiting(client: &Client, model: &ModelOverview) -> Option<String> 
             .get::<ChallengeDetail>(&format!("challenges/{}", open.challenge.id))
             .ok()?;
         let needs = crate::commands::challenges::waiting_for(&found)?;
+        let purpose = if model.earlier_results.is_empty() {
+            ""
+        } else {
+            " is measuring this version, and"
+        };
         Some(text::plain(&format!(
-            "'{}' is waiting for {needs}.",
+            "'{}'{purpose} is waiting for {needs}.",
             found.row.name
         )))
     };

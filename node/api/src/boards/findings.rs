@@ -1,7 +1,7 @@
 //! Where a model fails, and the sentences in which terminals, pages and news report it.
 
 use fieldmark_protocol::RecordId;
-use fieldmark_results::{ConditionsTested, Finding, score_text};
+use fieldmark_results::{ConditionsTested, Finding, Verdicts, score_text};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -23,12 +23,15 @@ pub struct Weaknesses {
     /// The comparison with the parent release, if either has findings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_parent: Option<WeaknessChanges>,
+    /// The same with figures, if it is paired. Absent for the conditions of tasks before version 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdicts: Option<Verdicts>,
     /// What was tested, and the score under each condition. Absent for the conditions of tasks before version 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<ConditionsTested>,
 }
 
-/// The findings of a release and of its parent, by the names of their conditions.
+/// The findings of a release and of its parent, by the names of their conditions. If there are `verdicts`, their rules apply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WeaknessChanges {
     /// ID of the parent's Release record.
@@ -45,6 +48,12 @@ pub struct WeaknessChanges {
     pub remaining: Vec<String>,
     /// Findings of only one, without such a change.
     pub undecided: Vec<String>,
+    /// Conditions with the verdict `worse`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub worse: Vec<String>,
+    /// From task version 12, what would be `fixed` but was measured on other records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub improved: Vec<String>,
 }
 
 impl Weaknesses {
@@ -94,7 +103,7 @@ impl Weaknesses {
         sentences
     }
 
-    /// The first findings of `model`, or the absence of any, and then the comparison with its parent. There is always a sentence.
+    /// The verdicts on `model`, its first findings or the absence of any, and any unpaired comparison. There is always a sentence.
     #[must_use]
     pub fn sentences(&self, model: &str, in_production: bool, findings_max: usize) -> Vec<String> {
         let whole = if in_production {
@@ -103,15 +112,20 @@ impl Weaknesses {
             "records"
         };
         let described = self.findings.iter().take(findings_max);
-        let mut sentences =
-            Vec::from_iter(described.map(|finding| format!("{model} {}.", finding.describe(whole))));
+        let mut sentences = Vec::from_iter(
+            self.verdicts
+                .iter()
+                .flat_map(|own| own.sentences(model, findings_max)),
+        );
+        sentences.extend(described.map(|finding| format!("{model} {}.", finding.describe(whole))));
         match self.findings.len().saturating_sub(findings_max) {
             0 if self.findings.is_empty() => sentences.push(self.absence(model, whole)),
             0 => {}
             1 => sentences.push("The JSON has 1 more finding.".to_owned()),
             more => sentences.push(format!("The JSON has {more} more findings.")),
         }
-        sentences.extend(self.since_parent.as_ref().map(WeaknessChanges::sentence));
+        let unpaired = self.since_parent.as_ref().filter(|_| self.verdicts.is_none());
+        sentences.extend(unpaired.map(WeaknessChanges::sentence));
         if self.windows_pooled > 1 {
             sentences.push(format!("These figures pool {} windows.", self.windows_pooled));
         }
@@ -137,6 +151,7 @@ impl WeaknessChanges {
         };
         let groups = [
             ("Fixed", &self.fixed),
+            ("Improved", &self.improved),
             ("New", &self.new),
             ("Remaining", &self.remaining),
             ("No significant change", &self.undecided),

@@ -275,6 +275,7 @@ fn plan(
         .for_each(|server| server.describe(&mut info, &mut sample));
     Ok(Run {
         facts: models.table_facts(),
+        lineages: Vec::new(),
         sample,
         info,
         labels: request.labels.clone(),
@@ -311,7 +312,10 @@ fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
     ranking_metric(&request.metrics)?;
     let (models, file, read) = open(host, request, (&request.models, &request.reading))?;
     let selection = Selection::limited(request.limit, usize::try_from(file.summary().records)?);
-    let run = plan(&**host, request, &models, &file, read, selection)?;
+    let run = Run {
+        lineages: models.lineages()?,
+        ..plan(&**host, request, &models, &file, read, selection)?
+    };
     let scorer = if file.summary().target == TargetKind::Value {
         &ABSOLUTE_ERROR
     } else {

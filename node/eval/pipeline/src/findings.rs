@@ -97,6 +97,7 @@ pub(crate) fn plan(
         labels,
         kind.map_or(decoder.score_name(), |info| info.record_score),
     );
+    plan.parents = crate::versions::parents(&run.lineages);
     let schema = DatasetSchema::of(file);
     if matches!(inputs, ConditionInputs::Table(_)) {
         let reader = add_columns(&mut plan, &schema, models, &run.facts);

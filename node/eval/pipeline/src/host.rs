@@ -13,6 +13,8 @@ use fieldmark_protocol::release::Release;
 use fieldmark_results::{CommandError, Sample};
 use indicatif::ProgressBar;
 
+use crate::TrainingSplit;
+
 /// File extensions of images.
 const IMAGES: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
 
@@ -57,6 +59,12 @@ pub trait Host: std::fmt::Debug {
     fn published(&self, model: &Original) -> Option<RecordId>;
     /// The registered dataset of this name.
     fn dataset(&self, name: &str) -> anyhow::Result<Option<Registered>>;
+    /// How the user's records were divided, if they trained this model. A package directory has no `id`.
+    fn training_split(
+        &self,
+        id: Option<RecordId>,
+        release: &Release,
+    ) -> anyhow::Result<Option<Arc<dyn TrainingSplit>>>;
     /// The key of corrupted views.
     fn secret(&self) -> [u8; 32];
 }

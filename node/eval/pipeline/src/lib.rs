@@ -51,6 +51,7 @@ mod stored;
 mod structured;
 mod topics;
 pub mod unlabelled;
+mod versions;
 mod weights;
 
 pub use categories::{Unknown, inferred_roles, input_warnings, signature, string_inputs, unknown_categories};
@@ -69,4 +70,5 @@ pub use served::ServedPipeline;
 pub use sites::SiteColumn;
 pub use structured::{KindOptions, refuse_structured};
 pub use topics::{read_topics, topic_texts};
+pub use versions::{HeldOutRule, Lineage, TrainingSplit};
 pub use weights::WeightColumn;

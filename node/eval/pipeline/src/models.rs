@@ -25,6 +25,7 @@ use crate::host::{Context, absolute, block_on, is_path};
 use crate::language::ServerModel;
 use crate::packaged::Entrant;
 use crate::structured::KindOptions;
+use crate::versions::Lineage;
 
 /// The default time limit of a request of a structured kind.
 const STRUCTURED_TIMEOUT: Duration = Duration::from_secs(600);
@@ -196,6 +197,24 @@ impl Models {
 
     pub(crate) fn table_facts(&self) -> Vec<TableFacts> {
         self.found.iter().map(|found| found.facts.clone()).collect()
+    }
+
+    /// Empty beside models on servers, which have no versions.
+    pub(crate) fn lineages(&self) -> anyhow::Result<Vec<Lineage>> {
+        let lineage = |found: &Found| {
+            Ok(Lineage {
+                id: found.id,
+                name: found.release.name.clone(),
+                version: found.release.version.clone(),
+                parent: found.release.parent,
+                split: self.host.training_split(found.id, &found.release)?,
+            })
+        };
+        self.found
+            .iter()
+            .filter(|_| self.servers.is_empty())
+            .map(lineage)
+            .collect()
     }
 
     /// The releases that they are or would become.

@@ -24,6 +24,7 @@ use crate::runner::{Candidate, Fit};
 use crate::scoring::Scoring;
 use crate::sites::SiteColumn;
 use crate::structured::{self, KindOptions};
+use crate::versions::{self, Lineage};
 use crate::weights::{self, WeightColumn};
 
 /// A loaded model that is compared with others.
@@ -59,6 +60,8 @@ pub struct Run {
     pub topics: Option<Topics>,
     /// What the models reveal about their columns, from which conditions get their levels.
     pub facts: Vec<TableFacts>,
+    /// By model; may be empty.
+    pub lineages: Vec<Lineage>,
     /// The records.
     pub selection: Selection,
     /// The host's cache, and whether checkpoints and embeddings of earlier runs are used.
@@ -117,6 +120,7 @@ pub(crate) async fn compare_in_detail(
     mut sink: Option<Sink<'_>>,
 ) -> Result<(Evaluated, Vec<WorstRecord>), CommandError> {
     let (file, fits, observer) = Box::pin(structured::fit(entrants, (name, file), run)).await?;
+    let run = &Box::pin(versions::held_out(run, &file, &fits)).await?;
     let summary = file.summary().clone();
     let candidates = candidates(entrants, fits, &summary, run);
     let mut scoring = Scoring::new(entrants, &candidates, observer.as_ref(), &file, run)?;

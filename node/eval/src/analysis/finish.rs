@@ -227,6 +227,7 @@ impl Analysis {
             conditions_scored: findings.and_then(|own| own.conditions_scored),
             detectable_drop: findings.and_then(|own| own.detectable_drop),
             tested: findings.and_then(|own| own.tested.clone()),
+            verdicts: findings.and_then(|own| own.verdicts.clone()),
             answering: info.answering,
             mean_absolute_error: error(MAE.name, sums.overall.mean_absolute()),
             root_mean_squared_error: error(RMSE.name, sums.overall.root_mean_squared()),

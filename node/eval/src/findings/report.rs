@@ -12,8 +12,6 @@ use super::tally::{Population, Tally};
 use super::{ByCondition, ModelFindings, Totals};
 use crate::LabelMargins;
 
-/// Two conditions describe the same records if they share this fraction of the larger one.
-const SAME_RECORDS: f64 = 0.9;
 /// A detectable drop is one on this fraction of the records,
 const DETECTABLE_SHARE: f64 = 0.1;
 /// that is expected to pass the threshold by so many standard deviations, and is then found about 80% of the time.
@@ -102,7 +100,14 @@ impl<'r> Report<'r> {
             self.tested.untested_count = 0;
         }
         let is_described = !self.tested.scores.is_empty() || self.tested.untested_count > 0;
+        let segment = |own: &Ranked| Segment {
+            family: own.finding.family.clone(),
+            name: own.finding.condition.clone(),
+            rows: own.rows.clone(),
+        };
         ModelFindings {
+            verdicts: None,
+            segments: self.found.iter().map(segment).collect(),
             findings: self.found.into_iter().map(|own| own.finding).collect(),
             conditions_scored: Some(self.scored).filter(|count| *count > 0),
             detectable_drop: detectable_drop.filter(|_| self.scored > 0),
@@ -184,10 +189,7 @@ impl<'r> Report<'r> {
 
     /// `None` if an earlier finding has the same records.
     fn ranked(&self, Weakness { segment, excess }: Weakness) -> Option<Ranked> {
-        let count = segment.rows.count();
-        let is_same =
-            |own: &Ranked| own.rows.and(&segment.rows).count() >= SAME_RECORDS * own.rows.count().max(count);
-        if self.found.iter().any(is_same) {
+        if self.found.iter().any(|own| segment.has_same_records(&own.rows)) {
             return None;
         }
         let mut finding = self.finding(self.score(&segment, &self.search.losses(&segment.rows))?)?;

@@ -2,6 +2,7 @@
 //!
 //! Only the most prominent runs and pairs are tested, but Bonferroni's correction counts all that could have been chosen.
 
+use fieldmark_fl::findings::Gain;
 use fieldmark_fl::interval::CELL_RECORDS_MIN;
 use fieldmark_fl::normal::upper_quantile;
 use fieldmark_protocol::task::ConditionFamily;
@@ -25,6 +26,8 @@ const PAIR_TESTS_MAX: usize = 8;
 /// Most conditions from which pairs are formed, and the words of their sets by which pairs are ranked.
 const PAIRED_MAX: usize = 400;
 const RANKING_WORDS_MAX: usize = 128;
+/// Two conditions describe the same records if they share this fraction of the larger one.
+const SAME_RECORDS: f64 = 0.9;
 /// The normal quantile of the 99% interval that decides a direction.
 const DIRECTION_Z: f64 = 2.576;
 /// The least fraction of the loss that a direction has.
@@ -50,6 +53,16 @@ impl Segment {
             name: partition.name(first, last)?,
             rows: partition.rows(first, last)?,
         })
+    }
+
+    pub(super) fn has_same_records(&self, rows: &RowSet) -> bool {
+        self.rows.and(rows).count() >= SAME_RECORDS * self.rows.count().max(rows.count())
+    }
+
+    /// Whether the two share a range or a category, or nearly all their records.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.family == other.family && self.rows.and(&other.rows).count() > 0.0
+            || self.has_same_records(&other.rows)
     }
 
     fn and(&self, other: &Self) -> Self {
@@ -153,9 +166,26 @@ impl<'s> Search<'s> {
         self.tally(rows, |at, row| Some((row.origin, *self.losses.get(at)?)))
     }
 
-    /// A regressor's errors, without the cap.
+    /// A regressor's errors, without the cap. Of any other model, its scores.
     pub(super) fn errors(&self, rows: &RowSet) -> Tally {
         self.tally(rows, |at, row| Some((row.origin, self.outcomes.get(at)?.score)))
+    }
+
+    /// The gain over a parent on some rows, given the model's `overall` score or error. `None` if they are too few.
+    pub(super) fn gain(&self, rows: &RowSet, parent: &[Outcome], overall: f64) -> Option<Gain> {
+        let sign = if self.is_regression { -1.0 } else { 1.0 };
+        let gains = self.tally(rows, |at, row| {
+            Some((
+                row.origin,
+                sign * (self.outcomes.get(at)?.score - parent.get(at)?.score),
+            ))
+        });
+        self.population.can_score(&gains).then(|| Gain {
+            value: gains.sum.mean(),
+            deviation: gains.paired_deviation(if self.is_regression { overall } else { 1.0 }),
+            shortfall: sign * (overall - self.errors(rows).sum.mean()),
+            share: gains.sum.weight / self.population.all.sum.weight,
+        })
     }
 
     /// The mean loss if a regressor's errors were this many times as large.

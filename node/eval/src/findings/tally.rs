@@ -138,6 +138,13 @@ impl Tally {
         }
     }
 
+    /// The standard error of a mean of differences, as in McNemar's test for clusters. One further difference of this `size` keeps
+    /// the test's level where there are few, and keeps rounding errors from being significant.
+    pub(super) fn paired_deviation(&self, size: f64) -> f64 {
+        let units = self.units();
+        (units.loss + size * size * units.weight / units.count as f64).sqrt() / self.sum.weight
+    }
+
     /// Over what is independent: persons, and rows without one.
     fn units(&self) -> Squares {
         let mut units = self.without_person;

@@ -307,3 +307,78 @@ fn false_findings_are_rare_with_cauchy_errors() {
         case.error = (std::f64::consts::PI * random()).tan()
     });
 }
+
+/// The verdicts on 2,000 rows, of which every fourth is in the south and every fifth is of class `yes`.
+fn judged(mut errs: impl FnMut(u64) -> [bool; 2]) -> String {
+    let mut plan = ConditionPlan::of_classes(&["no".to_owned(), "yes".to_owned()], "accuracy");
+    plan.parents = vec![None, Some(0)];
+    plan.columns.push(TestedColumn {
+        levels: ColumnLevels {
+            name: "region".to_owned(),
+            ..ColumnLevels::default()
+        },
+        values: Vec::new(),
+        is_fp32: true,
+        source: ColumnSource::Category(0),
+    });
+    let scope = Scope {
+        models: vec!["old".to_owned(), "new".to_owned()],
+        ..Scope::default()
+    };
+    let mut found = ByCondition::new(plan, &scope);
+    for at in 0..2_000_u64 {
+        let class = u16::from(at % 5 == 1);
+        let errors = errs(at);
+        found.add(&Row {
+            label: Label::Class(class),
+            scores: &errors.map(|is_wrong| f64::from(!is_wrong)),
+            predictions: &errors.map(|is_wrong| RowPrediction::Class {
+                code: class ^ u16::from(is_wrong),
+                bin: None,
+            }),
+            cells: &[if at % 4 == 1 { "south" } else { "north" }],
+            ..Row::default()
+        });
+    }
+    let verdicts = found
+        .finish(&LabelMargins::default(), &mut Vec::new())
+        .remove(1)
+        .verdicts;
+    verdicts
+        .map(|own| own.sentences("new", 1).join(" "))
+        .unwrap_or_default()
+}
+
+#[test]
+fn a_fix_is_told_with_what_got_worse() {
+    let text = judged(|at| [at % 4 == 1 && at < 1_000, at % 5 == 1 && at < 1_000]);
+    for expected in [
+        "1 fixed, 1 new, 1 worse.",
+        "Fixed: rows with 'region' = 'south' (accuracy +40.0 points",
+        "New: true class 'yes' (accuracy -37.5 points",
+        "Worse: rows with 'region' = 'north'",
+    ] {
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[test]
+fn a_small_paired_gain_is_significant_but_no_fix() {
+    let text = judged(|at| [1_000, 920].map(|end| at % 4 == 1 && at < end));
+    // 20 ± 2.498 · √21 of 500 rows.
+    assert!(
+        text.ends_with("Remaining: rows with 'region' = 'south' (accuracy +4.0 points [+1.7, +6.3])."),
+        "{text}"
+    );
+}
+
+#[test]
+fn equally_good_versions_rarely_get_a_verdict_of_change() {
+    let mut positions = 0..;
+    let mut errs = |at: u64| uniform(positions.next().unwrap()) < if at % 4 == 1 { 0.25 } else { 0.2 };
+    let texts = (0..200).map(|_| judged(|at| [errs(at), errs(at)]));
+    let changed = texts
+        .filter(|text| ["Fixed", "New", "Worse"].iter().any(|word| text.contains(word)))
+        .count();
+    assert!(changed <= 12, "{changed}");
+}

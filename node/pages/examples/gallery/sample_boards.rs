@@ -191,6 +191,7 @@ pub(crate) fn weaknesses(windows_pooled: usize) -> Weaknesses {
         detectable_drop: None,
         tested: None,
         windows_pooled,
+        verdicts: None,
         since_parent: Some(WeaknessChanges {
             parent: id("digits-augmented@1.0.0"),
             name: "digits-augmented@1.0.0".to_owned(),
@@ -199,6 +200,8 @@ pub(crate) fn weaknesses(windows_pooled: usize) -> Weaknesses {
             new: vec!["true class '7'".to_owned()],
             remaining: vec!["dark images".to_owned()],
             undecided: Vec::new(),
+            worse: Vec::new(),
+            improved: Vec::new(),
         }),
     }
 }

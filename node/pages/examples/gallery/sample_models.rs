@@ -211,6 +211,7 @@ fn result() -> FieldResult {
         turnover: None,
     };
     FieldResult {
+        comparison: Vec::new(),
         evidence: evidence(1, 0.89),
         scenario: "Digits on parcels.".into(),
         conditions: [("clean", 0.96), ("low-light", 0.92), ("blur", 0.79)]
@@ -250,6 +251,7 @@ fn overview() -> ModelOverview {
             standing: None,
         },
         results: vec![result()],
+        earlier_results: Vec::new(),
         untrusted: UntrustedLeaderboards::default(),
         open_challenges: Vec::new(),
         versions: vec![

@@ -37,6 +37,13 @@ pub(super) fn section(overview: &ModelOverview) -> Markup {
             }
         }
         @for result in &overview.results { (leaderboard(result, leading != Some(result.evidence.leaderboard.id))) }
+        @for earlier in &overview.earlier_results {
+            h3.step { "Earlier version " a href={ "/models/" (earlier.release) } { bdi { (earlier.name) } } }
+            (leaderboard(&earlier.result, false))
+            @if let Some(weaknesses) = &earlier.result.weaknesses {
+                (crate::findings::list(weaknesses, &earlier.name, &earlier.result.evidence.leaderboard))
+            }
+        }
         (evidence::untrusted(&overview.untrusted))
         @if !overview.open_challenges.is_empty() {
             h3.step { "Open challenges" }
@@ -62,6 +69,7 @@ pub(crate) fn leaderboard(result: &FieldResult, with_findings: bool) -> Markup {
             @if !result.scenario.is_empty() { p.summary { (result.scenario) } }
             (evidence::about(board))
             @if let Some(origin) = &result.evidence.origin { p.meta { (origin) } }
+            (crate::findings::statements(result.comparison.clone()))
             @if let Some(weaknesses) = result.weaknesses.as_ref().filter(|_| with_findings) {
                 (crate::findings::list(weaknesses, "This release", board))
             }

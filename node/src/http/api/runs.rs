@@ -11,7 +11,7 @@ use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
-use fieldmark_pipeline::{Entrant, Run, compare, data};
+use fieldmark_pipeline::{Entrant, Lineage, Run, compare, data};
 use fieldmark_prediction::{output_tensors, predictions, preprocess_images, raw_image_spec};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::TensorSpec;
@@ -26,7 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::datasets;
 use super::extract::{Json, JsonResult, Path};
-use crate::datasets::fingerprint;
+use crate::datasets::{fingerprint, trained};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -210,6 +210,7 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
     .await?;
     let (file, known) = file(&handle, &dataset, evaluate.path, evaluate.reading).await?;
     let releases = Vec::from_iter(ids.iter().filter_map(|id| handle.runners.release(*id).ok()));
+    let lineages = lineages(&handle, ids.clone()).await?;
     let mut entrants = Vec::with_capacity(ids.len());
     for id in ids {
         entrants.push(Entrant {
@@ -239,11 +240,30 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
             ..fieldmark_results::MetricOptions::default()
         },
         facts,
+        lineages,
         ..Run::default()
     };
     let advance = |done| watched.advance(done);
     let compared = compare(&entrants, (&dataset, file), &run, &advance, None);
     Ok(Json(Box::pin(compared).await?))
+}
+
+async fn lineages(handle: &NodeHandle, ids: Vec<RecordId>) -> Result<Vec<Lineage>, Failure> {
+    crate::http::read_with(handle, move |node, store| {
+        let mut lineages = Vec::new();
+        for id in ids {
+            let release = super::models::known(store, &id)?.release;
+            lineages.push(Lineage {
+                id: Some(id),
+                name: release.name,
+                version: release.version,
+                parent: release.parent,
+                split: trained::split(node.home.path(), node.home.dataset_secret, store, &id)?,
+            });
+        }
+        Ok(lineages)
+    })
+    .await
 }
 
 /// The dataset called `name`, else the file at `path`, and what is known of its snapshot.

@@ -21,6 +21,8 @@ use super::{Board, Fixed, model_name, noisy_sum, ranks};
 use crate::aggregation::params::{noises, schema_params};
 use crate::aggregation::reveal;
 
+mod paired;
+
 /// Most windows that are pooled, so that old traffic does not hide a recent weakness.
 pub(crate) const POOLED_WINDOWS_MAX: usize = 8;
 
@@ -109,6 +111,29 @@ impl Pool {
             }))
     }
 
+    /// The latest pool in a challenge's series that measured `parent` without `release`, among the same companies.
+    pub(crate) fn of_parent(
+        store: &dyn Read,
+        policy: &TrustPolicy,
+        challenge: &RecordId,
+        parent: &RecordId,
+        release: &RecordId,
+    ) -> Result<Option<Self>, StoreError> {
+        let windows = series::windows(store, challenge)?;
+        let own = windows.iter().find(|window| window.challenge.id == *challenge);
+        for window in windows.iter().rev() {
+            let task = &window.task.task;
+            if own.is_some_and(|own| own.task.task.eligibility == task.eligibility)
+                && task.statistics.releases.contains(parent)
+                && !task.statistics.releases.contains(release)
+                && let Some(pool) = Self::read(store, policy, &window.challenge.id)?
+            {
+                return Ok(Some(pool));
+            }
+        }
+        Ok(None)
+    }
+
     /// Whether this release was measured.
     pub(crate) fn has(&self, release: &RecordId) -> bool {
         self.models.contains(release)
@@ -120,21 +145,36 @@ impl Pool {
         let unit = error_cap(&self.extra).unwrap_or(1.0);
         // The leaderboards of earlier tasks keep their bytes.
         let is_earlier = self.extra.conditions.loss == LossEncoding::Released;
+        let tested = (!is_earlier).then(|| conditions_tested(&scores, &self.extra, &self.metric));
+        let mut verdicts = None;
+        let since_parent = parent.and_then(|parent| match &tested {
+            Some(tested) if self.has(&parent.release) => {
+                verdicts = self.verdicts(release, &scores, tested, &parent);
+                verdicts
+                    .as_ref()
+                    .map(|verdicts| paired::by_name(verdicts, parent.release))
+            }
+            _ => self.changes(&scores, parent),
+        });
         Some(Weaknesses {
-            tested: (!is_earlier).then(|| conditions_tested(&scores, &self.extra, &self.metric)),
+            tested,
+            verdicts,
             findings: named_findings(&scores, &self.extra, &self.metric),
             conditions_scored: scores.estimates.len(),
             detectable_drop: scores
                 .detectable_drop
                 .map(|drop| Fixed::from_f64(drop.to_f64() * unit)),
             windows_pooled: self.windows,
-            since_parent: parent.and_then(|parent| self.changes(&scores, parent)),
+            since_parent,
         })
     }
 
-    fn scores(&self, release: &RecordId) -> Option<ConditionScores> {
-        let model = self.models.iter().position(|id| id == release)?;
-        findings::of_release(&self.release, u16::try_from(model).ok()?)
+    pub(crate) fn scores(&self, release: &RecordId) -> Option<ConditionScores> {
+        findings::of_release(&self.release, self.position(release)?)
+    }
+
+    fn position(&self, release: &RecordId) -> Option<u16> {
+        u16::try_from(self.models.iter().position(|id| id == release)?).ok()
     }
 
     /// Among these scores, the one with the same condition as `score` has in the pool `other`.
@@ -144,6 +184,11 @@ impl Pool {
         other: &Self,
         score: &ConditionScore,
     ) -> Option<&'s ConditionScore> {
+        scores.matching(&self.translated(other, score)?)
+    }
+
+    /// A condition of the pool `other`, with the index that its family has here.
+    fn translated(&self, other: &Self, score: &ConditionScore) -> Option<ConditionScore> {
         let theirs = other.extra.conditions.families.get(usize::from(score.family))?;
         let family = self
             .extra
@@ -152,25 +197,31 @@ impl Pool {
             .iter()
             .position(|own| own == theirs)?;
         let family = u8::try_from(family).ok()?;
-        scores.matching(&ConditionScore { family, ..*score })
+        Some(ConditionScore { family, ..*score })
     }
 
+    /// The unpaired comparison, for other records and for tasks before version 12.
+    ///
     /// A finding that is merely no longer significant is not fixed: the score must have risen, and its gap to the other records must
     /// have narrowed significantly. Conditions that only one of the two has a score for are left out. Where the findings of
     /// the two share a range, only the release's is named.
     fn changes(&self, ours: &ConditionScores, parent: Parent<'_>) -> Option<WeaknessChanges> {
-        let other = parent.pool.unwrap_or(self);
+        let same_records = self.has(&parent.release);
+        let other = if same_records { self } else { parent.pool? };
+        let is_earlier = self.extra.conditions.loss == LossEncoding::Released;
         let theirs = other
             .scores(&parent.release)
             .filter(|_| other.metric == self.metric && error_cap(&other.extra) == error_cap(&self.extra))?;
         let mut changes = WeaknessChanges {
             parent: parent.release,
             name: parent.name,
-            same_records: parent.pool.is_none(),
+            same_records,
             fixed: Vec::new(),
             new: Vec::new(),
             remaining: Vec::new(),
             undecided: Vec::new(),
+            worse: Vec::new(),
+            improved: Vec::new(),
         };
         let mut has_any = false;
         let fails = |scores: &ConditionScores, score: &ConditionScore| {
@@ -191,7 +242,8 @@ impl Pool {
             let has_widened = change.is_some_and(|change| change.high < Micro(0)) && now.value < before.value;
             let list = match (fails(&theirs, before), fails(ours, now)) {
                 (true, true) => &mut changes.remaining,
-                (true, false) if has_narrowed => &mut changes.fixed,
+                (true, false) if has_narrowed && is_earlier => &mut changes.fixed,
+                (true, false) if has_narrowed => &mut changes.improved,
                 (false, true) if has_widened => &mut changes.new,
                 _ => &mut changes.undecided,
             };
@@ -206,7 +258,7 @@ impl Pool {
 pub(crate) struct Parent<'p> {
     pub(crate) release: RecordId,
     pub(crate) name: String,
-    /// Its own result, if it was not measured together with the other.
+    /// Its latest result without the other.
     pub(crate) pool: Option<&'p Pool>,
 }
 

@@ -252,6 +252,8 @@ fn with_distinct_records<'w>(
     let released = windows.iter().zip(scores);
     let mut released =
         Vec::from_iter(released.filter_map(|(window, scores)| Some((&window.task.task, scores.as_ref()?))));
+    // A version window repeats records of the others.
+    released.retain(|(task, _)| !task.is_version_window());
     let releases = |task: &Task| BTreeSet::from_iter(task.statistics.releases.iter().copied());
     if let Some(newest) = released.last().map(|(task, _)| releases(task)) {
         released.retain(|(task, _)| task.recurrence.is_none() || releases(task) == newest);

@@ -1,7 +1,8 @@
 //! Field evidence: the results of releases on the released leaderboards whose whole committee the reader trusts.
 //!
 //! Scores come from [`board::board`], and are never combined across leaderboards. A release's result in a series is that of the
-//! latest trusted window that scored it. [`Evidence`] depends on challenges only, so its size and cost do not grow with the catalogue.
+//! latest trusted window that scored it. The window of its next version counts only if there is no other, because it can have far fewer
+//! records. [`Evidence`] depends on challenges only, so its size and cost do not grow with the catalogue.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,8 +10,8 @@ use std::sync::Arc;
 
 use fieldmark_api::boards::{Board, Cell, ModelRow, Unvetted, Weaknesses};
 use fieldmark_api::marketplace::{
-    ConditionScore, FieldEvidence, FieldResult, HistoryPoint, LeaderboardEntry, LeaderboardSummary,
-    PublisherStanding, TaskLeaderboard, UntrustedLeaderboards, WorstSlice,
+    ConditionScore, EarlierResult, FieldEvidence, FieldResult, HistoryPoint, LeaderboardEntry,
+    LeaderboardSummary, PublisherStanding, TaskLeaderboard, UntrustedLeaderboards, WorstSlice,
 };
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::series::{self, Window};
@@ -29,6 +30,8 @@ use crate::views::verdict::worse_than_parent;
 
 /// Most leaderboards that are returned for one release or task.
 const LEADERBOARDS_MAX: usize = 16;
+/// Most earlier versions whose result is returned with a release.
+const EARLIER_MAX: usize = 8;
 
 /// The scores of a released window. They are computed once for each set of shares.
 #[derive(Debug, PartialEq)]
@@ -42,6 +45,7 @@ struct Scores {
     unvetted: Option<Unvetted>,
     warnings: Vec<Warning>,
     refusal: Option<String>,
+    statements: Vec<String>,
     /// Best first.
     rows: Vec<ModelRow>,
     /// The sorted records from which they follow.
@@ -62,6 +66,8 @@ struct Leaderboard {
     window: (usize, usize),
     /// Whether no later window of its series has scores.
     is_latest: bool,
+    /// The parent, if this is a version window.
+    parent: Option<RecordId>,
     scores: Arc<Scores>,
     /// The models whose latest result in the series is here.
     current: BTreeSet<RecordId>,
@@ -117,12 +123,14 @@ impl Scores {
             without_groups: None,
             ..row
         };
+        let conclusion = board.conclusion();
         Self {
             metric_label: board.metric_label().to_owned(),
             per_site: board.per_site,
             has_label_bias: board.label_bias().is_some(),
             unvetted: board.unvetted(),
-            warnings: board.conclusion().warnings,
+            warnings: conclusion.warnings,
+            statements: conclusion.statements,
             refusal: board.refusal,
             metric: board.metric,
             contributors: board.contributors,
@@ -286,6 +294,28 @@ impl Evidence {
                 _ => {}
             }
         }
+        let covered = self.add_trusted(directory, &trusted, standing, known)?;
+        aggregators.retain(|model, _| !covered.contains(model));
+        if !aggregators.is_empty() {
+            self.untrusted.push(Untrusted {
+                standing,
+                aggregators,
+            });
+        }
+        Ok(())
+    }
+
+    /// Adds those trusted windows of a series that have a model's result, and returns these models.
+    fn add_trusted(
+        &mut self,
+        directory: &Directory<'_>,
+        trusted: &[(&Window, batch::BatchView)],
+        standing: PublisherStanding,
+        known: &BTreeMap<RecordId, &Arc<Scores>>,
+    ) -> Result<BTreeSet<RecordId>, StoreError> {
+        let store = directory.store;
+        let trust = &directory.reader.trust;
+        let start = self.leaderboards.len();
         let mut covered = BTreeSet::new();
         for (position, (window, batch)) in trusted.iter().enumerate().rev() {
             let (id, task) = (window.challenge.id, &window.task.task);
@@ -300,7 +330,10 @@ impl Evidence {
             };
             let is_latest = covered.is_empty();
             let scored = scores.scored().map(|row| row.release);
-            let current = scored.filter(|model| covered.insert(*model)).collect();
+            let parent = models.first().copied().filter(|_| task.is_version_window());
+            let current = scored
+                .filter(|model| Some(*model) != parent && covered.insert(*model))
+                .collect();
             if scores.has_label_bias {
                 // Earlier windows probably had the same labels, and too few of them to show it.
                 covered.extend(models);
@@ -315,18 +348,18 @@ impl Evidence {
                 released_at_ms: board::released_at_ms(store, batch)?.unwrap_or(0),
                 window: (position + 1, trusted.len()),
                 is_latest,
+                parent,
                 current,
                 scores,
             });
         }
-        aggregators.retain(|model, _| !covered.contains(model));
-        if !aggregators.is_empty() {
-            self.untrusted.push(Untrusted {
-                standing,
-                aggregators,
-            });
+        for board in self.leaderboards.iter_mut().skip(start) {
+            let scored = board.scores.scored().map(|row| row.release);
+            board
+                .current
+                .extend(scored.filter(|model| covered.insert(*model)));
         }
-        Ok(())
+        Ok(covered)
     }
 
     /// Each leaderboard with the ranks of the releases whose latest result it has, the most important first. Those that anyone could
@@ -425,16 +458,59 @@ impl Evidence {
         release: &RecordId,
         trends: &mut TrendCache,
     ) -> Result<Vec<FieldResult>, BoardError> {
+        self.first_results(directory, release, LEADERBOARDS_MAX, trends)
+    }
+
+    /// The most important result of each of the latest versions before a release, newest first.
+    ///
+    /// # Errors
+    /// As [`Self::results`].
+    pub fn earlier_results(
+        &self,
+        directory: &mut Directory<'_>,
+        view: &catalogue::ReleaseView,
+        trends: &mut TrendCache,
+    ) -> Result<Vec<EarlierResult>, BoardError> {
+        let releases = catalogue::of_model(directory.store, &view.model())?;
+        let earlier = releases.iter().skip_while(|other| other.id != view.id).skip(1);
+        let measured = earlier
+            .filter(|other| self.by_release.contains_key(&other.id) && other.variant_of(&releases).is_none());
         let mut results = Vec::new();
-        for board in self.leaderboards_of(release).take(LEADERBOARDS_MAX) {
+        for other in measured.take(EARLIER_MAX) {
+            let first = self.first_results(directory, &other.id, 1, trends)?.pop();
+            results.extend(first.map(|result| EarlierResult {
+                release: other.id,
+                name: other.label(),
+                result,
+            }));
+        }
+        Ok(results)
+    }
+
+    fn first_results(
+        &self,
+        directory: &mut Directory<'_>,
+        release: &RecordId,
+        count: usize,
+        trends: &mut TrendCache,
+    ) -> Result<Vec<FieldResult>, BoardError> {
+        let mut results = Vec::new();
+        for board in self.leaderboards_of(release).take(count) {
             let (summary, Some(row)) = (board.summary(directory)?, board.row(release)) else {
                 continue;
             };
             let conditions = conditions(directory.store, &board.id, row)?;
-            let history = match board.window {
+            let mut history = match board.window {
                 (_, 1) => Vec::new(),
                 _ => history(directory, board, release, trends)?,
             };
+            // The window of its next version repeats its records, so it shows no change over time.
+            let repeats = |id| {
+                self.leaderboards
+                    .iter()
+                    .any(|other| other.id == id && other.parent == Some(*release))
+            };
+            history.retain(|point| !repeats(point.challenge));
             // A finding quotes names that the operator chose, so an unvetted result has none here.
             let weaknesses = match (&row.weaknesses, board.unvetted) {
                 (Some(_), None) => self.weaknesses(directory, board, release)?,
@@ -445,6 +521,10 @@ impl Evidence {
                 scenario: board.scenario.clone(),
                 conditions,
                 history,
+                comparison: match (board.parent, board.unvetted) {
+                    (Some(_), None) => board.scores.statements.clone(),
+                    _ => Vec::new(),
+                },
                 weaknesses,
             }));
         }
@@ -473,8 +553,9 @@ impl Evidence {
         let is_comparable =
             |other: &&Leaderboard| other.operator == board.operator && other.unvetted == board.unvetted;
         let elsewhere = match self.leaderboards_of(&parent.id).find(is_comparable) {
-            Some(other) if !pool.has(&parent.id) => Pool::read(store, trust, &other.id)?,
-            _ => None,
+            _ if pool.has(&parent.id) => Pool::of_parent(store, trust, &board.id, &parent.id, release)?,
+            Some(other) => Pool::read(store, trust, &other.id)?,
+            None => None,
         };
         let parent = Parent {
             release: parent.id,

@@ -14,7 +14,9 @@ pub(super) fn lead(news: &mut News, release: &ReleaseView, weaknesses: &Weakness
     let metric = board.inputs.task.task.statistics.extra.metric();
     let has_headline = !Weaknesses::headlines(metric, [(name.as_str(), weaknesses)]).is_empty();
     let mut sentences = weaknesses.summary(&name, metric, in_production, Weaknesses::BRIEF_MAX);
-    if (has_headline || !weaknesses.findings.is_empty()) && !sentences.is_empty() {
+    if (has_headline || weaknesses.verdicts.is_some() || !weaknesses.findings.is_empty())
+        && !sentences.is_empty()
+    {
         let first = sentences.remove(0);
         let title = format!("{}{}", first.trim_end_matches('.'), board.warning_mark());
         sentences.push(format!("{}.", news.title));
@@ -39,7 +41,7 @@ pub(super) fn pool(board: &Measured, boards: &[Measured]) -> Option<Pool> {
         .filter(|_| counts(board))
 }
 
-/// A release's findings in a result. A parent that is not in it is taken from its latest earlier result under the same operator and
+/// A release's findings in a result. Its parent's are also taken from its latest earlier result under the same operator and
 /// eligibility. `pools` has the results that have conditions, newest first.
 pub(super) fn weaknesses(
     release: &ReleaseView,
@@ -56,12 +58,13 @@ pub(super) fn weaknesses(
             let theirs = &other.inputs.task;
             let is_comparable =
                 theirs.author == task.author && theirs.task.eligibility == task.task.eligibility;
-            is_comparable && other.at_ms <= board.at_ms && pool.has(&parent.id)
+            let is_also_paired = own.has(&parent.id) && pool.has(&release.id);
+            is_comparable && other.at_ms <= board.at_ms && pool.has(&parent.id) && !is_also_paired
         });
         Parent {
             release: parent.id,
             name: parent.label(),
-            pool: elsewhere.filter(|_| !own.has(&parent.id)).map(|(_, pool)| pool),
+            pool: elsewhere.map(|(_, pool)| pool),
         }
     });
     own.weaknesses(&release.id, parent)

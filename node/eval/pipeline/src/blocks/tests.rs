@@ -181,3 +181,50 @@ fn an_error_names_its_record() {
         }
     }
 }
+
+/// Holds out the records of class `yes`.
+#[derive(Debug)]
+struct ByClass {
+    is_same_dataset: bool,
+}
+
+impl crate::TrainingSplit for ByClass {
+    fn was_trained_on(&self, _: &DatasetFile) -> bool {
+        self.is_same_dataset
+    }
+
+    fn rule(
+        &self,
+        _: &fieldmark_prediction::DatasetSchema,
+        _: &fieldmark_prediction::Preparation,
+    ) -> crate::HeldOutRule {
+        Box::new(|source| source.target.class() == Some("yes"))
+    }
+}
+
+#[test]
+fn a_trained_version_is_judged_only_on_held_out_records() {
+    let classifier = model("FP32", &["a", "b"], &["no", "yes"], "role = 'logits'");
+    let rows = table("id", usize::MAX, ["yes", "no"]);
+    for (is_same_dataset, limit, expected) in [
+        (true, None, rows.matches(",yes,").count()),
+        (true, Some(500), 500),
+        (false, None, CHUNK + 100),
+    ] {
+        let run = Run {
+            lineages: vec![crate::Lineage {
+                split: Some(Arc::new(ByClass { is_same_dataset })),
+                ..crate::Lineage::default()
+            }],
+            selection: Selection::limited(limit, CHUNK + 100),
+            ..Run::default()
+        };
+        let found = both_ways(&rows, &[&classifier], &run).unwrap();
+        assert_eq!(found.records, expected as u64);
+        assert_eq!(
+            found.classes.get("no").is_some_and(|rows| *rows > 0),
+            !is_same_dataset
+        );
+        assert!(found.notes.iter().any(|note| note.contains("trained")));
+    }
+}

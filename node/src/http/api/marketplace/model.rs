@@ -90,6 +90,7 @@ fn build(
     };
     let mut trends = lock(&node.trends);
     let results = evidence.results(&mut directory, &view.id, &mut trends)?;
+    let earlier_results = evidence.earlier_results(&mut directory, view, &mut trends)?;
     drop(trends);
     let all = listed_issues(store, reader, view)?;
     let (open, closed): (Vec<_>, Vec<_>) = all.into_iter().partition(|issue| issue.state.open);
@@ -117,6 +118,7 @@ fn build(
         publisher,
         terms,
         results,
+        earlier_results,
         unscored: evidence.unscored(&mut directory, &view.id)?,
         untrusted: evidence.untrusted(&mut directory, &[view.id])?,
         open_challenges: super::open_challenges(

@@ -276,7 +276,10 @@ fn a_regressor_s_neighbouring_ranges_are_one_finding_and_one_verdict_in_the_targ
         ),
         (1, "against 201 overall; predictions are too low on average."),
         (0, "a rise in the capped error of"),
-        (0, "Fixed: rows with 'age' 40 or more."),
+        (
+            0,
+            "Fixed: rows with 'age' 40 or more (capped mean absolute error -",
+        ),
         (
             0,
             "Tested: column 'age'. Not tested: column 'notes'; pairs of conditions;",
@@ -287,5 +290,53 @@ fn a_regressor_s_neighbouring_ranges_are_one_finding_and_one_verdict_in_the_targ
             "{words} is not in {}",
             summary(model)
         );
+    }
+}
+
+#[test]
+fn a_parent_s_earlier_finding_gets_a_verdict_in_a_small_window_and_no_fix_on_other_records() {
+    let mut field = Field::new();
+    let first = field.ada.release(&mut field.store, "1.0.0");
+    let second = child(&mut field, first);
+    // The parent errs on half of the oldest.
+    let mut pool = |models: &[RecordId], records: usize| {
+        let outcomes = Vec::from_iter((0..records).map(|record| {
+            let view = |model: &RecordId| ViewOutcome {
+                correct: *model == second || record % 8 != 3,
+                ..ViewOutcome::default()
+            };
+            outcome(&[record % 4], &Vec::from_iter(models.iter().map(view)))
+        }));
+        let challenge = field.measuring(models, by_age(&[]), &outcomes);
+        Pool::read(&field.store, &field.policy(), &challenge)
+            .unwrap()
+            .unwrap()
+    };
+    let earlier = pool(&[first], 2_000);
+    for (models, records, expected) in [
+        (
+            vec![first, second],
+            60,
+            "Remaining: rows with 'age' 60 or more (too few records to measure a change).",
+        ),
+        (
+            vec![first, second],
+            400,
+            "Fixed: rows with 'age' 60 or more (accuracy +50.0 points [+3",
+        ),
+        (
+            vec![second],
+            400,
+            "explain a change. Improved: rows with 'age' 60 or more.",
+        ),
+    ] {
+        let parent = Parent {
+            release: first,
+            name: "old".to_owned(),
+            pool: Some(&earlier),
+        };
+        let weaknesses = pool(&models, records).weaknesses(&second, Some(parent)).unwrap();
+        let text = weaknesses.sentences("new", false, 3).join(" ");
+        assert!(text.contains(expected), "{text}");
     }
 }

@@ -1,0 +1,99 @@
+//! The verdicts on a version that was measured beside its parent.
+//!
+//! The parent's findings also come from its earlier result, which may have five times the records. Gains never do.
+
+use fieldmark_api::boards::WeaknessChanges;
+use fieldmark_eval::{PairedCondition, verdicts};
+use fieldmark_fl::findings::{ConditionScore, ConditionScores, Paired};
+use fieldmark_protocol::RecordId;
+use fieldmark_results::{ConditionVerdict, ConditionsTested, Verdicts};
+
+use super::{Parent, Pool};
+
+impl Pool {
+    pub(super) fn verdicts(
+        &self,
+        release: &RecordId,
+        ours: &ConditionScores,
+        tested: &ConditionsTested,
+        parent: &Parent<'_>,
+    ) -> Option<Verdicts> {
+        let theirs = self.scores(&parent.release)?;
+        let tables = Paired::new(
+            &self.release,
+            self.position(&parent.release)?,
+            self.position(release)?,
+            ours.overall.to_f64(),
+        )?;
+        let fails = |findings: &[ConditionScore], score: &ConditionScore| {
+            findings.iter().any(|own| own.overlaps(score))
+        };
+        let mut former = self.earlier_findings(parent).unwrap_or_default();
+        for finding in &theirs.findings {
+            if !fails(&former, finding) {
+                former.push(*finding);
+            }
+        }
+        let paired = |score: &ConditionScore, was_finding, is_finding| {
+            let family = self.extra.conditions.families.get(usize::from(score.family))?;
+            Some(PairedCondition {
+                name: family.run_name(score.level.into(), score.last().into())?,
+                is_class: family.is_class(),
+                gain: tables.gain(score.family, &score.levels()),
+                was_finding,
+                is_finding,
+            })
+        };
+        let mut conditions = Vec::from_iter(
+            former
+                .iter()
+                .filter_map(|own| paired(own, true, fails(&ours.findings, own))),
+        );
+        conditions.extend(
+            ours.findings
+                .iter()
+                .filter_map(|own| paired(own, false, !fails(&former, own))),
+        );
+        // Two tables together can measure a change under a level that has no score in either.
+        for (family, own) in (0..=u8::MAX).zip(&self.extra.conditions.families) {
+            for level in 0..own.level_count() {
+                conditions.extend(own.run_name(level, level).map(|name| PairedCondition {
+                    name,
+                    is_class: own.is_class(),
+                    gain: tables.gain(family, &(level..=level)),
+                    was_finding: false,
+                    is_finding: false,
+                }));
+            }
+        }
+        verdicts(&parent.name, tested, conditions)
+    }
+
+    /// The findings of a parent's own result, as conditions of this pool.
+    fn earlier_findings(&self, parent: &Parent<'_>) -> Option<Vec<ConditionScore>> {
+        let pool = parent.pool.filter(|pool| pool.metric == self.metric)?;
+        let findings = pool.scores(&parent.release)?.findings;
+        Some(
+            findings
+                .iter()
+                .filter_map(|finding| self.translated(pool, finding))
+                .collect(),
+        )
+    }
+}
+
+/// The verdicts without their figures.
+pub(super) fn by_name(verdicts: &Verdicts, parent: RecordId) -> WeaknessChanges {
+    let names = |verdict| Vec::from_iter(verdicts.with(verdict).map(|one| one.condition.clone()));
+    WeaknessChanges {
+        parent,
+        name: verdicts.parent.clone(),
+        same_records: true,
+        fixed: names(ConditionVerdict::Fixed),
+        new: names(ConditionVerdict::New),
+        remaining: names(ConditionVerdict::Remaining),
+        undecided: names(ConditionVerdict::Undecided),
+        worse: names(ConditionVerdict::Worse),
+        improved: Vec::new(),
+    }
+}
