@@ -26,6 +26,8 @@ pub mod drift;
 pub mod findings;
 pub mod gradient;
 pub mod head;
+pub mod holdout;
+pub mod improvement;
 pub mod interval;
 pub mod jobs;
 pub mod metrics;

@@ -2,7 +2,8 @@
 //!
 //! A data contract divides each column into cells ([`Layout`]). The first round of a campaign releases their counts
 //! ([`Histograms`]), and the later rounds release gradients of a [`Model`] that has one effect for each cell ([`TableTraining`]).
-//! [`rehearse`], [`fit`] and [`forecast`] run the same rounds locally.
+//! [`rehearse`], [`fit`] and [`forecast`] run the same rounds locally. With a published model's outputs as offsets, they train a
+//! [`Correction`] of it.
 
 use thiserror::Error;
 
@@ -10,12 +11,14 @@ use crate::head::Label;
 use crate::training::narrow;
 
 mod basis;
+mod correction;
 mod forecast;
 mod histograms;
 mod layout;
 mod local;
 mod rounds;
 
+pub use correction::{Correction, PROBABILITY_MIN};
 pub use forecast::{Forecast, Range, forecast};
 pub use histograms::Histograms;
 pub use layout::{Cells, Column, Layout};
@@ -58,6 +61,10 @@ pub struct Rows {
     labels: Vec<Option<Label>>,
     /// The number of rows of each person.
     persons: Vec<u32>,
+    /// The parent's offsets, row by row.
+    offsets: Vec<f32>,
+    /// Those of a row without a prediction; empty if there is no parent.
+    neutral: Vec<f32>,
 }
 
 impl Rows {
@@ -69,6 +76,12 @@ impl Rows {
             cells: Vec::new(),
             labels: Vec::new(),
             persons: Vec::new(),
+            offsets: Vec::new(),
+            neutral: if layout.is_correction() {
+                layout.offsets(&[])
+            } else {
+                Vec::new()
+            },
         }
     }
 
@@ -82,10 +95,28 @@ impl Rows {
                 .map(|(last, cell)| *cell.min(last)),
         );
         self.labels.push(label);
+        self.offsets.extend(&self.neutral);
         match self.persons.last_mut() {
             Some(rows) if is_same_person_as_previous => *rows += 1,
             _ => self.persons.push(1),
         }
+    }
+
+    /// Sets a row's offsets from the parent's probabilities, in the order of the classes, or from its value.
+    pub fn set_parent(&mut self, layout: &Layout, row: usize, prediction: &[f32]) {
+        let own = self.offsets.chunks_exact_mut(self.neutral.len().max(1)).nth(row);
+        for (offset, value) in own.into_iter().flatten().zip(layout.offsets(prediction)) {
+            *offset = value;
+        }
+    }
+
+    /// A row's offsets; empty if there is no parent.
+    #[must_use]
+    pub fn parent(&self, row: usize) -> &[f32] {
+        self.offsets
+            .chunks_exact(self.neutral.len().max(1))
+            .nth(row)
+            .unwrap_or_default()
     }
 
     /// The number of rows.
@@ -169,30 +200,24 @@ impl Model {
     /// The probability of each class, or one value within the target range.
     #[must_use]
     pub fn predict(&self, layout: &Layout, cells: &[u16]) -> Vec<f32> {
-        let mut values = Vec::new();
-        match layout.target_range() {
-            Some((low, high)) => values.extend(
-                self.each_score(cells)
-                    .map(|score| f64::from(score).clamp(low, high)),
-            ),
-            None => self.probabilities(cells, &mut values),
-        }
-        values.into_iter().map(narrow).collect()
+        layout.prediction(self.each_score(cells))
     }
+}
 
-    /// A single output is the logit of the second of two classes.
-    fn probabilities(&self, cells: &[u16], values: &mut Vec<f64>) {
-        values.clear();
-        values.extend((self.intercept.len() == 1).then_some(0.0));
-        values.extend(self.each_score(cells).map(f64::from));
-        let largest = values.iter().copied().fold(f64::MIN, f64::max);
-        // The floor avoids subnormal numbers, which are slow.
-        values
-            .iter_mut()
-            .for_each(|value| *value = libm::exp((*value - largest).max(-80.0)));
-        let total: f64 = values.iter().sum();
-        values.iter_mut().for_each(|value| *value /= total);
+/// The probabilities of logits. A single one is that of the second of two classes.
+fn softmax(scores: impl Iterator<Item = f32>, values: &mut Vec<f64>) {
+    values.clear();
+    values.extend(scores.map(f64::from));
+    if values.len() == 1 {
+        values.insert(0, 0.0);
     }
+    let largest = values.iter().copied().fold(f64::MIN, f64::max);
+    // The floor avoids subnormal numbers, which are slow.
+    values
+        .iter_mut()
+        .for_each(|value| *value = libm::exp((*value - largest).max(-80.0)));
+    let total: f64 = values.iter().sum();
+    values.iter_mut().for_each(|value| *value /= total);
 }
 
 /// A value of at most 1 in [`UNITS`], truncated towards zero. NaN becomes 0.

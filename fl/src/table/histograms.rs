@@ -1,7 +1,7 @@
 //! The first round: how many rows are in each cell.
 //!
 //! **Sensitivity.** A row is in one cell of each column and of the label. The squares of their [`weights`] add up to at most 1, and
-//! a person contributes the mean of their rows.
+//! a person contributes the mean of their rows. A correction also measures its parent's errors, with the weight of the label.
 
 use super::{Layout, Rows, Setup, UNITS, units};
 use crate::gradient::NORM_MAX;
@@ -22,6 +22,8 @@ pub struct Histograms {
     pub columns: Vec<Vec<f64>>,
     /// The counts of the label's cells.
     pub label: Vec<f64>,
+    /// The sums of a parent's errors, with the noise of the label; empty without a parent.
+    pub parent: Vec<f64>,
 }
 
 impl Histograms {
@@ -34,7 +36,14 @@ impl Histograms {
     fn of_first(layout: &Layout, rows: &Rows, persons: usize) -> Self {
         let all = layout.columns().iter().chain([layout.label()]);
         let mut sums = Vec::from_iter(all.map(|column| vec![0_i128; column.len()]));
-        for ((cells, label), weight) in rows.weighted(persons) {
+        let mut parent = vec![0_i128; layout.parent_entries()];
+        for (row, ((cells, label), weight)) in rows.weighted(persons).enumerate() {
+            for (sum, error) in parent
+                .iter_mut()
+                .zip(layout.parent_errors(rows.parent(row), label))
+            {
+                *sum += i128::from(units(weight * error));
+            }
             let cells = cells.iter().copied().chain([layout.label_cell(label)]);
             let own = sums
                 .iter_mut()
@@ -49,6 +58,7 @@ impl Histograms {
             noise: 0.0,
             label_noise: 0.0,
             label: columns.pop().unwrap_or_default(),
+            parent: counts(&parent),
             columns,
         }
     }
@@ -61,7 +71,13 @@ impl Histograms {
         );
         let columns = counts.columns.iter().flatten().map(|count| count * column);
         columns
-            .chain(counts.label.iter().map(|count| count * label))
+            .chain(
+                counts
+                    .label
+                    .iter()
+                    .chain(&counts.parent)
+                    .map(|count| count * label),
+            )
             .collect()
     }
 
@@ -88,6 +104,10 @@ impl Histograms {
                 .map(|one| next(one.len(), column))
                 .collect(),
             label: next(setup.layout.label().len(), label),
+            parent: values
+                .take(setup.layout.parent_entries())
+                .map(|value| value / label)
+                .collect(),
             records: (records / precisions).max(0.0),
             noise: noise / column,
             label_noise: noise / label,
@@ -100,8 +120,13 @@ impl Histograms {
 fn weights(setup: &Setup) -> (f64, f64) {
     let room = (f64::from(NORM_MAX) / f64::from(setup.steps) / f64::from(setup.records_max)).min(1.0);
     let columns = setup.layout.columns().len() as f64;
+    let parent = if setup.layout.is_correction() {
+        LABEL_SHARE
+    } else {
+        0.0
+    };
     (
-        room * ((1.0 - LABEL_SHARE) / columns).sqrt(),
+        room * ((1.0 - LABEL_SHARE - parent) / columns).sqrt(),
         room * LABEL_SHARE.sqrt(),
     )
 }

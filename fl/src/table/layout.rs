@@ -1,8 +1,8 @@
 //! The cells of a contract's columns. They follow from the contract alone, with the same bits on every CPU.
 
-use fieldmark_protocol::task::{ColumnKind, Contract, ContractColumn};
+use fieldmark_protocol::task::{ColumnKind, ColumnLevels, Contract, ContractColumn};
 
-use super::TableError;
+use super::{TableError, softmax};
 use crate::gradient::LENGTH_MAX;
 use crate::head::Label;
 use crate::training::narrow;
@@ -31,6 +31,8 @@ pub struct Column {
     pub name: String,
     /// How its values are divided.
     pub cells: Cells,
+    /// Whether its cells are the levels of a series. Its ranges are then open at both ends, and its categories can be numbers.
+    pub is_level: bool,
 }
 
 impl Column {
@@ -66,7 +68,32 @@ impl Column {
             }
         };
         let cells = cells.map_err(|problem| format!("column '{name}' {problem}"))?;
-        Ok(Self { name, cells })
+        Ok(Self {
+            name,
+            cells,
+            is_level: false,
+        })
+    }
+
+    fn of_levels(levels: &ColumnLevels) -> Self {
+        let edges = levels.edges_micro.iter().map(|edge| narrow(*edge as f64 / 1e6));
+        Self {
+            name: levels.name.clone(),
+            cells: match levels.categories.as_slice() {
+                [] => Cells::Edges(edges.collect()),
+                categories => Cells::Categories(categories.to_vec()),
+            },
+            is_level: true,
+        }
+    }
+
+    /// Its edges, or its categories as numbers, with NaN for any other string.
+    #[must_use]
+    pub fn numbers(&self) -> Vec<f32> {
+        match &self.cells {
+            Cells::Edges(edges) => edges.clone(),
+            Cells::Categories(all) => all.iter().map(|one| one.parse().unwrap_or(f32::NAN)).collect(),
+        }
     }
 
     /// The number of cells.
@@ -90,6 +117,11 @@ impl Column {
     pub fn of_number(&self, number: f32) -> u16 {
         match &self.cells {
             Cells::Edges(edges) if !number.is_nan() => index(edges.partition_point(|edge| *edge <= number)),
+            Cells::Categories(all) if self.is_level && !number.is_nan() => index(
+                all.iter()
+                    .position(|one| one.parse() == Ok(number))
+                    .unwrap_or(all.len()),
+            ),
             _ => self.missing(),
         }
     }
@@ -115,9 +147,10 @@ impl Column {
         };
         let max = edges.last().map_or(0.0, |edge| edge.next_down());
         match (cell.checked_sub(1).and_then(|at| edges.get(at)), edges.get(cell)) {
+            (Some(from), None) if self.is_level => format!("≥ {from}"),
             (_, None) => format!("> {max}"),
             (None, Some(min)) => format!("< {min}"),
-            (Some(from), Some(to)) if *to <= max => format!("[{from}, {to})"),
+            (Some(from), Some(to)) if self.is_level || *to <= max => format!("[{from}, {to})"),
             (Some(from), _) if *from == max => max.to_string(),
             (Some(from), _) => format!("[{from}, {max}]"),
         }
@@ -190,6 +223,51 @@ impl Layout {
                 message,
             })
         };
+        let name = Some(contract.label_column.as_str()).filter(|name| !name.is_empty());
+        Ok(Self {
+            label: Self::label_column(name.unwrap_or("label"), contract.class_names(), target_range)?,
+            columns: contract
+                .columns
+                .iter()
+                .enumerate()
+                .map(column)
+                .collect::<Result<_, _>>()?,
+            target_range,
+        })
+    }
+
+    /// The layout of a correction, with a cell for each level. Columns without levels are left out.
+    ///
+    /// # Errors
+    /// No column has levels, the target range is empty, or there are too many classes.
+    pub fn of_levels(
+        columns: &[ColumnLevels],
+        classes: &[String],
+        target_range: Option<(f64, f64)>,
+    ) -> Result<Self, TableError> {
+        let columns = Vec::from_iter(
+            columns
+                .iter()
+                .filter(|column| column.has_levels())
+                .map(Column::of_levels),
+        );
+        if columns.is_empty() {
+            return Err(TableError::new(
+                "no input column has known categories or ranges, which a correction needs",
+            ));
+        }
+        Ok(Self {
+            columns,
+            label: Self::label_column("label", classes.to_vec(), target_range)?,
+            target_range,
+        })
+    }
+
+    fn label_column(
+        name: &str,
+        classes: Vec<String>,
+        target_range: Option<(f64, f64)>,
+    ) -> Result<Column, TableError> {
         let cells = match target_range {
             Some((low, high)) if low < high && narrow(high - low).is_finite() => {
                 edges(low, spaced(low, high, false), high)
@@ -199,27 +277,34 @@ impl Layout {
                     "the minimum of the target range must be below its maximum",
                 ));
             }
-            None if contract.classes.len() > CATEGORIES_MAX => {
+            None if classes.len() > CATEGORIES_MAX => {
                 return Err(TableError::new(format!(
                     "a table campaign has at most {CATEGORIES_MAX} classes"
                 )));
             }
-            None => Cells::Categories(contract.class_names()),
+            None => Cells::Categories(classes),
         };
-        let name = Some(contract.label_column.as_str()).filter(|name| !name.is_empty());
-        Ok(Self {
-            columns: contract
-                .columns
-                .iter()
-                .enumerate()
-                .map(column)
-                .collect::<Result<_, _>>()?,
-            label: Column {
-                name: name.unwrap_or("label").to_owned(),
-                cells,
-            },
-            target_range,
+        Ok(Column {
+            name: name.to_owned(),
+            cells,
+            is_level: false,
         })
+    }
+
+    /// Whether it is that of a correction, whose rows have offsets.
+    #[must_use]
+    pub fn is_correction(&self) -> bool {
+        self.columns.first().is_some_and(|column| column.is_level)
+    }
+
+    /// The probabilities or the value that a row's scores stand for.
+    pub(super) fn prediction(&self, scores: impl Iterator<Item = f32>) -> Vec<f32> {
+        let mut values = Vec::new();
+        match self.target_range {
+            Some((low, high)) => values.extend(scores.map(|score| f64::from(score).clamp(low, high))),
+            None => softmax(scores, &mut values),
+        }
+        values.into_iter().map(narrow).collect()
     }
 
     /// The columns, in the contract's order.
@@ -270,7 +355,8 @@ impl Layout {
         }
         let cells: usize = self.columns.iter().map(Column::len).sum();
         let outputs = if rounds > 1 { self.outputs() } else { 1 };
-        let length = (cells + self.label.len()).max((cells + 1) * outputs);
+        let weights = (cells + 1) * outputs + usize::from(self.is_correction());
+        let length = (cells + self.label.len() + self.parent_entries()).max(weights);
         u32::try_from(length).ok().filter(|length| *length <= LENGTH_MAX).ok_or_else(|| {
             TableError::new(format!(
                 "the {cells} bins of these columns need {length} entries, but a report holds {LENGTH_MAX}; use fewer columns, \

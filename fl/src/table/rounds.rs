@@ -3,13 +3,18 @@
 //! **Sensitivity.** A row's gradient is e ⊗ z / max(1, ‖z‖), for its features z and its residuals e, with ‖e‖ ≤ 1. A person
 //! contributes the mean over their rows. This holds whatever the earlier rounds released. The divisor does not depend on the label,
 //! so unlike clipping it does not shrink the gradients of a rare class more than the others.
+//!
+//! A correction has one more weight, the slope. Its gradient is clipped to ‖e‖ times a length that counts towards ‖z‖, and class
+//! weights are at most 1, so the bound also holds whatever the parent predicts.
 
 use fieldmark_protocol::campaign::Campaign;
 
 use super::basis::{Basis, distribution};
-use super::{Cells, Histograms, Layout, Model, Rows, TableError, UNITS, units};
+use super::correction::class_weights;
+use super::{Cells, Correction, Histograms, Layout, Model, Rows, TableError, UNITS, softmax, units};
 use crate::gradient::{self, GradientSum, Shape};
 use crate::head::Label;
+use crate::holdout::{Outcome, Selector};
 use crate::training::{MOMENTUM, Recipe, Training, narrow};
 
 /// How far a constant gradient moves the weights in all rounds, per unit of noise. Stopping there regularises the model.
@@ -25,13 +30,23 @@ const RATE_MAX: f64 = 2.6;
 const TYPICAL_NORM: f64 = 1.2;
 /// The largest effect or intercept, so that a row's score is always finite.
 const EFFECT_MAX: f64 = 1e30;
+/// The offset at which the slope's feature is 1, in logits.
+const OFFSET_UNIT: f64 = 1.5;
+/// The largest length of that feature in a gradient.
+const OFFSET_MAX: f64 = 2.0;
+/// A regressor's residuals are clipped at this multiple of the parent's typical error.
+const RESIDUAL_MAX: f64 = 2.5;
+/// [`Prior::reach`] for the correction of a regressor.
+const VALUE_REACH: f64 = 0.3;
+/// The selection clips at this multiple of the correction's root mean square. A tighter clip hides rare, large losses.
+const SHIFT_MAX: f64 = 2.5;
 
 /// The public terms of a table campaign.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Setup {
     /// The cells of its contract.
     pub layout: Layout,
-    /// The number of rounds, including the histograms.
+    /// The number of rounds, including the histograms and without a selection.
     pub rounds: u32,
     /// Steps of the grid in one clip norm.
     pub steps: u32,
@@ -54,12 +69,18 @@ impl Setup {
             campaign.head.as_ref().filter(|plan| plan.is_table),
         );
         let (extra, records_max) = (&task.statistics.extra, task.statistics.records_max);
-        let (Some(plan), Some(contract), Some(round)) = (plan, &extra.contract, task.round()) else {
-            return Err(TableError::new("it is not a table campaign with a data contract"));
+        let unfit = || TableError::new("it is not a table campaign with a data contract");
+        let (plan, round) = plan.zip(task.round()).ok_or_else(unfit)?;
+        let (rounds, range) = (
+            campaign.training_rounds(),
+            extra.target_range.map(|range| range.ends()),
+        );
+        let layout = match &campaign.improvement {
+            Some(improvement) => Layout::of_levels(&improvement.columns, &improvement.classes, range)?,
+            None => Layout::new(extra.contract.as_ref().ok_or_else(unfit)?, range)?,
         };
-        let layout = Layout::new(contract, extra.target_range.map(|range| range.ends()))?;
         let expected = (
-            layout.length(round.rounds)?,
+            layout.length(rounds)?,
             gradient::norm_max(1.0, records_max, round.steps),
         );
         if (round.length, round.norm_max) != expected {
@@ -70,7 +91,7 @@ impl Setup {
         let variance = |number| plan.round(number).map_or(0.0, |plan| plan.sigma_squared as f64);
         Ok(Self {
             layout,
-            rounds: round.rounds,
+            rounds,
             steps: round.steps,
             records_max,
             learning_rate: campaign.learning_rate_micro as f64 / 1e6,
@@ -89,6 +110,7 @@ impl Setup {
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableTraining {
     setup: Setup,
+    threshold: Option<(usize, f64)>,
     /// `None` until the histograms are released.
     pub(super) descent: Option<Descent>,
 }
@@ -99,6 +121,7 @@ impl TableTraining {
     pub fn new(setup: &Setup, released: &[Vec<i128>]) -> Self {
         let mut training = Self {
             setup: setup.clone(),
+            threshold: None,
             descent: None,
         };
         released.iter().for_each(|released| training.step(released));
@@ -130,8 +153,60 @@ impl TableTraining {
     #[must_use]
     pub fn result(&self) -> Model {
         match &self.descent {
-            Some(descent) => descent.model(&descent.training.result()),
+            Some(descent) => descent.model(&descent.training.result(), 1.0).model,
             None => Model::constant(&self.setup.layout),
+        }
+    }
+
+    /// This fraction of the trained correction.
+    #[must_use]
+    pub fn correction(&self, fraction: f64) -> Correction {
+        match &self.descent {
+            Some(descent) => descent.model(&descent.training.result(), fraction),
+            None => Correction::identity(&self.setup.layout),
+        }
+    }
+
+    /// The same for a parent with a [`Selector::threshold`].
+    #[must_use]
+    pub fn with_threshold(self, threshold: Option<(usize, f64)>) -> Self {
+        Self { threshold, ..self }
+    }
+
+    /// The terms of the selection, whose clips follow the size of the correction. `None` until all training rounds are released.
+    #[must_use]
+    pub fn selector(&self) -> Option<Selector> {
+        let descent = self
+            .descent
+            .as_ref()
+            .filter(|descent| descent.training.is_done())?;
+        let (layout, parent) = (&self.setup.layout, descent.parent.as_ref()?);
+        let shift = SHIFT_MAX * descent.size(parent, &self.correction(1.0));
+        let slope = layout.target_range().map_or(1.0, |_| 1.5 * descent.unit);
+        let mut selector =
+            Selector::new(layout.classes().len(), layout.target_range()).with_clips(shift, slope);
+        selector.class_weights.clone_from(&parent.class_weights);
+        selector.threshold = self.threshold;
+        Some(selector)
+    }
+
+    /// The report of the selection, with one contribution for each held-out person.
+    #[must_use]
+    pub fn selection_report(&self, shape: Shape, held_out: &Rows) -> Vec<i64> {
+        let correction = self.correction(1.0);
+        let first = (self.setup.layout.classes().len() == 2).then_some(0.0);
+        let mut outcomes = held_out.iter().enumerate().map(|(row, (cells, label))| Outcome {
+            label,
+            parent: first.iter().chain(held_out.parent(row)).copied().collect(),
+            corrected: first
+                .into_iter()
+                .chain(correction.scores(cells, held_out.parent(row)))
+                .collect(),
+        });
+        let person = |rows: &u32| Vec::from_iter(outcomes.by_ref().take(*rows as usize));
+        match self.selector() {
+            Some(selector) => selector.report(shape, held_out.persons.iter().map(person)),
+            None => vec![0; shape.len()],
         }
     }
 
@@ -146,7 +221,7 @@ impl TableTraining {
     }
 }
 
-/// The gradient rounds. For each output, the weights are that of the intercept and then those of each column.
+/// The gradient rounds. For each output, the weights are that of the intercept and then those of each column. A slope is last.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Descent {
     histograms: Histograms,
@@ -158,6 +233,65 @@ pub(super) struct Descent {
     /// The model at weights of zero.
     pub(super) start: Model,
     training: Training,
+    /// `None` unless it trains a correction.
+    parent: Option<Parent>,
+}
+
+/// What the first round implies for a correction.
+#[derive(Clone, Debug, PartialEq)]
+struct Parent {
+    /// See [`class_weights`].
+    class_weights: Vec<f64>,
+    /// The offsets at which the slope's feature is 0.
+    centre: Vec<f64>,
+    /// The distance from them at which it is 1.
+    spread: f64,
+}
+
+impl Parent {
+    /// Also turns the prior of a whole model into that of a correction.
+    fn new(layout: &Layout, histograms: &Histograms, prior: &mut Prior) -> Self {
+        let (class_weights, mut spread) = (class_weights(histograms), OFFSET_UNIT);
+        if let Some((low, high)) = layout.target_range() {
+            // A regressor's curvature is about its number of labelled records.
+            let root =
+                (histograms.parent.iter().sum::<f64>().max(0.0) + histograms.label_noise) / prior.curvature;
+            spread = prior.unit / 2.0;
+            prior.unit = (high - low) * (RESIDUAL_MAX * root * root).clamp(1e-4, 1.0);
+            prior.reach = VALUE_REACH;
+        } else {
+            let mut weighted = histograms.clone();
+            for (count, weight) in weighted.label.iter_mut().zip(&class_weights) {
+                *count *= weight;
+            }
+            *prior = Prior::of_classes(layout.classes().len().max(2), &weighted);
+        }
+        Self {
+            class_weights,
+            centre: std::mem::replace(&mut prior.intercept, vec![0.0; layout.outputs()]),
+            spread,
+        }
+    }
+
+    /// Applies a row's class weight to its residuals. Returns the length of the slope's feature, and the slope's gradient.
+    fn weigh(&self, offsets: &[f32], label: Option<Label>, residuals: &mut [f64]) -> [f64; 2] {
+        if let Some(Label::Class(class)) = label {
+            let weight = self.class_weights.get(class).unwrap_or(&1.0);
+            residuals.iter_mut().for_each(|residual| *residual *= weight);
+        }
+        let [mut features, mut errors, mut product] = [0.0_f64; 3];
+        for ((offset, centre), residual) in offsets.iter().zip(&self.centre).zip(&*residuals) {
+            let feature = (f64::from(*offset) - centre) / self.spread;
+            features += feature * feature;
+            errors += residual * residual;
+            product += residual * feature;
+        }
+        let length = features.sqrt().min(OFFSET_MAX);
+        [
+            length,
+            product.abs().min(length * errors.sqrt()).copysign(product),
+        ]
+    }
 }
 
 impl Descent {
@@ -167,10 +301,13 @@ impl Descent {
         let bases = Vec::from_iter(
             columns.map(|(column, counts)| Basis::new(column, counts, histograms.records, histograms.noise)),
         );
-        let prior = match &layout.label().cells {
+        let mut prior = match &layout.label().cells {
             Cells::Edges(edges) => Prior::of_values(edges, &histograms),
             Cells::Categories(classes) => Prior::of_classes(classes.len().max(2), &histograms),
         };
+        let parent = layout
+            .is_correction()
+            .then(|| Parent::new(layout, &histograms, &mut prior));
         let (rounds, [_, noise]) = (setup.rounds.saturating_sub(1), setup.noise);
         let count = f64::from(rounds.max(1));
         let noise = (noise * noise / count + SAMPLING_NOISE * SAMPLING_NOISE).sqrt();
@@ -194,14 +331,15 @@ impl Descent {
             training: Training::new(recipe, &vec![0.0; released.len()]).with_momentum(momentum),
             histograms,
             bases,
+            parent,
         }
     }
 
-    fn model(&self, weights: &[f32]) -> Model {
+    fn model(&self, weights: &[f32], fraction: f64) -> Correction {
         let (mut model, outputs) = (self.start.clone(), self.start.intercept.len());
         let mut weights = weights
             .iter()
-            .map(|weight| f64::from(*weight) * self.scale * self.unit);
+            .map(|weight| f64::from(*weight) * self.scale * self.unit * fraction);
         let add = |value: &mut f32, change: f64| {
             let change = if change.is_nan() { 0.0 } else { change };
             *value += narrow(change.clamp(-EFFECT_MAX, EFFECT_MAX));
@@ -214,24 +352,60 @@ impl Descent {
                 own.zip(changes).for_each(|(effect, change)| add(effect, change));
             }
         }
-        model
+        let mut slope = 1.0;
+        if let (Some(parent), Some(weight)) = (&self.parent, weights.next()) {
+            add(&mut slope, (weight / parent.spread).clamp(-1e3, 1e3));
+            for (intercept, centre) in model.intercept.iter_mut().zip(&parent.centre) {
+                add(intercept, (1.0 - f64::from(slope)) * centre);
+            }
+        }
+        Correction { slope, model }
+    }
+
+    /// About the root mean square of what a correction changes, if the columns were independent.
+    fn size(&self, parent: &Parent, Correction { slope, model }: &Correction) -> f64 {
+        let (tilt, outputs, square) = (f64::from(*slope) - 1.0, model.intercept.len(), |value: f64| {
+            value * value
+        });
+        let shifts = model.intercept.iter().zip(&parent.centre);
+        let mut sum: f64 = shifts
+            .map(|(shift, centre)| square(f64::from(*shift) + tilt * centre))
+            .sum();
+        for (effects, counts) in model.effects.iter().zip(&self.histograms.columns) {
+            let shares = distribution(counts, self.histograms.records.max(1.0));
+            for (effects, share) in effects.chunks(outputs).zip(shares) {
+                sum += share
+                    * effects
+                        .iter()
+                        .map(|effect| square(f64::from(*effect)))
+                        .sum::<f64>();
+            }
+        }
+        // With several outputs, a loss follows the difference between about two of them.
+        let sum = sum * (2.0 / outputs as f64).min(1.0) + square(tilt * parent.spread);
+        sum.sqrt().max(1e-3 * self.unit)
     }
 
     /// The sum of the rows' gradients, in clip norms. Residuals are added up by cell, and only those sums meet the features.
     fn gradient(&self, setup: &Setup, rows: &Rows) -> Vec<f64> {
-        let model = self.model(&self.training.weights());
+        let model = self.model(&self.training.weights(), 1.0);
         let zeros = Vec::from_iter(self.bases.iter().map(|basis| vec![0_i64; basis.squares.len()]));
-        let (mut sums, mut residuals) = (vec![(0_i64, zeros); model.intercept.len()], Vec::new());
-        for ((cells, label), weight) in rows.weighted(setup.persons()) {
+        let (mut sums, mut residuals) = (vec![(0_i64, zeros); self.start.intercept.len()], Vec::new());
+        let mut slope = 0_i64;
+        for (row, ((cells, label), weight)) in rows.weighted(setup.persons()).enumerate() {
             let squares = self
                 .bases
                 .iter()
                 .zip(cells)
                 .filter_map(|(basis, cell)| basis.squares.get(usize::from(*cell)));
-            let features = self.scale * (1.0 + squares.sum::<f64>()).sqrt();
-            self.residuals((&setup.layout, &model), (cells, label), &mut residuals);
+            let offsets = rows.parent(row);
+            self.residuals(&setup.layout, model.scores(cells, offsets), label, &mut residuals);
+            let weigh = |parent: &Parent| parent.weigh(offsets, label, &mut residuals);
+            let [length, tilt] = self.parent.as_ref().map_or([0.0; 2], weigh);
+            let features = self.scale * (1.0 + squares.sum::<f64>() + length * length).sqrt();
             let norm = residuals.iter().map(|value| value * value).sum::<f64>().sqrt();
             let factor = weight / features.max(1.0) / norm.max(1.0);
+            slope += units(tilt * factor);
             for ((total, columns), residual) in sums.iter_mut().zip(&residuals) {
                 let part = units(residual * factor);
                 let own = columns
@@ -248,24 +422,26 @@ impl Descent {
                 gradient.extend(basis.features(sums.into_iter().map(scaled).collect()));
             }
         }
+        gradient.extend(self.parent.as_ref().map(|_| scaled(slope)));
         gradient
     }
 
     /// Prediction minus label, for each output; none for an unlabelled row. For classes their norm is at most 1.
     fn residuals(
         &self,
-        (layout, model): (&Layout, &Model),
-        (cells, label): (&[u16], Option<Label>),
+        layout: &Layout,
+        scores: impl Iterator<Item = f32>,
+        label: Option<Label>,
         residuals: &mut Vec<f64>,
     ) {
         residuals.clear();
         match (label, layout.target_range()) {
             (Some(Label::Value(value)), Some((low, high))) if !value.is_nan() => {
                 let residual = |score: f32| (f64::from(score) - value.clamp(low, high)) / self.unit;
-                residuals.extend(model.each_score(cells).map(residual));
+                residuals.extend(scores.map(residual));
             }
             (Some(Label::Class(class)), None) if class < layout.classes().len() => {
-                model.probabilities(cells, residuals);
+                softmax(scores, residuals);
                 residuals
                     .iter_mut()
                     .skip(class)

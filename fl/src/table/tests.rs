@@ -9,6 +9,8 @@ use super::*;
 use crate::gradient::{self, Shape};
 use crate::synthetic::Draws;
 
+mod corrections;
+
 fn numeric(kind: ColumnKind, min: i64, max: i64) -> ContractColumn {
     ContractColumn {
         name: "x".into(),

@@ -18,6 +18,7 @@ mod alerts;
 mod banks;
 mod chats;
 mod companies;
+mod corrections;
 mod findings;
 mod identifiers;
 mod joining;

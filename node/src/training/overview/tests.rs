@@ -13,6 +13,7 @@ fn histograms(counts: [f64; 6], noise: f64) -> Histograms {
         label_noise: noise,
         columns: vec![counts.to_vec()],
         label: vec![0.0, records],
+        parent: Vec::new(),
     }
 }
 

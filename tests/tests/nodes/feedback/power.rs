@@ -21,7 +21,7 @@ use super::text;
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/data");
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/six_cases.py");
 /// Each model with its ε.
-const CASES: [(&str, u32); 6] = [
+pub(super) const CASES: [(&str, u32); 6] = [
     ("churn", 2),
     ("churn-no-fibre", 2),
     ("housing", 4),
@@ -30,7 +30,7 @@ const CASES: [(&str, u32); 6] = [
     ("adult-under-30", 2),
 ];
 /// The same for the tables that no threshold was chosen on.
-const HELD_OUT: [(&str, u32); 4] = [
+pub(super) const HELD_OUT: [(&str, u32); 4] = [
     ("heart", 2),
     ("heart-cleveland", 2),
     ("bank", 2),
@@ -278,6 +278,22 @@ fn held_out_tables_rarely_have_a_false_finding() -> Result<()> {
 
 /// Studies the models that the script writes for this group.
 fn check(group: &str, cases: &[(&str, u32)], meets_goals: fn(&Figures) -> bool) -> Result<()> {
+    check_each(group, cases, |name, task, rows| {
+        let rows: Option<Vec<Row>> = rows
+            .iter()
+            .map(|row| Row::read(row, &task.statistics.extra))
+            .collect();
+        let rows = rows.context("a row has no label or prediction")?;
+        Ok(meets_goals(&study(name, task, &rows)?))
+    })
+}
+
+/// Passes each model's name, its series' task and its rows to `meets_goals`.
+pub(super) fn check_each(
+    group: &str,
+    cases: &[(&str, u32)],
+    meets_goals: impl Fn(&str, &Task, &[Value]) -> Result<bool>,
+) -> Result<()> {
     if !Path::new(DATA).exists() {
         skip("../shared/data not found");
         return Ok(());
@@ -308,15 +324,7 @@ fn check(group: &str, cases: &[(&str, u32)], meets_goals: fn(&Figures) -> bool) 
         let task = Task::decode(&hex::decode(text(&shown, "/task_payload")?)?)?;
         let file = format!("{name}.json");
         let rows: Vec<Value> = serde_json::from_slice(&std::fs::read(network.path(&file))?)?;
-        let rows: Option<Vec<Row>> = rows
-            .iter()
-            .map(|row| Row::read(row, &task.statistics.extra))
-            .collect();
-        if !meets_goals(&study(
-            name,
-            &task,
-            &rows.context("a row has no label or prediction")?,
-        )?) {
+        if !meets_goals(name, &task, &rows)? {
             missed.push(name);
         }
     }

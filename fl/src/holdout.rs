@@ -1,0 +1,196 @@
+//! The last round of an improvement campaign: held-out records decide how much of a correction to keep, if any.
+//!
+//! A report has a block for the loss, one for the headline metric, and one for each class. A block holds the parent's score s as
+//! (s, 1 − s), and each candidate's change d as (d, 1 − d²), which gives its variance.
+//!
+//! **Sensitivity.** No such pair is longer than 1, a record has one class, and the squared weights of its pairs add up to 1.
+//! [`GradientSum::add`] also clips each person's mean, so the bound holds whatever a model returns.
+
+use crate::gradient::{GradientSum, Mean, Shape};
+use crate::head::Label;
+use crate::training::narrow;
+
+mod reading;
+#[cfg(test)]
+mod tests;
+
+pub use reading::{Bounded, Compared, Decision, Selection};
+
+/// The candidates, as fractions of the correction.
+pub const FRACTIONS: [f64; 2] = [0.6, 1.0];
+/// The entries of one block.
+const BLOCK: usize = 2 + 2 * FRACTIONS.len();
+/// Only so many classes have a block, so that it always fits a report.
+const CLASSES_MAX: usize = 1_000;
+
+/// The length of a report for so many classes; 0 for regression.
+#[must_use]
+pub fn length(classes: usize) -> u32 {
+    u32::try_from(BLOCK * (2 + classes.min(CLASSES_MAX))).unwrap_or(u32::MAX)
+}
+
+/// The class of a threshold if it reaches that probability, and otherwise the likeliest other one. A tie goes to the first.
+#[must_use]
+pub fn predicted(probabilities: &[f64], threshold: Option<(usize, f64)>) -> Option<usize> {
+    if let Some((positive, cutoff)) = threshold
+        && *probabilities.get(positive)? >= cutoff
+    {
+        return Some(positive);
+    }
+    let all = probabilities.iter().enumerate();
+    let others = all.filter(|(class, _)| threshold.is_none_or(|(positive, _)| *class != positive));
+    let likeliest = others.min_by(|one, other| other.1.total_cmp(one.1));
+    likeliest.map(|(class, _)| class)
+}
+
+/// The weight of a block's first pair, and of each candidate's.
+fn weights(block: usize, classes: usize) -> [f64; 2] {
+    let [parent, changes] = match (block, classes) {
+        // With many classes, a gain shows in the loss long before it does in the accuracy.
+        (0, 11..) => [0.05, 0.25],
+        (1, 11..) => [0.04, 0.42],
+        (0, _) => [0.05, 0.55],
+        (1, 0) => [0.2, 0.2],
+        (1, _) => [0.04, 0.12],
+        _ => [0.08, 0.16],
+    };
+    [parent, changes / FRACTIONS.len() as f64].map(f64::sqrt)
+}
+
+/// One held-out record. A model's outputs are the logits of all classes, or one value in the target's unit.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Outcome {
+    /// Its ground truth.
+    pub label: Option<Label>,
+    /// The outputs of the parent.
+    pub parent: Vec<f32>,
+    /// The outputs with the whole correction.
+    pub corrected: Vec<f32>,
+}
+
+/// The public terms of a selection.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Selector {
+    /// The weight of each class in the loss, at most 1; empty if they are equal.
+    pub class_weights: Vec<f64>,
+    /// A class, and the probability from which the model predicts it. Only reports depend on it.
+    pub threshold: Option<(usize, f64)>,
+    classes: usize,
+    target_range: Option<(f64, f64)>,
+    /// The largest change that the whole correction counts in a record's loss.
+    loss_clip: f64,
+    /// The same for a regressor's absolute error.
+    error_clip: f64,
+}
+
+/// A model's result on one record.
+struct Scored {
+    loss: f64,
+    /// 1 if it is correct and otherwise 0, or the absolute error.
+    headline: f64,
+}
+
+impl Selector {
+    /// For a correction of unknown size.
+    #[must_use]
+    pub fn new(classes: usize, target_range: Option<(f64, f64)>) -> Self {
+        let error_clip = target_range.map_or(1.0, |(low, high)| (high - low) / 4.0);
+        Self {
+            class_weights: Vec::new(),
+            threshold: None,
+            classes: target_range.map_or(classes, |_| 0),
+            target_range,
+            loss_clip: target_range.map_or(3.0, |_| error_clip * error_clip),
+            error_clip,
+        }
+    }
+
+    /// For a correction that seldom moves an output by more than `shift`, and a loss whose slope is seldom above `slope`.
+    pub(crate) fn with_clips(self, shift: f64, slope: f64) -> Self {
+        Self {
+            loss_clip: shift * slope,
+            error_clip: shift,
+            ..self
+        }
+    }
+
+    /// The report of held-out persons, each with their records. A record without a valid label or finite outputs adds nothing.
+    #[must_use]
+    pub fn report(&self, shape: Shape, persons: impl IntoIterator<Item = Vec<Outcome>>) -> Vec<i64> {
+        let mut sum = GradientSum::new(shape);
+        for outcomes in persons {
+            let mut mean = Mean::default();
+            for outcome in &outcomes {
+                let mut vector = vec![0.0; shape.len()];
+                self.measure(outcome, &mut vector);
+                mean.add(&vector);
+            }
+            sum.add(&mean.finish(), 1.0);
+        }
+        sum.report()
+    }
+
+    /// What a headline score of 1 stands for, and a change of 1.
+    fn headline_units(&self, fraction: f64) -> [f64; 2] {
+        self.target_range
+            .map_or([1.0; 2], |(low, high)| [high - low, fraction * self.error_clip])
+    }
+
+    fn measure(&self, outcome: &Outcome, vector: &mut [f32]) -> Option<()> {
+        let parent = self.score(outcome, 0.0)?;
+        let (mut losses, mut headlines) = (Vec::new(), Vec::new());
+        for fraction in FRACTIONS {
+            let (candidate, [_, unit]) = (self.score(outcome, fraction)?, self.headline_units(fraction));
+            losses.push((candidate.loss - parent.loss) / (fraction * self.loss_clip));
+            headlines.push((candidate.headline - parent.headline) / unit);
+        }
+        let mut write = |block: usize, score: f64, changes: &[f64]| {
+            let [first, later] = weights(block, self.classes);
+            let changes = changes.iter().map(|change| change.clamp(-1.0, 1.0));
+            let pairs = changes.flat_map(|change| [later * change, later * (1.0 - change * change)]);
+            let values = [first * score, first * (1.0 - score)].into_iter().chain(pairs);
+            for (entry, value) in vector.iter_mut().skip(block * BLOCK).zip(values) {
+                *entry = narrow(value);
+            }
+        };
+        let [unit, _] = self.headline_units(1.0);
+        write(0, 1.0, &losses);
+        write(1, parent.headline / unit, &headlines);
+        if let Some(Label::Class(class)) = outcome.label {
+            write(2 + class, parent.headline, &headlines);
+        }
+        Some(())
+    }
+
+    fn score(&self, outcome: &Outcome, fraction: f64) -> Option<Scored> {
+        let mix = |(from, to): (&f32, &f32)| (1.0 - fraction) * f64::from(*from) + fraction * f64::from(*to);
+        let outputs = Vec::from_iter(outcome.parent.iter().zip(&outcome.corrected).map(mix));
+        if outputs.len() != self.classes.max(1) || !outputs.iter().all(|output| output.is_finite()) {
+            return None;
+        }
+        match (outcome.label?, self.target_range) {
+            (Label::Value(value), Some((low, high))) if !value.is_nan() => {
+                let error = outputs.first()?.max(low).min(high) - value.max(low).min(high);
+                Some(Scored {
+                    loss: error * error,
+                    headline: error.abs(),
+                })
+            }
+            (Label::Class(class), None) => {
+                let largest = outputs.iter().copied().fold(f64::MIN, f64::max);
+                // The floor avoids subnormal numbers, which are slow.
+                let odds = outputs
+                    .iter()
+                    .map(|output| libm::exp((output - largest).max(-80.0)));
+                let total: f64 = odds.clone().sum();
+                let probabilities = Vec::from_iter(odds.map(|odds| odds / total));
+                let loss = libm::log(total) + (largest - outputs.get(class)?);
+                Some(Scored {
+                    loss: loss * self.class_weights.get(class).unwrap_or(&1.0),
+                    headline: f64::from(predicted(&probabilities, self.threshold) == Some(class)),
+                })
+            }
+            _ => None,
+        }
+    }
+}

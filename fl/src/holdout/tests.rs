@@ -1,0 +1,104 @@
+//! The selection's false positive rate, its guards and the range of its intervals.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::gradient::{NORM_MAX, STEPS};
+use crate::interval::Micro;
+use crate::synthetic::Draws;
+
+const NOISE: f64 = 1.8;
+
+/// Persons of one class, with the log-odds of the parent and of the corrected model.
+fn persons(count: usize, class: usize, [parent, corrected]: [f32; 2]) -> Vec<Vec<Outcome>> {
+    let outcome = Outcome {
+        label: Some(Label::Class(class)),
+        parent: vec![0.0, parent],
+        corrected: vec![0.0, corrected],
+    };
+    vec![vec![outcome]; count]
+}
+
+fn select(groups: &[Vec<Vec<Outcome>>], mut normal: impl FnMut() -> f64) -> Selection {
+    let selector = Selector::new(2, None);
+    let report = selector.report(Shape::new(length(2), NORM_MAX, STEPS).unwrap(), groups.concat());
+    let noisy = |sum| i128::from(sum + Micro::from_f64(normal() * NOISE * f64::from(STEPS)).0 / Micro::ONE);
+    selector.read(&Vec::from_iter(report.into_iter().map(noisy)), STEPS, NOISE)
+}
+
+#[test]
+fn a_gain_is_kept_with_each_recall() {
+    let selection = select(
+        &[
+            persons(400, 0, [-2.0; 2]),
+            persons(50, 1, [1.0; 2]),
+            persons(150, 1, [-1.0, 1.0]),
+        ],
+        || 0.0,
+    );
+    assert_eq!(selection.kept(), Some(1.0));
+    let percent = |metric: Option<Compared>| {
+        metric.map(|own| [own.parent, own.corrected, own.change].map(|one| (100.0 * one.value).round()))
+    };
+    assert_eq!(percent(selection.headline), Some([75.0, 100.0, 25.0]));
+    assert_eq!(percent(selection.recalls[1]), Some([25.0, 100.0, 75.0]));
+    assert!((selection.loss_change.unwrap().value + 0.25).abs() < 1e-3);
+}
+
+#[test]
+fn without_a_gain_few_selections_keep_a_candidate() {
+    let mut draws = Draws::seeded(0);
+    let keeps = |_: &u32| {
+        // Far from the threshold the loss is linear, so no candidate gains or loses on average.
+        let better = (0..300).filter(|_| draws.uniform() < 0.5).count();
+        let groups = [
+            persons(better, 1, [-20.0, -19.0]),
+            persons(300 - better, 1, [-20.0, -21.0]),
+        ];
+        select(&groups, || draws.normal()).kept().is_some()
+    };
+    assert!((0..1_000).filter(keeps).count() <= 35);
+}
+
+#[test]
+fn a_lower_loss_is_not_enough() {
+    let decision = |groups: &[_]| select(groups, || 0.0).decision;
+    let unweighted = [
+        persons(400, 0, [-1.0, -4.0]),
+        persons(180, 0, [1.0, -2.0]),
+        persons(10, 1, [1.0, -2.0]),
+    ];
+    assert_eq!(decision(&unweighted), Decision::LowersRecall);
+    let flipped = [persons(300, 0, [-0.1, -4.0]), persons(300, 1, [0.01, -0.1])];
+    assert_eq!(decision(&flipped), Decision::LowersAccuracy);
+    assert_eq!(decision(&[persons(20, 1, [-3.0, 3.0])]), Decision::TooFewRecords);
+}
+
+proptest! {
+    #[test]
+    fn any_sum_gives_intervals_within_the_range(sum in prop::collection::vec(any::<i128>(), 0..30), bits in 0_u32..120) {
+        let sum = Vec::from_iter(sum.iter().map(|value| value >> bits));
+        let selection = Selector::new(2, None).read(&sum, STEPS, NOISE);
+        for metric in selection.recalls.iter().chain([&selection.headline]).flatten() {
+            for (min, Bounded { value, low, high }) in [(0.0, metric.parent), (0.0, metric.corrected), (-1.0, metric.change)] {
+                prop_assert!([min, low, value, high, 1.0].is_sorted());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_record_is_correct_by_the_threshold_of_its_model() {
+    let outcome = Outcome {
+        label: Some(Label::Class(1)),
+        parent: vec![0.0, -1.0],
+        corrected: vec![0.0, -3.0],
+    };
+    let mut selector = Selector::new(2, None);
+    for (threshold, expected) in [(None, [0.0, 0.0]), (Some((1, 0.1)), [1.0, 0.0])] {
+        selector.threshold = threshold;
+        let correct = [0.0, 1.0].map(|fraction| selector.score(&outcome, fraction).unwrap().headline);
+        assert_eq!(correct, expected);
+    }
+    assert_eq!(predicted(&[0.1, 0.6, 0.3], Some((1, 0.7))), Some(2));
+}

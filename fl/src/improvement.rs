@@ -1,0 +1,85 @@
+//! Campaigns that improve a published model: their defaults, their forecast and their verdict.
+
+use fieldmark_protocol::campaign::Campaign;
+use fieldmark_protocol::task::{ConditionFamily, Measure};
+
+use crate::findings::ConditionScore;
+use crate::holdout::{Selection, Selector};
+use crate::rehearsal::Noise;
+use crate::table::{Scenario, Setup, TableTraining};
+
+/// The default number of training rounds, which includes the histograms and not the selection.
+pub const ROUNDS: u32 = 15;
+/// The default ε of the training rounds, and of the selection.
+pub const EPSILON: f64 = 4.0;
+/// The default of [`Setup::learning_rate`].
+pub const LEARNING_RATE: f64 = 0.5;
+
+/// The verdict, from the sums of the training rounds and that of the selection. `None` for another kind of campaign, or if a
+/// table's training round is missing.
+#[must_use]
+pub fn selection(campaign: &Campaign, training: &[Vec<i128>], sum: &[i128]) -> Option<Selection> {
+    if !campaign.kind().is_table() {
+        return read(campaign, None, sum);
+    }
+    let selector = TableTraining::new(&Setup::of(campaign).ok()?, training).selector()?;
+    read(campaign, Some(selector), sum)
+}
+
+/// The [`Selection::kept`] of that verdict, which needs only the selection's sum.
+#[must_use]
+pub fn kept(campaign: &Campaign, sum: &[i128]) -> Option<f64> {
+    read(campaign, None, sum)?.kept()
+}
+
+fn read(campaign: &Campaign, selector: Option<Selector>, sum: &[i128]) -> Option<Selection> {
+    let (task, classes) = (&campaign.round, campaign.improvement.as_ref()?.classes.len());
+    let range = task.statistics.extra.target_range.map(|range| range.ends());
+    let variance = campaign.comparison.sigma_squared as f64 * task.committee.len() as f64;
+    let (selector, steps) = (
+        selector.unwrap_or_else(|| Selector::new(classes, range)),
+        task.round()?.steps,
+    );
+    Some(selector.read(sum, steps, variance.sqrt() / f64::from(steps)))
+}
+
+/// About the fall in log-loss that gets a version four times in five. For a regressor, twice that is the relative fall in the
+/// mean squared error. `None` if ε or δ is out of range.
+#[must_use]
+pub fn detectable_gain(scenario: &Scenario) -> Option<f64> {
+    const SENSITIVITY_SQUARED: u64 = 1 << 20;
+    let noise = Noise::calibrated(SENSITIVITY_SQUARED, scenario.epsilon, scenario.delta, 1).ok()?;
+    let variance = noise.sigma_squared as f64 * f64::from(scenario.aggregators) / SENSITIVITY_SQUARED as f64;
+    let held_out = (f64::from(scenario.companies) * f64::from(scenario.records) / 5.0).max(1.0);
+    // The variance of a record's change and the square of its clip both grow with the gain. The factors are from simulations.
+    Some((12.0 + 1_500.0 * variance / held_out) / held_out)
+}
+
+/// Whether a correction can help where a model fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// A column's level whose errors lean one way, or a class of a head.
+    Likely,
+    /// The finding does not show whether it can.
+    Possible,
+    /// The errors have no significant direction, so nothing suggests that a shift helps. None is measured beyond two classes.
+    Hard,
+    /// The correction has no parameter for it, as for a language that a frozen backbone does not know.
+    Unreachable,
+}
+
+/// What the correction of a table model, or else of a head, can do about a finding in this family.
+#[must_use]
+pub fn reach(finding: &ConditionScore, family: &ConditionFamily, is_table: bool) -> Reach {
+    match family {
+        ConditionFamily::Column(_) if is_table => finding.direction.map_or(Reach::Hard, |_| Reach::Likely),
+        ConditionFamily::Range {
+            measure: Measure::Column(_),
+            ..
+        } => Reach::Possible,
+        ConditionFamily::Language(_) | ConditionFamily::LanguageOrUnknown(_) => Reach::Unreachable,
+        _ if is_table && !family.is_class() => Reach::Unreachable,
+        _ if !is_table && family.is_class() => Reach::Likely,
+        _ => Reach::Possible,
+    }
+}

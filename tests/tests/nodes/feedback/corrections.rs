@@ -1,0 +1,311 @@
+//! How often an improvement campaign proposes a version, and how good it is. A node converts each model and signs its series; the
+//! campaigns are simulated with that task's levels, and the product's reports, noise and reader. Runs where the data lies beside
+//! the project (`../shared/data`).
+
+use anyhow::{Context as _, Result};
+use fieldmark_fl::gradient::{Shape, norm_max};
+use fieldmark_fl::head::Label;
+use fieldmark_fl::holdout::{self, Selection};
+use fieldmark_fl::improvement::{LEARNING_RATE, ROUNDS};
+use fieldmark_fl::rehearsal::{Noise, NoiseSampler};
+use fieldmark_fl::table::{Correction, Layout, RECORD_BOUND, Rows, Scenario, Setup, TableTraining};
+use fieldmark_protocol::task::{ConditionFamily, Task};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng as _, SeedableRng as _};
+use serde_json::Value;
+
+use super::power::{CASES, HELD_OUT, check_each};
+
+/// More kinds of model, each with the ε of its series. No constant was tuned on `contract` or on the heart table.
+const FURTHER: [(&str, u32); 4] = [
+    ("adult-weighted", 2),
+    ("contract", 2),
+    ("heart-pain", 2),
+    ("heart-rate", 2),
+];
+const RUNS: u32 = 200;
+const COMPANIES: u32 = 3;
+const COMPANY_ROWS: u32 = 1_000;
+const AGGREGATORS: u8 = 2;
+const DELTA: f64 = 1e-6;
+/// The most rows that score a version.
+const SCORED_ROWS_MAX: usize = 10_000;
+
+struct Row {
+    cells: Vec<u16>,
+    label: Label,
+    /// The parent's probabilities, or its value.
+    outputs: Vec<f32>,
+}
+
+impl Row {
+    fn read(row: &Value, layout: &Layout) -> Option<Self> {
+        let cells = layout.columns().iter().map(|column| {
+            Some(match row.get(&column.name)? {
+                Value::Number(number) => column.of_number(number.to_string().parse().ok()?),
+                other => column.of_category(other.as_str().unwrap_or_default().trim()),
+            })
+        });
+        Some(Self {
+            cells: cells.collect::<Option<_>>()?,
+            label: match row.get("label")? {
+                Value::String(name) => Label::Class(layout.classes().iter().position(|class| class == name)?),
+                value => Label::Value(value.as_f64()?),
+            },
+            outputs: serde_json::from_value(row.get("outputs")?.clone()).ok()?,
+        })
+    }
+}
+
+/// A model's scores. AUROC and recall are those of the second class.
+#[derive(Clone, Copy)]
+struct Scores {
+    /// Log-loss or RMSE.
+    loss: f64,
+    auroc: f64,
+    recall: f64,
+}
+
+impl Scores {
+    fn new(layout: &Layout, correction: &Correction, rows: &[Row], class_weights: &[f64]) -> Option<Self> {
+        let (mut loss, mut total, mut positives, mut negatives) = (0.0, 0.0, Vec::new(), Vec::new());
+        for row in rows.iter().take(SCORED_ROWS_MAX) {
+            let predicted = correction.predict(layout, &row.cells, &layout.offsets(&row.outputs));
+            match row.label {
+                Label::Value(value) => {
+                    loss += (f64::from(*predicted.first()?) - value).powi(2);
+                    total += 1.0;
+                }
+                Label::Class(class) => {
+                    let weight = class_weights.get(class).unwrap_or(&1.0);
+                    loss -= weight * f64::from(*predicted.get(class)?).ln();
+                    total += weight;
+                    let side = if class == 1 {
+                        &mut positives
+                    } else {
+                        &mut negatives
+                    };
+                    side.push(*predicted.get(1)?);
+                }
+            }
+        }
+        negatives.sort_by(f32::total_cmp);
+        let below = |own: &f32| {
+            negatives.partition_point(|other| other < own) + negatives.partition_point(|other| other <= own)
+        };
+        Some(Self {
+            loss: layout
+                .target_range()
+                .map_or(loss / total, |_| (loss / total).sqrt()),
+            auroc: positives.iter().map(below).sum::<usize>() as f64
+                / (2 * positives.len() * negatives.len()) as f64,
+            recall: positives.iter().filter(|own| **own > 0.5).count() as f64 / positives.len() as f64,
+        })
+    }
+}
+
+/// The shape and the noise of one kind of round.
+struct Round {
+    shape: Shape,
+    noise: NoiseSampler,
+}
+
+impl Round {
+    fn release(&self, reports: impl Iterator<Item = Vec<i64>>, random: &mut ChaCha8Rng) -> Vec<i128> {
+        let mut total = vec![0; self.shape.len()];
+        for report in reports {
+            total
+                .iter_mut()
+                .zip(report)
+                .for_each(|(total, value)| *total += i128::from(value));
+        }
+        self.noise.perturb(&total, random)
+    }
+}
+
+struct Simulation {
+    setup: Setup,
+    histograms: Round,
+    gradients: Round,
+    selection: Round,
+    /// The selection's noise, in clip norms.
+    noise: f64,
+}
+
+impl Simulation {
+    fn new(layout: &Layout, epsilon: f64) -> Result<Self> {
+        let scenario = Scenario {
+            companies: COMPANIES,
+            records: COMPANY_ROWS,
+            aggregators: AGGREGATORS.into(),
+            epsilon,
+            delta: DELTA,
+        };
+        let setup = Setup {
+            learning_rate: LEARNING_RATE,
+            ..scenario.setup(layout, ROUNDS)?
+        };
+        let (steps, [first, later]) = (setup.steps, setup.noise);
+        let shape = |length, bound| {
+            Shape::new(length, norm_max(bound, COMPANY_ROWS, steps), steps).context("no shape")
+        };
+        let round = |shape, noise: f64| -> Result<Round> {
+            let sigma_squared = fieldmark_fl::cast::to_u64((noise * f64::from(steps)).powi(2));
+            Ok(Round {
+                shape,
+                noise: Noise {
+                    sigma_squared,
+                    count: 1,
+                }
+                .sampler()?,
+            })
+        };
+        let last = shape(holdout::length(layout.classes().len()), 0.3)?;
+        let variance =
+            Noise::calibrated(last.l2_sensitivity_squared(), epsilon, DELTA, AGGREGATORS)?.variance();
+        let noise = (variance as f64).sqrt() / f64::from(steps);
+        Ok(Self {
+            histograms: round(shape(layout.length(ROUNDS)?, 1.0)?, first)?,
+            gradients: round(shape(layout.length(ROUNDS)?, RECORD_BOUND)?, later)?,
+            selection: round(last, noise)?,
+            noise,
+            setup,
+        })
+    }
+
+    fn campaign(&self, rows: &[&Row], random: &mut ChaCha8Rng) -> Option<(TableTraining, Selection)> {
+        let layout = &self.setup.layout;
+        let sites = Vec::from_iter(rows.chunks(COMPANY_ROWS as usize).map(|rows| {
+            let (mut trained, mut held_out) = (Rows::new(layout), Rows::new(layout));
+            for row in rows {
+                let side = if random.next_u32().is_multiple_of(5) {
+                    &mut held_out
+                } else {
+                    &mut trained
+                };
+                side.push(&row.cells, Some(row.label), false);
+                side.set_parent(layout, side.len() - 1, &row.outputs);
+            }
+            [trained, held_out]
+        }));
+        let mut training = TableTraining::new(&self.setup, &[]);
+        for number in 0..self.setup.rounds {
+            let round = if number == 0 {
+                &self.histograms
+            } else {
+                &self.gradients
+            };
+            let sum = round.release(
+                sites.iter().map(|[rows, _]| training.report(round.shape, rows)),
+                random,
+            );
+            training.step(&sum);
+        }
+        let reports = sites
+            .iter()
+            .map(|[_, rows]| training.selection_report(self.selection.shape, rows));
+        let sum = self.selection.release(reports, random);
+        let selection = training.selector()?.read(&sum, self.setup.steps, self.noise);
+        Some((training, selection))
+    }
+}
+
+/// The companies' rows, and others that score the result. A small table is a population that is sampled with replacement.
+fn draw<'a>(rows: &'a mut [Row], random: &mut ChaCha8Rng) -> (Vec<&'a Row>, &'a [Row]) {
+    let (count, all) = ((COMPANIES * COMPANY_ROWS) as usize, rows.len());
+    for at in 0..count.min(all) {
+        rows.swap(at, at + random.next_u32() as usize % (all - at));
+    }
+    let rows = &*rows;
+    match rows.split_at_checked(count) {
+        Some((own, others)) => (own.iter().collect(), others),
+        None => (
+            (0..count)
+                .filter_map(|_| rows.get(random.next_u32() as usize % all))
+                .collect(),
+            rows,
+        ),
+    }
+}
+
+/// Prints the figures of one case, and returns whether they meet the goals.
+#[allow(clippy::print_stderr, reason = "the docs quote these figures")]
+fn study(name: &str, layout: &Layout, rows: &mut [Row], epsilon: u32) -> Result<bool> {
+    let (simulation, mut random) = (
+        Simulation::new(layout, epsilon.into())?,
+        ChaCha8Rng::seed_from_u64(102),
+    );
+    // A model with balanced class weights is judged by the loss that it was trained on.
+    let is_balanced = name.ends_with("weighted");
+    let weight = |class| 1.0 / rows.iter().filter(|row| row.label == Label::Class(class)).count() as f64;
+    let weights = Vec::from_iter((0..2).filter(|_| is_balanced).map(weight));
+    let mut versions = Vec::new();
+    for _ in 0..RUNS {
+        let (own, others) = draw(rows, &mut random);
+        let (training, selection) = simulation.campaign(&own, &mut random).context("no selection")?;
+        let scores = |fraction| {
+            Scores::new(layout, &training.correction(fraction), others, &weights).context("no scores")
+        };
+        if let Some(fraction) = selection.kept() {
+            versions.push([scores(0.0)?, scores(fraction)?]);
+        }
+    }
+    let rate =
+        |test: fn(&&[Scores; 2]) -> bool| versions.iter().filter(test).count() as f64 / f64::from(RUNS);
+    let means = |score: fn(&Scores) -> f64| {
+        let add =
+            |[before, after]: [f64; 2], [old, new]: &[Scores; 2]| [before + score(old), after + score(new)];
+        versions
+            .iter()
+            .fold([0.0; 2], add)
+            .map(|sum| sum / versions.len() as f64)
+    };
+    let (proposed, worse) = (rate(|_| true), rate(|[old, new]| new.loss > old.loss));
+    let loses_recall = rate(|[old, new]| new.recall < old.recall - 0.05);
+    let (reached, goal) = match (name, epsilon) {
+        ("churn-no-fibre", 4) => (rate(|[_, new]| new.auroc >= 0.81), 0.9),
+        ("adult-under-30", 4) => (rate(|[_, new]| new.loss <= 0.345), 0.5),
+        _ => (proposed, 0.0),
+    };
+    eprintln!(
+        "{name}, ε = {epsilon}: proposed {proposed:.3}, at the goal {reached:.3}, worse {worse:.3}, with less recall {loses_recall:.3}; \
+         loss {:.3?}, AUROC {:.3?}, recall {:.3?}",
+        means(|scores| scores.loss),
+        means(|scores| scores.auroc),
+        means(|scores| scores.recall),
+    );
+    Ok(reached >= goal && worse <= 0.05 && (!is_balanced || loses_recall <= 0.05))
+}
+
+fn meets_goals(name: &str, task: &Task, rows: &[Value]) -> Result<bool> {
+    let extra = &task.statistics.extra;
+    let columns = Vec::from_iter(
+        extra
+            .conditions
+            .families
+            .iter()
+            .filter_map(|family| match family {
+                ConditionFamily::Column(levels) => Some(levels.clone()),
+                _ => None,
+            }),
+    );
+    // scikit-learn sorts its classes.
+    let mut classes = Vec::from_iter(
+        rows.iter()
+            .filter_map(|row| Some(row.get("label")?.as_str()?.to_owned())),
+    );
+    classes.sort();
+    classes.dedup();
+    let layout = Layout::of_levels(&columns, &classes, extra.target_range.map(|range| range.ends()))?;
+    let rows: Option<Vec<Row>> = rows.iter().map(|row| Row::read(row, &layout)).collect();
+    let mut rows = rows.context("a row lacks a column")?;
+    Ok(study(name, &layout, &mut rows, 2)? & study(name, &layout, &mut rows, 4)?)
+}
+
+#[test]
+#[ignore = "slow: trains 14 models, and simulates 5,600 campaigns of 3,000 records"]
+fn corrections_help_where_the_field_differs_and_do_no_harm() -> Result<()> {
+    check_each("six", &CASES, meets_goals)?;
+    check_each("held-out", &HELD_OUT, meets_goals)?;
+    check_each("further", &FURTHER, meets_goals)
+}
