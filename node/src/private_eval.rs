@@ -19,7 +19,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{Statistic, Statistics, Task};
 
-use crate::datasets::split::{is_held_out, never_trains};
+use crate::datasets::split::never_trains;
 use crate::datasets::{registered, without_sizes};
 use crate::home::now_ms;
 use crate::services::handle::NodeHandle;

@@ -9,7 +9,7 @@ use fieldmark_protocol::PersonId;
 /// One of so many records never trains.
 const PARTS: u64 = 5;
 /// What they are chosen by. It never changes, so that copies of a record and later campaigns agree.
-const CHOICE: &str = "fieldmark/v1/records that never train";
+pub(super) const CHOICE: &str = "fieldmark/v1/records that never train";
 /// The slice that a record is known by, where it has one: the others are made of it.
 pub(crate) const CLEAN: &str = "clean";
 
@@ -54,7 +54,7 @@ pub(crate) fn has_side(source: &Source) -> bool {
     source.person.is_some() || !matches!(known_by(source), Some(View::Picture(picture)) if picture.is_empty())
 }
 
-fn known_by(source: &Source) -> Option<&View> {
+pub(super) fn known_by(source: &Source) -> Option<&View> {
     source.views.get(CLEAN).or_else(|| source.views.values().next())
 }
 
@@ -105,7 +105,7 @@ pub(super) fn is_person_held_out(person: &PersonId) -> bool {
     is_chosen(blake3::Hasher::new_derive_key(CHOICE).update(person.as_bytes()))
 }
 
-fn is_chosen(hasher: &blake3::Hasher) -> bool {
+pub(super) fn is_chosen(hasher: &blake3::Hasher) -> bool {
     let mut first = [0; 8];
     hasher.finalize_xof().fill(&mut first);
     u64::from_le_bytes(first) % PARTS == 0

@@ -1,10 +1,13 @@
-//! The ports of a head campaign. Rounds and the comparison are computed from cached features, without model code.
+//! The ports of a head or improvement campaign. Its steps are computed from cached features, without model code.
 //!
 //! In isolated mode, the first step that finds no cache computes the features, after its charge and within its planned time. In
 //! trusted mode, `campaign join` has already filled the cache. The worst case depends only on public sizes and on whether the cache
 //! counts, which no record can influence.
 
 mod isolated;
+#[cfg(test)]
+mod offsets;
+mod reports;
 #[cfg(test)]
 pub(super) mod testing;
 #[cfg(test)]
@@ -13,11 +16,12 @@ mod tests;
 use std::sync::Arc;
 
 use fieldmark_api::challenges::{LocalCounts, Mode};
-use fieldmark_fl::head::{Example, Head};
+use fieldmark_fl::head::Head;
 use fieldmark_node_core::io::{CommandError, Dataset, WorkPlan, Workload};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_core::series::contributor::{self, Sample};
+use fieldmark_prediction::Decoder;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::manifest::HEAD_FILE;
@@ -26,7 +30,7 @@ use fieldmark_protocol::task::Task;
 use super::comparison::{self, Comparison};
 use super::declared::Declared;
 use super::plan::Prepared;
-use super::trial::{Tried, prepare_backbone};
+use super::trial::{Tried, prepare as prepare_model, prepare_backbone};
 use super::{blocking, campaign_of, invalid, joined, pace, storage, task_of};
 use crate::datasets::sample;
 use crate::services::handle::NodeHandle;
@@ -46,7 +50,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The step of a batch; `None` unless it belongs to a head campaign. Fails if the campaign does not match its base release.
+    /// The step of a batch; `None` unless it belongs to such a campaign. Fails if that does not match its base release.
     pub(super) async fn find(
         node: &NodeHandle,
         batch: BatchId,
@@ -56,22 +60,18 @@ impl Step {
         let Some(campaign) = campaign_of(node, &task)?.map(|view| view.campaign) else {
             return Ok(None);
         };
-        let length = campaign.round.round().map(|round| round.length);
-        let (Some(id), Some(length), true) = (campaign.base(), length, campaign.head.is_some()) else {
+        let Some(id) = campaign.base().filter(|_| campaign.head.is_some()) else {
             return Ok(None);
         };
-        let head = head_of(node, id).await?;
-        let base = Base::new(
-            &node.runners.release(id)?,
-            head,
-            &campaign.round.statistics,
-            length,
-        )?;
+        let name = campaign.name().to_owned();
+        let release = node.runners.release(id)?;
+        let path = node.runners.file_of(&release, HEAD_FILE);
+        let base = blocking(move || Base::of(&campaign, &release, path)).await?;
         let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
         Ok(Some(Self {
             batch,
             task,
-            name: campaign.name().to_owned(),
+            name,
             data: joined(node, dataset)?,
             mode: contribution.map_or(Mode::Isolated, |contribution| contribution.mode),
             base: Arc::new(base),
@@ -82,6 +82,9 @@ impl Step {
     pub(super) async fn trial(&self, node: &NodeHandle) -> Result<WorkPlan, CommandError> {
         let each = u64::from(self.base.records_each(&self.data));
         let from_cache = match self.task.round() {
+            Some(round) if round.is_selection => {
+                pace::selection(&self.base, round.number).saturating_mul(each)
+            }
             Some(round) => pace::head_round(&self.base, round.number).saturating_mul(each),
             None => {
                 comparison::check_result(node, &self.task).await?;
@@ -94,6 +97,7 @@ impl Step {
         let mut prepared = self.prepare(node).await?;
         prepared.plan.unit_ms = prepared.plan.unit_ms.saturating_mul(each);
         prepared.add_fixed(pace::features(&self.base).saturating_mul(each));
+        prepared.add_fixed(pace::levels(&self.base, &prepared).saturating_mul(each));
         prepared.add_fixed(pace::drawing(&self.data, self.base.statistics.records_max));
         prepared.add_fixed(from_cache);
         let plan = prepared.plan;
@@ -101,7 +105,7 @@ impl Step {
         Ok(plan)
     }
 
-    /// The `Learn` port: the class sums or the clipped gradients of all records that train.
+    /// The `Learn` port: the sums or clipped gradients of all records that train, or the selection on the others.
     ///
     /// # Errors
     /// What no record can cause: the dataset's file has changed, or a process does not start.
@@ -110,28 +114,31 @@ impl Step {
         node: &NodeHandle,
         lesson: &Lesson,
     ) -> Result<(Vec<u64>, Option<Workload>), CommandError> {
-        let (Some(start), Some(shape)) = (lesson.head, lesson.shape()) else {
-            return Err(invalid(
-                "the round's length or bound is outside the range that a report supports",
-            ));
+        let unsupported =
+            || invalid("the round's length or bound is outside the range that a report supports");
+        let shape = lesson.shape().ok_or_else(unsupported)?;
+        let threshold = match Decoder::of(&*node.runners.signature(lesson.base)?) {
+            Decoder::Class(classifier) => classifier.threshold,
+            _ => None,
         };
         let (records, workload) = self.records(node).await?;
         let (base, lesson) = (Arc::clone(&self.base), lesson.clone());
+        let cache = self.cache(node)?;
+        let dataset = self.data.name.clone();
         blocking(move || {
-            let mut training = Vec::from_iter(records.into_iter().filter(|record| !record.held_out));
-            training.sort_by_key(|record| record.person);
-            let persons = training.chunk_by(|one, other| one.person.is_some() && one.person == other.person);
-            let sizes = Vec::from_iter(persons.map(<[_]>::len));
-            let examples: Vec<Example> = training.into_iter().map(Record::into_example).collect();
-            let mut rest = examples.as_slice();
-            // More than the campaign counts were not declared.
-            let most = usize::try_from(base.statistics.records_max).unwrap_or(usize::MAX);
-            let persons = sizes
-                .into_iter()
-                .filter_map(|size| rest.split_off(..size))
-                .take(most);
-            let report =
-                features::replay(&lesson, start, &base.head.linear).report_of_persons(shape, persons);
+            let round = reports::Round {
+                base: &base,
+                lesson: &lesson,
+                shape,
+                dataset: &dataset,
+                threshold: threshold.map(|(class, threshold)| (class.into(), threshold.cutoff())),
+            };
+            let (report, gains) = round.report(records).ok_or_else(unsupported)?;
+            if lesson.is_selection
+                && let Err(error) = cache.write_gains(lesson.campaign, &gains)
+            {
+                tracing::warn!(%error, "cannot store the gain on this node's held-out records");
+            }
             Ok((report.into_iter().map(i64::cast_unsigned).collect(), workload))
         })
         .await
@@ -200,7 +207,7 @@ impl Step {
         .await
     }
 
-    /// Loads and times the backbone, for all records that a company may have.
+    /// Loads and times the backbone or the table model, for all records that a company may have.
     async fn prepare(&self, node: &NodeHandle) -> Result<Prepared, CommandError> {
         if self.mode == Mode::Trusted {
             let contribution = contributor::kept(&node.store, self.batch).map_err(storage)?;
@@ -220,7 +227,13 @@ impl Step {
         // The window's time is divided among all records of all persons.
         let most = &mut task.statistics.records_max;
         *most = most.saturating_mul(self.base.records_each(&self.data));
-        Box::pin(prepare_backbone(node, &task, &Declared::of(&self.data))).await
+        let declared = Declared::of(&self.data);
+        // Without its type erased, the future nests deeper than the compiler's recursion limit.
+        let prepared: futures::future::BoxFuture<'_, _> = match self.base.head() {
+            Some(_) => Box::pin(prepare_backbone(node, &task, &declared)),
+            None => Box::pin(prepare_model(node, &task, Some(&declared))),
+        };
+        prepared.await
     }
 
     /// All records of the dataset, from the cache or else computed into it.

@@ -157,6 +157,7 @@ impl Lone {
                 let titles: Vec<String> = entrants.iter().map(|one| one.signature.title.clone()).collect();
                 let (id, request) = (RecordId::new([0; 32]), Request::default());
                 let job = Trusted {
+                    splits: &[],
                     only: only.as_ref(),
                     id,
                     task,

@@ -3,15 +3,19 @@
 
 use std::time::Duration;
 
+use fieldmark_fl::holdout::FRACTIONS;
 use fieldmark_fl::registry::STRUCTURED;
+use fieldmark_fl::schema::{ENTRIES_MAX, Schema};
 use fieldmark_fl::table::Setup;
+use fieldmark_node_core::aggregation::params::schema_params;
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_core::series::feedback;
 use fieldmark_node_data::{Corpus, DataKind, PERSON_RECORDS_MAX, thread_time};
 use fieldmark_protocol::task::{Statistics, Task};
 
-use crate::datasets::{sample, timing};
-use crate::training::features::Base;
+use super::plan::{Prepared, input_numbers};
+use crate::datasets::{held_out, sample, timing};
+use crate::training::features::{Base, Trainable};
 
 /// Reading and preprocessing one view of an array of images, which all have the size in its header.
 pub(super) const ARRAY_IMAGE: Duration = Duration::from_millis(30);
@@ -56,6 +60,8 @@ mod nanos {
     pub(super) const TABLE_CELL: u64 = 150;
     /// For each value of a table: parsing it, and finding its category.
     pub(super) const TABLE_VALUE: u64 = 10_000;
+    /// For each column of a correction: matching its value with the levels.
+    pub(super) const LEVEL: u64 = 20_000;
 }
 
 /// The time limit that even the fastest model should have for a record. The kernel charges a process for interrupts and for a
@@ -195,8 +201,12 @@ pub(super) fn matching(data: &Dataset, statistics: &Statistics) -> u64 {
     (classes * nanos::CLASS).saturating_mul(data.rows_max()) / 1_000_000
 }
 
-/// Milliseconds that a round of a head campaign takes at most from cached features, after so many `released` rounds.
+/// Milliseconds that a round takes at most from cached features, after so many `released` rounds.
 pub(super) fn head_round(base: &Base, released: u32) -> u64 {
+    if let Trainable::Correction(setup) = &base.trainable {
+        let rows = u64::from(setup.records_max).saturating_mul(table_row(setup));
+        return from_cache(base, rows.saturating_add(table_start(setup)));
+    }
     let length = base.length() as u64;
     let gradients = all_views(base, base.statistics.records_max) + u64::from(released);
     from_cache(
@@ -205,7 +215,53 @@ pub(super) fn head_round(base: &Base, released: u32) -> u64 {
     )
 }
 
-/// The same for its comparison of two heads, which counts at most `held_out` records.
+/// The same for a selection, which scores the parent and every candidate for the report, and again for the owner.
+pub(super) fn selection(base: &Base, released: u32) -> u64 {
+    let row = match &base.trainable {
+        Trainable::Head(_) => nanos::TABLE_ROW,
+        Trainable::Correction(setup) => table_row(setup),
+    };
+    let record = 2 * (FRACTIONS.len() as u64 + 1) * (row + base.labels.len() as u64 * nanos::NUMBER);
+    head_round(base, released).saturating_add(planned_ms(
+        record.saturating_mul(base.statistics.records_max.into()),
+    ))
+}
+
+/// Milliseconds for the sides and cells of a correction's rows, whose inputs are prepared a second time; 0 for a head.
+pub(super) fn levels(base: &Base, prepared: &Prepared) -> u64 {
+    let (None, Some(timed)) = (base.head(), prepared.models.first()) else {
+        return 0;
+    };
+    let inputs = input_numbers(&timed.signature).saturating_mul(2 * nanos::TABLE_VALUE);
+    // The code of a category is found by comparing it with each one in the manifest.
+    let lists = timed
+        .signature
+        .inputs
+        .iter()
+        .flat_map(|input| input.categories.values());
+    let search = lists.flatten().count() as u64 * nanos::TABLE_CELL;
+    let row = inputs.saturating_add(search + base.dimension() as u64 * nanos::LEVEL);
+    row.saturating_mul(base.statistics.records_max.into()) / 1_000_000
+}
+
+/// Milliseconds for the shares of a report with many classes. Those of a smaller one fit the time that every report gets.
+pub(super) fn shares(task: &Task) -> u64 {
+    let entries = Schema::new(&schema_params(task)).map_or(0, |schema| schema.len());
+    if entries > ENTRIES_MAX {
+        planned_ms(entries as u64 * nanos::SHARE)
+    } else {
+        0
+    }
+}
+
+/// Milliseconds for finding the held-out records of a task that measures a trained release.
+pub(super) fn held_out(data: &Dataset, statistics: &Statistics) -> u64 {
+    let columns = data.features + data.attributes.as_ref().map_or(0, Vec::len) as u64;
+    let record = nanos::VIEW + columns.min(held_out::COLUMNS_MAX as u64) * nanos::TABLE_VALUE;
+    record * u64::from(statistics.scored_max()) / 1_000_000
+}
+
+/// As [`head_round`] for the comparison of two heads, which counts at most `held_out` records.
 pub(super) fn head_comparison(base: &Base, held_out: u32) -> u64 {
     let (length, classes) = (base.length() as u64, base.labels.len() as u64);
     let prediction = nanos::VIEW + length * nanos::PRODUCT + classes * nanos::CLASS;
@@ -214,8 +270,8 @@ pub(super) fn head_comparison(base: &Base, held_out: u32) -> u64 {
 
 /// Milliseconds for matching labels, projecting the backbone's vectors and writing the cache. They add to the backbone's time.
 pub(super) fn features(base: &Base) -> u64 {
-    let projection = &base.head.projection;
-    let (inputs, dimension) = (projection.inputs() as u64, projection.dimension() as u64);
+    let inputs = base.head().map_or(0, |head| head.projection.inputs()) as u64;
+    let dimension = base.dimension() as u64;
     let view = nanos::VIEW + (inputs + dimension) * nanos::NUMBER + inputs * dimension * nanos::PRODUCT;
     let records = base.statistics.records_max;
     let labels = u64::from(records) * base.labels.len() as u64 * nanos::CLASS;
@@ -283,9 +339,8 @@ fn table_start(setup: &Setup) -> u64 {
 
 /// Milliseconds for reading the head and the cache, and for so many nanoseconds of `work`.
 fn from_cache(base: &Base, work: u64) -> u64 {
-    let projection = &base.head.projection;
-    let head = projection.matrix().len() as u64 * nanos::NUMBER;
-    let view = nanos::VIEW + projection.dimension() as u64 * nanos::NUMBER;
+    let head = base.head().map_or(0, |head| head.projection.matrix().len()) as u64 * nanos::NUMBER;
+    let view = nanos::VIEW + base.dimension() as u64 * nanos::NUMBER;
     let cache = all_views(base, base.statistics.records_max).saturating_mul(view);
     planned_ms(work.saturating_add(head).saturating_add(cache))
 }

@@ -15,6 +15,7 @@ use super::media::Images;
 use super::pace::millis;
 use super::structured::Limits;
 use super::sums::Sums;
+use crate::datasets::held_out::Split;
 use crate::support::lock;
 
 /// Most records that go to a stateless graph together, most numbers in their inputs, and most decoded images among them.
@@ -77,6 +78,8 @@ pub(super) struct Prepared {
     pub(super) images: Option<Box<Images>>,
     /// The sums of a feedback window in trusted mode, which is scored before it is charged.
     pub(super) scored: Option<Box<Sums>>,
+    /// Only records that all of these hold out are scored.
+    pub(super) splits: Vec<Split>,
     pub(super) plan: WorkPlan,
     /// How many records go to the models together.
     pub(super) chunk: usize,

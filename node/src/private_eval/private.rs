@@ -34,6 +34,7 @@ use super::structured::Limits;
 use super::sums::Sums;
 use super::trial::{Tried, prepare_batch};
 use super::{file_within, fit, joined, never_trains, served, task_of};
+use crate::datasets::held_out;
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
 
@@ -323,14 +324,16 @@ pub(super) async fn add_dataset(
         first.map(|timed| &*timed.signature),
         first.map(|timed| timed.pixels_max),
     );
+    let fits = || models.iter().map(|model| &model.fit);
+    let releases = statistics.releases.iter().zip(fits());
+    let rules = held_out::rules(&prepared.splits, &node.home.dataset_secret, &given, releases);
     let mut chunks = Chunks::new(node, file, prepared);
-    chunks
-        .reading
-        .keep_spellings(models.iter().map(|model| &model.fit));
+    chunks.reading.keep_spellings(fits());
     while let Some(chunk) = chunks.next().await {
         let (mut sources, mut described) = (Vec::with_capacity(chunk.len()), Vec::new());
         for mut source in chunk {
-            if task.training.is_some() && !never_trains(&source) {
+            let has_trained = rules.iter().any(|rule| !rule.holds_out(&source));
+            if has_trained || task.training.is_some() && !never_trains(&source) {
                 advance();
                 continue;
             }
@@ -361,16 +364,20 @@ pub(super) async fn add_dataset(
         }
     }
     node.evaluations
-        .keep_warnings((task, data), input_warnings(&models));
+        .keep_warnings((task, data), input_warnings(&models, prepared));
     chunks.reading.finish().await
 }
 
-/// What did not fit the models, once they have seen all records.
-fn input_warnings(models: &[Alone]) -> Vec<String> {
+/// What did not fit the models, once they have seen all records, and whether records were left out.
+fn input_warnings(models: &[Alone], prepared: &Prepared) -> Vec<String> {
     let unknown = models
         .iter()
         .flat_map(|model| model.fit.finish().unwrap_or_else(|error| vec![error.message]));
-    unknown.map(|text| format!("warning: {text}")).collect()
+    let note = prepared.splits.first().map(|_| held_out::NOTE.to_owned());
+    unknown
+        .map(|text| format!("warning: {text}"))
+        .chain(note)
+        .collect()
 }
 
 /// The task's releases, checked against a dataset.

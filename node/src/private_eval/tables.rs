@@ -92,6 +92,9 @@ pub(crate) async fn prepare(
     dataset: &str,
     is_dry_run: bool,
 ) -> Result<(), CommandError> {
+    if view.campaign.runs_model() {
+        return Ok(());
+    }
     let (setup, data) = (Setup::of(&view.campaign).map_err(invalid)?, find(node, dataset)?);
     check(&setup, &data)?;
     if is_dry_run || data.persons.is_some() {
@@ -142,14 +145,14 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The step of a batch; `None` unless it belongs to a table campaign.
+    /// The step of a batch; `None` unless it belongs to a campaign that runs no model.
     pub(super) fn find(
         node: &NodeHandle,
         batch: BatchId,
         dataset: &Pinned,
     ) -> Result<Option<Self>, CommandError> {
         let task = task_of(node, batch)?;
-        let Some(view) = campaign_of(node, &task)?.filter(|view| view.campaign.kind().is_table()) else {
+        let Some(view) = campaign_of(node, &task)?.filter(|view| !view.campaign.runs_model()) else {
             return Ok(None);
         };
         Ok(Some(Self {

@@ -25,6 +25,7 @@ use super::plan::{Isolation, Prepared, Timed, view_count};
 use super::private::stateless;
 use super::structured::Trial;
 use super::{conditions, fit, invalid, joined, served, storage, task_of};
+use crate::datasets::held_out::Split;
 use crate::home::now_ms;
 use crate::inference::largest::Largest;
 use crate::services::handle::NodeHandle;
@@ -109,8 +110,12 @@ async fn prepare_report(
     // Without its type erased, the future nests deeper than the compiler's recursion limit.
     let prepared: futures::future::BoxFuture<'_, _> = Box::pin(prepare(node, &scored, declared.as_ref()));
     let mut prepared = prepared.await?;
-    prepared.add_fixed(pace::members(&scored));
+    prepared.add_fixed(pace::members(&scored) + pace::shares(task));
     prepared.add_fixed(data.map_or(0, |data| drawing_ms(task, data, size)));
+    if let Some(data) = data.filter(|_| scored.recurrence.is_none()) {
+        prepared.splits = Split::of_task(&node.store, task)?;
+        prepared.add_fixed(pace::held_out(data, &task.statistics) * prepared.splits.len() as u64);
+    }
     Ok(prepared)
 }
 

@@ -23,6 +23,7 @@ use super::judge::Question;
 use super::structured::{self, Bounds};
 use super::sums::Sums;
 use super::{answers, declared, invalid, supplied};
+use crate::datasets::held_out::{self, Split};
 use crate::datasets::sample::Drawn;
 
 /// A task that is scored in trusted mode.
@@ -42,6 +43,8 @@ pub struct Trusted<'a> {
     pub request: &'a Request,
     /// The records that were drawn, if not all are scored.
     pub only: Option<&'a RecordSet>,
+    /// The task's splits. Only records that all of them hold out are counted.
+    pub splits: &'a [Split],
 }
 
 /// The grades of the prompted models, and which columns they belong to.
@@ -262,12 +265,17 @@ impl Trusted<'_> {
             .and_then(|first| Bounds::of(question.extra, &first.fit.decoder));
         let first = entrants.first().map(|entrant| &*entrant.signature);
         let conditions = SourceConditions::new(&question, (&given, file.reading()), first, None);
+        let fits = entrants.iter().zip(&candidates);
+        let fits = fits.filter_map(|(entrant, candidate)| Some((entrant.release.as_ref()?, &candidate.fit)));
+        let rules = held_out::rules(self.splits, secret, &given, fits);
         let sums = loop {
             let (mut sums, mut at) = (Sums::new(&self.task.statistics, self.titles)?, 0);
             sums.drawn = self.only.cloned();
             let take = |predicted: &Predicted| {
                 for (source, outputs) in predicted.records() {
-                    if bounds.is_some_and(|bounds| !bounds.admits(source)) {
+                    if rules.iter().any(|rule| !rule.holds_out(source)) {
+                        // It may have trained a model.
+                    } else if bounds.is_some_and(|bounds| !bounds.admits(source)) {
                         sums.add_oversized(&question);
                     } else if let Some(views) = prompted.views(at, &question, &candidates, (source, outputs))
                     {
@@ -287,11 +295,8 @@ impl Trusted<'_> {
                 result => break result.map(|()| sums)?,
             }
         };
-        let mut notes: Vec<String> = prompted
-            .graded
-            .iter()
-            .flat_map(|graded| graded.notes.clone())
-            .collect();
+        let mut notes = Vec::from_iter(prompted.graded.iter().flat_map(|graded| graded.notes.clone()));
+        notes.extend(rules.first().map(|_| held_out::NOTE.to_owned()));
         for candidate in &candidates {
             notes.extend(candidate.complete()?);
         }

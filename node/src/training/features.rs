@@ -1,5 +1,5 @@
-//! Features of records: a backbone's vectors, projected by the head of a campaign's base release. They are computed once for each
-//! record and cached as private data.
+//! Features of records: a backbone's vectors, projected by the head of a campaign's base release. For the correction of a table
+//! model they are a row's cells and that model's prediction. They are computed once for each record and cached as private data.
 //!
 //! The functions here are for commands, and run the backbone in trusted mode. In isolated mode, the node computes the features itself
 //! (`private_eval/heads.rs`).
@@ -7,6 +7,8 @@
 mod base;
 mod batched;
 mod cache;
+mod extractor;
+mod gain;
 mod record;
 
 use std::collections::BTreeMap;
@@ -26,9 +28,12 @@ use fieldmark_protocol::manifest::HEAD_FILE;
 
 use crate::datasets::sample::Drawn;
 
-pub(crate) use base::{Base, read_head, replay};
+pub(crate) use base::{Base, Trainable, read_head, replay};
 pub(crate) use batched::Batched;
 pub(crate) use cache::{Cache, Stamp, keep_only};
+pub(crate) use extractor::{Extractor, rows, softmax};
+pub(crate) use gain::Scores;
+pub use gain::{OwnGain, OwnMetric, own_gain};
 pub(crate) use record::{Record, Vectors, fit};
 
 /// The slice of texts that are not part of a dataset.
@@ -98,7 +103,8 @@ pub fn vectors(
         file,
         schema: DatasetSchema::of(file),
         extra: &fieldmark_protocol::task::Extra::default(),
-        slices,
+        slices: slices.to_vec(),
+        base: None,
         selection: Selection::limited(limit, usize::try_from(file.summary().records)?),
         secret: host.secret(),
     };
@@ -195,7 +201,7 @@ fn cached_or_computed(
     (dataset, drawn): (&Dataset, Option<Drawn<'_>>),
     modes: &[Mode],
 ) -> anyhow::Result<(Vec<Record>, Vec<String>)> {
-    let (Some(id), Some(round), Some(_)) = (campaign.base(), campaign.round.round(), &campaign.head) else {
+    let (Some(id), Some(_)) = (campaign.base(), &campaign.head) else {
         let message = format!(
             "campaign '{}' trains parameters inside a TorchScript model, not a head, so it has no features",
             campaign.name()
@@ -203,11 +209,17 @@ fn cached_or_computed(
         return Err(CommandError::new("invalid", message).into());
     };
     let statistics = &campaign.round.statistics;
-    contributor::measurable((&statistics.slices, &statistics.extra), dataset)?;
-    let models = backbone(host, &id.to_string())?;
+    let required = campaign
+        .improvement
+        .as_ref()
+        .map_or(statistics.slices.as_slice(), |_| &[]);
+    contributor::measurable((required, &statistics.extra), dataset)?;
+    let models = match campaign.kind().is_table() {
+        true => whole(host, &id.to_string())?,
+        false => backbone(host, &id.to_string())?,
+    };
     let (_, folder, release) = models.first().context("the base release was not found")?;
-    let head = read_head(release, Some(folder.join(HEAD_FILE)))?;
-    let base = Base::new(release, head, statistics, round.length)?;
+    let base = Base::of(campaign, release, Some(folder.join(HEAD_FILE)))?;
 
     let spinner = host.spinner(&format!("reading {}", dataset.name));
     let stamp = Stamp::new(dataset, None);
@@ -235,7 +247,7 @@ fn cached_or_computed(
         )?;
         file = file.restricted_to(records);
     }
-    let batched = Batched::registered(dataset, &file, statistics, host.secret());
+    let batched = Batched::registered(dataset, &file, &base, host.secret());
     let checkpoints = cache(Mode::Trusted).checkpoints();
     let (records, notes) = batched.with_progress(host, &models, Some(&checkpoints), |source, vectors| {
         base.record(source, &vectors, LabelRules::of(file.reading()))
@@ -244,10 +256,15 @@ fn cached_or_computed(
     Ok((records, notes))
 }
 
-/// A model that outputs its backbone's vector, on a GPU or on all cores.
+/// A model that outputs its backbone's vector.
 fn backbone(host: &Context, model: &str) -> anyhow::Result<Models> {
+    Ok(whole(host, model)?.with_vector_outputs())
+}
+
+/// A model on a GPU or on all cores.
+fn whole(host: &Context, model: &str) -> anyhow::Result<Models> {
     let spinner = host.spinner("loading the model");
     let models = Models::find(host, &[model.to_owned()], &spinner);
     spinner.finish_and_clear();
-    Ok(models?.on_gpus().on_all_cores().with_vector_outputs())
+    Ok(models?.on_gpus().on_all_cores())
 }

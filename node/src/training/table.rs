@@ -174,7 +174,7 @@ pub fn read(file: DatasetFile, layout: &Layout, secret: &[u8; 32]) -> Result<Tab
 
 /// Finds each column of the layout in a dataset.
 pub(crate) fn readers(layout: &Layout, schema: &DatasetSchema) -> Result<Vec<ColumnReader>, CommandError> {
-    let reader = |Column { name, cells }: &Column| {
+    let reader = |Column { name, cells, .. }: &Column| {
         let categories = match cells {
             Cells::Edges(_) => &[],
             Cells::Categories(categories) => categories.as_slice(),

@@ -9,7 +9,9 @@ use fieldmark_api::challenges::{
 };
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::series::JoinKind;
+use fieldmark_node::datasets::held_out::Split;
 use fieldmark_node::datasets::sample::is_needed;
+use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::Trusted;
 use fieldmark_node::private_eval::conformance::{Findings, large_images};
 use fieldmark_pipeline::{Prompting, Request};
@@ -405,7 +407,9 @@ impl<'a> Joining<'a> {
         let titles: Vec<String> = entries
             .map(|entry| entry.name.clone().unwrap_or_else(|| entry.release.short()))
             .collect();
+        let splits = Split::of_task(&*Home::open(self.client.home())?.snapshot()?, &self.task)?;
         let trusted = Trusted {
+            splits: &splits,
             id: self.challenge.row.task,
             task: &self.task,
             titles: &titles,

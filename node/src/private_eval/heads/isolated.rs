@@ -6,11 +6,12 @@ use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::DatasetFile;
 use fieldmark_prediction::{DatasetSchema, LabelRules};
 
+use crate::private_eval::contained::contained;
 use crate::private_eval::plan::Prepared;
 use crate::private_eval::private::{Alone, Chunks, truncate};
-use crate::private_eval::{invalid, is_held_out, without_sizes};
+use crate::private_eval::{invalid, without_sizes};
 use crate::services::handle::NodeHandle;
-use crate::training::features::{self, Base, Record, Vectors};
+use crate::training::features::{Base, Extractor, Record, Vectors};
 
 /// Computes the features of every record. Whatever a record does to its fork gives zeros for that record alone.
 ///
@@ -28,23 +29,27 @@ pub(super) async fn records(
         without_sizes(DatasetSchema::of(&file), data),
         file.reading().clone(),
     );
+    let signature = timed.signature.under(&base.statistics.extra);
+    let secret = &node.home.dataset_secret;
+    let (fit, extractor) = Extractor::new(Some(base), secret, &signature, (&data.name, &schema))?;
     let backbone = Alone {
-        fit: features::fit(
-            &timed.signature.under(&base.statistics.extra),
-            (&data.name, &schema),
-        )?,
+        fit,
         model: timed.model.clone(),
         limits: None,
         pixels_max: timed.pixels_max,
     };
     let (columns, statistics) = (backbone.fit.inputs.preparation.columns(), &base.statistics);
     let mut chunks = Chunks::new(node, file, prepared);
+    if base.improvement.is_some() {
+        chunks.reading.keep_spellings([&backbone.fit].into_iter());
+    }
     let mut records = Vec::new();
     while let Some(chunk) = chunks.next().await {
         let (mut sources, mut described) = (Vec::new(), Vec::new());
         for mut source in chunk {
             // The split must not depend on the campaign's limit on texts.
-            let held_out = is_held_out(&source, &columns);
+            let held_out = extractor.rule.holds_out(&source);
+            extractor.keep_view(&mut source, &statistics.slices, &options);
             described.push((
                 held_out,
                 truncate(&mut source, &columns, statistics.extra.text_bytes_max),
@@ -55,7 +60,11 @@ pub(super) async fn records(
         let outputs = backbone.predict_all(timed, &sources, &statistics.slices).await?;
         for ((source, outputs), (held_out, truncated)) in sources.iter().zip(outputs).zip(described) {
             let predictions = outputs.iter().map(|(prediction, _)| prediction.as_ref());
-            let vectors = Vectors::new(source, &statistics.slices, predictions, held_out);
+            let vectors = contained(&source.target, || {
+                extractor.vectors(source, &statistics.slices, predictions, held_out)
+            });
+            let vectors = vectors
+                .unwrap_or_else(|| Vectors::new(source, &statistics.slices, std::iter::empty(), held_out));
             records.push(Record {
                 truncated,
                 ..base.record(source, &vectors, LabelRules::of(&options))

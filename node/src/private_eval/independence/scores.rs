@@ -50,6 +50,7 @@ impl Fixture {
 
     fn report(&self, path: &Path, metric: Option<&str>) -> anyhow::Result<Vec<u64>> {
         let job = Trusted {
+            splits: &[],
             only: None,
             id: RecordId::new([0; 32]),
             task: &self.task,

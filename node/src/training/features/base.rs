@@ -1,13 +1,15 @@
-//! The base release of a head campaign: its head and classes, checked against the campaign, turn a record's vectors into features.
+//! The base release of a head or improvement campaign, checked against the campaign. It turns a record's vectors into features.
 
 use std::path::PathBuf;
 
 use fieldmark_fl::head::{self, Head, HeadTraining, Label, Linear, Start};
+use fieldmark_fl::table::Setup;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_data::PERSON_RECORDS_MAX;
 use fieldmark_node_data::{Source, Target};
-use fieldmark_prediction::LabelRules;
+use fieldmark_prediction::{LabelRules, binary_names};
+use fieldmark_protocol::campaign::{Campaign, Improvement};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Statistics;
 
@@ -40,10 +42,19 @@ pub(crate) fn replay(lesson: &Lesson, start: Start, base: &Linear) -> HeadTraini
     training
 }
 
+/// What a campaign trains on the outputs of its base release.
+#[derive(Debug, Clone)]
+pub(crate) enum Trainable {
+    Head(Head),
+    /// An additive correction of a table model.
+    Correction(Setup),
+}
+
 /// The public inputs of a campaign's features.
 #[derive(Debug)]
 pub(crate) struct Base {
-    pub(crate) head: Head,
+    pub(crate) trainable: Trainable,
+    pub(crate) improvement: Option<Improvement>,
     /// The classes, in the order of the head's outputs; empty for regression.
     pub(crate) labels: Vec<String>,
     /// Those of the campaign's rounds, whose only release is the base.
@@ -51,6 +62,38 @@ pub(crate) struct Base {
 }
 
 impl Base {
+    /// The base of a campaign. It blocks to read the release's head from `head_path`, if that is trained.
+    pub(crate) fn of(
+        campaign: &Campaign,
+        release: &Release,
+        head_path: Option<PathBuf>,
+    ) -> Result<Self, CommandError> {
+        let statistics = &campaign.round.statistics;
+        let mut base = if campaign.kind().is_table() {
+            let setup = Setup::of(campaign).map_err(invalid)?;
+            let base = Self {
+                labels: setup.layout.classes().to_vec(),
+                trainable: Trainable::Correction(setup),
+                improvement: None,
+                statistics: statistics.clone(),
+            };
+            base.within_limit(release)?
+        } else {
+            let length = campaign.round.round().map_or(0, |round| round.length);
+            Self::new(release, read_head(release, head_path)?, statistics, length)?
+        };
+        base.improvement.clone_from(&campaign.improvement);
+        // As in its series, an improvement may have names for a model's classes 0 and 1.
+        let extra = &statistics.extra;
+        if base.improvement.is_some()
+            && let Some(positive) = extra.positive.and_then(|at| extra.classes.get(usize::from(at)))
+            && let Some(names) = binary_names(&base.labels, &extra.classes, positive)
+        {
+            base.labels = names;
+        }
+        Ok(base)
+    }
+
     /// Checks a release's head against a campaign whose reports have `length` entries.
     pub(crate) fn new(
         release: &Release,
@@ -61,8 +104,6 @@ impl Base {
         let (outputs, dimension) = (head.linear.outputs(), head.linear.dimension());
         let (classes, parameters) = (release.labels.len(), head::length(dimension, outputs));
         let is_regression = statistics.extra.target_range.is_some();
-        let row_bytes = cache::row_bytes(statistics.slices.len(), dimension) as u64;
-        let bytes = row_bytes.saturating_mul(statistics.records_max.into());
         let problem = if is_regression && (classes, outputs) != (0, 1) {
             "the campaign has a target range, but the head predicts classes".to_owned()
         } else if !is_regression && classes == 0 {
@@ -71,36 +112,59 @@ impl Base {
             format!("the head has {outputs} outputs, but the release has {classes} labels")
         } else if u32::try_from(parameters) != Ok(length) {
             format!("the campaign trains {length} parameters, but the head has {parameters}")
-        } else if bytes > cache::BYTES_MAX {
-            format!(
-                "the features of {} records take {} MiB, and the limit is {} MiB",
-                statistics.records_max,
-                bytes >> 20,
-                cache::BYTES_MAX >> 20
-            )
         } else {
-            return Ok(Self {
-                head,
+            let base = Self {
+                trainable: Trainable::Head(head),
+                improvement: None,
                 labels: release.labels.clone(),
                 statistics: statistics.clone(),
-            });
+            };
+            return base.within_limit(release);
         };
-        let message = format!(
-            "cannot train {}@{}: {problem}; the author must create a new campaign",
-            release.name, release.version
-        );
-        Err(invalid(message))
+        Err(untrainable(release, &problem))
     }
 
-    /// The number of trained parameters.
+    fn within_limit(self, release: &Release) -> Result<Self, CommandError> {
+        let row_bytes = cache::row_bytes(self.statistics.slices.len(), self.dimension()) as u64;
+        let bytes = row_bytes.saturating_mul(self.statistics.records_max.into());
+        if bytes <= cache::BYTES_MAX {
+            return Ok(self);
+        }
+        let problem = format!(
+            "the features of {} records take {} MiB, and the limit is {} MiB",
+            self.statistics.records_max,
+            bytes >> 20,
+            cache::BYTES_MAX >> 20
+        );
+        Err(untrainable(release, &problem))
+    }
+
+    /// `None` for a correction.
+    pub(crate) const fn head(&self) -> Option<&Head> {
+        match &self.trainable {
+            Trainable::Head(head) => Some(head),
+            Trainable::Correction(_) => None,
+        }
+    }
+
+    /// The number of features of a view.
+    pub(crate) fn dimension(&self) -> usize {
+        match &self.trainable {
+            Trainable::Head(head) => head.projection.dimension(),
+            Trainable::Correction(setup) => setup.layout.columns().len() + self.labels.len().max(1),
+        }
+    }
+
+    /// The number of its head's parameters.
     pub(crate) fn length(&self) -> usize {
-        head::length(self.head.linear.dimension(), self.head.linear.outputs())
+        self.head().map_or(0, |head| {
+            head::length(head.linear.dimension(), head.linear.outputs())
+        })
     }
 
     /// Most records of one person that train: as many as the cache has room for.
     pub(crate) fn records_each(&self, data: &Dataset) -> u32 {
-        let row = cache::row_bytes(self.statistics.slices.len(), self.head.projection.dimension())
-            + cache::PERSON_BYTES;
+        let row = cache::row_bytes(self.statistics.slices.len(), self.dimension()) + cache::PERSON_BYTES;
         let room = cache::BYTES_MAX / (row as u64 * u64::from(self.statistics.records_max)).max(1);
         data.persons.map_or(1, |_| {
             u32::try_from(room.clamp(1, PERSON_RECORDS_MAX as u64)).unwrap_or(1)
@@ -110,8 +174,11 @@ impl Base {
     /// The features and label of a record.
     pub(crate) fn record(&self, source: &Source, vectors: &Vectors, rules: LabelRules<'_>) -> Record {
         let features = |view: &Option<Vec<f32>>| {
-            view.as_deref()
-                .map(|vector| self.head.projection.features(vector))
+            view.as_deref().map(|vector| match self.head() {
+                Some(head) => head.projection.features(vector),
+                None if vector.len() == self.dimension() => vector.to_vec(),
+                None => vec![0.0; self.dimension()],
+            })
         };
         let mut groups = self.statistics.extra.groups.iter();
         let group = groups.position(|group| Some(group) == source.group.as_ref());
@@ -137,4 +204,11 @@ impl Base {
         let index = self.labels.iter().position(|known| known == class);
         index.map(Label::Class)
     }
+}
+
+fn untrainable(release: &Release, problem: &str) -> CommandError {
+    invalid(format!(
+        "cannot train {}@{}: {problem}; the author must create a new campaign",
+        release.name, release.version
+    ))
 }

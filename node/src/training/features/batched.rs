@@ -8,10 +8,11 @@ use fieldmark_node_data::{DatasetFile, RecordSet, Source, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Reading, SCORE_AGAIN, Selection};
 use fieldmark_prediction::DatasetSchema;
-use fieldmark_protocol::task::{Extra, Statistics};
+use fieldmark_protocol::task::Extra;
 
-use super::record::{Vectors, fit};
-use crate::datasets::split::is_held_out;
+use super::base::Base;
+use super::extractor::{Extractor, is_real};
+use super::record::Vectors;
 use crate::datasets::without_sizes;
 
 /// The records that a backbone runs on.
@@ -21,7 +22,9 @@ pub(crate) struct Batched<'a> {
     pub(super) name: &'a str,
     pub(super) file: &'a DatasetFile,
     pub(super) schema: DatasetSchema,
-    pub(super) slices: &'a [String],
+    pub(super) slices: Vec<String>,
+    /// `None` outside a campaign.
+    pub(super) base: Option<&'a Base>,
     pub(super) extra: &'a Extra,
     pub(super) selection: Selection,
     /// The key of corrupted views.
@@ -33,15 +36,23 @@ impl<'a> Batched<'a> {
     pub(crate) fn registered(
         dataset: &'a Dataset,
         file: &'a DatasetFile,
-        statistics: &'a Statistics,
+        base: &'a Base,
         secret: [u8; 32],
     ) -> Self {
+        let real = dataset
+            .slices
+            .iter()
+            .filter(|slice| is_real(slice, file.reading()));
         Self {
             name: &dataset.name,
             file,
             schema: without_sizes(DatasetSchema::of(file), dataset),
-            slices: &statistics.slices,
-            extra: &statistics.extra,
+            slices: match base.improvement {
+                Some(_) => real.cloned().collect(),
+                None => base.statistics.slices.clone(),
+            },
+            base: Some(base),
+            extra: &base.statistics.extra,
             selection: Selection::All,
             secret,
         }
@@ -58,7 +69,12 @@ impl<'a> Batched<'a> {
         self.file.check_slices(self.slices.iter().map(String::as_str))?;
         // Inputs that do not fit are refused before the model is loaded.
         for signature in models.signatures() {
-            fit(&signature.under(self.extra), (self.name, &self.schema))?;
+            Extractor::new(
+                self.base,
+                &self.secret,
+                &signature.under(self.extra),
+                (self.name, &self.schema),
+            )?;
         }
         let records = self
             .selection
@@ -83,8 +99,12 @@ impl<'a> Batched<'a> {
         advance: &(dyn Fn(Option<usize>) + Sync),
         convert: impl Fn(&Source, Vectors) -> T,
     ) -> Result<(Vec<T>, Vec<String>), CommandError> {
-        let fit = fit(&entrant.signature.under(self.extra), (self.name, &self.schema))?;
-        let columns = fit.inputs.preparation.columns();
+        let (fit, extractor) = Extractor::new(
+            self.base,
+            &self.secret,
+            &entrant.signature.under(self.extra),
+            (self.name, &self.schema),
+        )?;
         // The same release has other outputs in `evaluate`, whose checkpoints must not be used here.
         let run = format!(
             "vectors {} {}{}",
@@ -101,15 +121,19 @@ impl<'a> Batched<'a> {
                     let predictions = outputs
                         .iter()
                         .map(|output| output.as_ref().map(|output| &output.prediction));
-                    let vectors =
-                        Vectors::new(source, self.slices, predictions, is_held_out(source, &columns));
+                    let vectors = extractor.vectors(
+                        source,
+                        &self.slices,
+                        predictions,
+                        extractor.rule.holds_out(source),
+                    );
                     converted.push(convert(source, vectors));
                 }
                 Ok(())
             };
             let reading = Reading::ahead(self.reopen()?, &self.secret, self.selection.clone());
             let result = reading
-                .predict(candidates, self.slices, &|done| advance(Some(done)), take)
+                .predict(candidates, &self.slices, &|done| advance(Some(done)), take)
                 .await;
             match result {
                 Ok(()) => return Ok((converted, candidate.complete()?)),

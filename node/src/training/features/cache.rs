@@ -23,13 +23,14 @@ use fieldmark_protocol::{PersonId, RecordId};
 use serde_json::json;
 
 use super::base::Base;
+use super::gain::{self, OwnGain};
 use super::record::Record;
 use crate::datasets::fingerprint;
 
 /// Most bytes of rows in one cache. A round holds them in memory.
 pub(super) const BYTES_MAX: u64 = 1 << 30;
 
-const DIRECTORY: &str = "features";
+pub(super) const DIRECTORY: &str = "features";
 /// Changes with the file format, and with any change to how features are computed.
 const FORMAT: &str = "fieldmark/v1/feature cache";
 /// Bytes of a row before its views.
@@ -119,13 +120,28 @@ impl Cache {
             limits,
             mode.name()
         ]);
-        let key = blake3::derive_key(FORMAT, inputs.to_string().as_bytes());
+        // An improvement has its own cells, and its own rules for labels and views.
+        let terms = base.improvement.as_ref().map(|improvement| {
+            format!(
+                "{:?}",
+                (
+                    &improvement.columns,
+                    &base.labels,
+                    &extra.contract,
+                    extra.target_range
+                )
+            )
+        });
+        let key = blake3::derive_key(
+            FORMAT,
+            format!("{inputs}{}", terms.unwrap_or_default()).as_bytes(),
+        );
         Self {
             directory: home.join(DIRECTORY),
             name: format!("{prefix}-{}.{}", hex::encode(key), mode.name()),
             key,
             slices: statistics.slices.len(),
-            dimension: base.head.projection.dimension(),
+            dimension: base.dimension(),
             person_bytes: dataset.persons.map_or(0, |_| PERSON_BYTES),
         }
     }
@@ -230,6 +246,16 @@ impl Cache {
         temporary.persist(self.path())?;
         remove(&self.checkpoints());
         File::open(&self.directory)?.sync_all()
+    }
+
+    /// Stores the gains that its records gave in a campaign's selection.
+    pub(crate) fn write_gains(&self, campaign: RecordId, gains: &[OwnGain]) -> io::Result<()> {
+        let mut file = tempfile::Builder::new()
+            .prefix(&self.name)
+            .tempfile_in(&self.directory)?;
+        file.write_all(&serde_json::to_vec(gains)?)?;
+        file.persist(self.directory.join(self.name.clone() + &gain::suffix(campaign)))?;
+        Ok(())
     }
 
     pub(crate) fn remove(&self) {

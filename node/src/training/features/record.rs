@@ -69,6 +69,14 @@ impl Record {
         features.iter().all(|feature| *feature == 0.0)
     }
 
+    /// The features of its first slice, unless the model failed on it.
+    pub(crate) fn features(&self) -> Option<&[f32]> {
+        self.views
+            .first()?
+            .as_deref()
+            .filter(|view| !Self::is_failure(view))
+    }
+
     pub(crate) fn has_failed(&self) -> bool {
         self.views.iter().flatten().any(|view| Self::is_failure(view))
     }

@@ -11,10 +11,11 @@ use super::*;
 fn base(release: u8) -> Base {
     let task = Task::example().with_statistics(&[RecordId::new([release; 32])], &["clean", "dark"], 100);
     Base {
-        head: Head {
+        improvement: None,
+        trainable: crate::training::features::Trainable::Head(Head {
             projection: Projection::new(vec![0.0; 2], vec![1.0, 0.0, 0.0, 1.0]).unwrap(),
             linear: Linear::new(vec![0.0; 4], vec![0.0; 2]).unwrap(),
-        },
+        }),
         labels: vec!["no".into(), "yes".into()],
         statistics: task.statistics,
     }
@@ -118,6 +119,7 @@ fn a_cache_is_never_read_for_another_mode_release_dataset_or_limit() {
         of_base(|base| base.statistics.extra.text_bytes_max = 100),
         of_base(|base| base.statistics.extra.pixels_max = 100),
         of_base(|base| base.statistics.extra.plans_by_size = true),
+        of_base(|base| base.improvement = Some(Default::default())),
         of_dataset(|data| data.source = "other".into()),
         of_dataset(|data| data.version = "b".into()),
         of_dataset(|data| data.reading = r#"{"label":"priority"}"#.into()),

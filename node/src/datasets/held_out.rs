@@ -1,0 +1,164 @@
+//! The records on which a release is judged if this node's data trained it: those that its campaign held out.
+//!
+//! The rule applies to every dataset of the node, because finding out whether one overlaps the training data would let a record
+//! decide about the others.
+
+use std::collections::BTreeSet;
+
+use fieldmark_ledger::{campaigns as ledger, catalogue};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::{campaigns, contributor};
+use fieldmark_node_data::{Source, is_gap};
+use fieldmark_pipeline::Fit;
+use fieldmark_prediction::{ColumnReader, DatasetSchema, Preparation, Record};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::campaign::CampaignKind;
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::task::{IMPROVEMENT_VERSION, Task};
+
+use super::split::{CHOICE, is_chosen, is_held_out, known_by};
+use crate::support::storage;
+
+/// For the owner of a dataset to which a split was applied.
+pub(crate) const NOTE: &str =
+    "only the held-out fifth of the records was scored, because this node's data trained one of the models";
+/// Most columns that decide a row's side.
+pub(crate) const COLUMNS_MAX: usize = 256;
+/// Most successive campaigns that are followed back from a release.
+const CAMPAIGNS_MAX: usize = 64;
+
+/// How the campaigns that trained a release divided this node's records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Split {
+    /// The trained release.
+    pub release: RecordId,
+    /// The names of the datasets that trained it.
+    pub datasets: BTreeSet<String>,
+    pub(crate) is_table: bool,
+    pub(crate) is_improvement: bool,
+}
+
+impl Split {
+    /// `None` unless this node took part in a head or improvement campaign that led to the release.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn of(store: &dyn Read, release: &RecordId) -> Result<Option<Self>, CommandError> {
+        let mut split = Self {
+            release: *release,
+            datasets: BTreeSet::new(),
+            is_table: false,
+            is_improvement: false,
+        };
+        let mut next = Some(*release);
+        for _ in 0..CAMPAIGNS_MAX {
+            if let Some(id) = next.take()
+                && let Some(trained) = catalogue::release(store, &id).map_err(storage)?
+                && let Some(view) = campaigns::campaign_of(store, &trained).map_err(storage)?
+                && (view.campaign.improvement.is_some() || view.campaign.kind() == CampaignKind::Head)
+            {
+                for step in ledger::steps(store, &view).map_err(storage)? {
+                    let own = contributor::kept(store, step.batch()).map_err(storage)?;
+                    split.datasets.extend(own.map(|own| own.dataset));
+                }
+                split.is_table |= view.campaign.kind().is_table();
+                split.is_improvement |= view.campaign.improvement.is_some();
+                next = view.campaign.base();
+            }
+        }
+        Ok((!split.datasets.is_empty()).then_some(split))
+    }
+
+    /// The splits that apply to a task. One of an earlier version scores the result of an ordinary campaign on all records.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn of_task(store: &dyn Read, task: &Task) -> Result<Vec<Self>, CommandError> {
+        let mut splits = Vec::new();
+        for id in task
+            .statistics
+            .releases
+            .iter()
+            .filter(|_| task.training.is_none())
+        {
+            splits.extend(Self::of(store, id)?);
+        }
+        splits.retain(|split| split.is_improvement || task.version >= IMPROVEMENT_VERSION);
+        Ok(splits)
+    }
+
+    /// The rule for a dataset, given how the release reads it and the data directory's dataset secret.
+    #[must_use]
+    pub fn rule(&self, schema: &DatasetSchema, preparation: &Preparation, secret: &[u8; 32]) -> Rule {
+        Rule::new(self.is_table, schema, preparation, secret)
+    }
+}
+
+/// The rules of those among a task's models that have a split.
+pub(crate) fn rules<'f>(
+    splits: &[Split],
+    secret: &[u8; 32],
+    schema: &DatasetSchema,
+    models: impl Iterator<Item = (&'f RecordId, &'f Fit)>,
+) -> Vec<Rule> {
+    let rule = |(id, fit): (&RecordId, &Fit)| {
+        let split = splits.iter().find(|split| split.release == *id)?;
+        Some(split.rule(schema, &fit.inputs.preparation, secret))
+    };
+    models.filter_map(rule).collect()
+}
+
+/// Decides a record's side from its person, or else from its own inputs. No model runs for that.
+///
+/// Equal rows are not counted, as an additive campaign does: a later task draws other rows, and may distinguish them by their groups.
+#[derive(Debug, Clone)]
+pub struct Rule {
+    columns: Vec<String>,
+    /// Present for the correction of a table model.
+    readers: Option<Vec<ColumnReader>>,
+    /// A table may have few distinct rows, so companies must not all hold out the same ones.
+    key: [u8; 32],
+}
+
+impl Rule {
+    pub(crate) fn new(
+        is_table: bool,
+        schema: &DatasetSchema,
+        preparation: &Preparation,
+        secret: &[u8; 32],
+    ) -> Self {
+        let columns = preparation.columns();
+        let readers = columns
+            .iter()
+            .take(COLUMNS_MAX)
+            .filter_map(|name| ColumnReader::new(schema, name, &[]));
+        Self {
+            readers: is_table.then(|| readers.collect()),
+            columns,
+            key: blake3::derive_key(CHOICE, secret),
+        }
+    }
+
+    /// Whether a record never trains. A table's row stays on its side if the file has other columns or another order, and whether
+    /// a column is read as numbers or as strings. Call it before texts are truncated.
+    #[must_use]
+    pub fn holds_out(&self, source: &Source) -> bool {
+        let (Some(readers), None, Some(view)) = (&self.readers, source.person, known_by(source)) else {
+            return is_held_out(source, &self.columns);
+        };
+        let words = &source.attributes;
+        let record = Record { view, words };
+        let mut hasher = blake3::Hasher::new_keyed(&self.key);
+        for reader in readers {
+            let number = reader.number(&record);
+            if !number.is_nan() {
+                // Adding zero removes the sign of a negative zero.
+                hasher.update(&(number + 0.0).to_le_bytes());
+            } else if let Some(text) = Some(reader.category(&record)).filter(|text| !is_gap(text.trim())) {
+                hasher.update(text.trim().to_ascii_lowercase().as_bytes());
+            }
+            hasher.update(b",");
+        }
+        is_chosen(&hasher)
+    }
+}

@@ -1,0 +1,106 @@
+//! The report of a round from cached records: the training ones, or in an improvement's selection the held-out ones.
+
+use fieldmark_fl::gradient::Shape;
+use fieldmark_fl::head::{Example, Head, HeadTraining};
+use fieldmark_fl::holdout::{FRACTIONS, Outcome, Selector};
+use fieldmark_fl::table::{Setup, TableTraining};
+use fieldmark_node_core::series::campaigns::Lesson;
+
+use crate::training::features::{self, Base, OwnGain, Record, Scores, Trainable};
+
+/// The public inputs of a report, and what the owner's own scores need.
+pub(super) struct Round<'a> {
+    pub(super) base: &'a Base,
+    pub(super) lesson: &'a Lesson,
+    pub(super) shape: Shape,
+    pub(super) dataset: &'a str,
+    /// See [`Selector::threshold`].
+    pub(super) threshold: Option<(usize, f64)>,
+}
+
+/// The values that are sent, and a selection's gains, which are not.
+type Report = (Vec<i64>, Vec<OwnGain>);
+
+impl Round<'_> {
+    /// `None` if the lesson is not that of a head.
+    pub(super) fn report(&self, mut records: Vec<Record>) -> Option<Report> {
+        records.retain(|record| record.held_out == self.lesson.is_selection);
+        records.sort_by_key(|record| record.person);
+        let head = match &self.base.trainable {
+            Trainable::Correction(setup) => return Some(self.correct(setup, &records)),
+            Trainable::Head(head) => head,
+        };
+        let training = features::replay(self.lesson, self.lesson.head?, &head.linear);
+        if self.lesson.is_selection {
+            return Some(self.select(head, &training, &records));
+        }
+        let sizes = Vec::from_iter(self.persons(&records).map(<[_]>::len));
+        let examples: Vec<Example> = records.into_iter().map(Record::into_example).collect();
+        let mut rest = examples.as_slice();
+        let persons = sizes.into_iter().filter_map(|size| rest.split_off(..size));
+        Some((training.report_of_persons(self.shape, persons), Vec::new()))
+    }
+
+    /// The records of each person. More than the campaign counts were not declared.
+    fn persons<'r>(&self, records: &'r [Record]) -> impl Iterator<Item = &'r [Record]> {
+        let persons = records.chunk_by(|one, other| one.person.is_some() && one.person == other.person);
+        persons.take(self.base.statistics.records_max as usize)
+    }
+
+    fn correct(&self, setup: &Setup, records: &[Record]) -> Report {
+        let training = TableTraining::new(setup, &self.lesson.released).with_threshold(self.threshold);
+        let rows = features::rows(&setup.layout, records);
+        if !self.lesson.is_selection {
+            return (training.report(self.shape, &rows), Vec::new());
+        }
+        let gains = self.gains(|fraction, scores| {
+            let correction = training.correction(fraction);
+            for (at, (cells, label)) in rows.iter().enumerate() {
+                scores.add(label, &correction.predict(&setup.layout, cells, rows.parent(at)));
+            }
+        });
+        (training.selection_report(self.shape, &rows), gains)
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "a head has single precision")]
+    fn select(&self, head: &Head, training: &HeadTraining, records: &[Record]) -> Report {
+        let trained = training.result();
+        let outcome = |record: &Record| {
+            record.features().map(|features| Outcome {
+                label: record.label,
+                parent: head.linear.apply(features),
+                corrected: trained.apply(features),
+            })
+        };
+        let persons = Vec::from_iter(
+            self.persons(records)
+                .map(|own| Vec::from_iter(own.iter().filter_map(outcome))),
+        );
+        let range = self.base.statistics.extra.target_range.map(|range| range.ends());
+        let mut selector = Selector::new(self.base.labels.len(), range);
+        selector.threshold = self.threshold;
+        let gains = self.gains(|fraction, scores| {
+            for outcome in persons.iter().flatten() {
+                let pairs = outcome.parent.iter().zip(&outcome.corrected);
+                let outputs = Vec::from_iter(pairs.map(|(from, to)| from + fraction as f32 * (to - from)));
+                match range {
+                    Some(_) => scores.add(outcome.label, &outputs),
+                    None => scores.add(outcome.label, &features::softmax(&outputs)),
+                }
+            }
+        });
+        (selector.report(self.shape, persons), gains)
+    }
+
+    /// `score` adds all records, as predicted with a fraction of the correction.
+    fn gains(&self, score: impl Fn(f64, &mut Scores)) -> Vec<OwnGain> {
+        let scores = |fraction| {
+            let mut scores = Scores::new(self.threshold);
+            score(fraction, &mut scores);
+            scores
+        };
+        let parent = scores(0.0);
+        let gain = |fraction| scores(fraction).gain(&parent, self.dataset, fraction);
+        FRACTIONS.into_iter().filter_map(gain).collect()
+    }
+}
