@@ -1,6 +1,6 @@
 """Writes a saved scikit-learn model and three companies' labelled synthetic reviews for docs/tutorials/researcher.md.
 
-The model is trained on English reviews, but a fifth of the companies' reviews are in German.
+The model is trained on English reviews, but a fifth of the companies' reviews are in German. A retrained model knows both.
 
 Usage: python3 reviews.py DIRECTORY
 """
@@ -54,17 +54,23 @@ def reviews(count: int, german_share: float) -> pd.DataFrame:
     return pd.DataFrame([review(language) for language in languages], columns=["text", "label"])
 
 
+def train(directory: Path, german_share: float) -> None:
+    """Saves a model of the researcher's own reviews."""
+    training = reviews(2000, german_share)
+    model = make_pipeline(TfidfVectorizer(), LogisticRegression()).fit(training.text, training.label)
+    directory.mkdir(exist_ok=True)
+    joblib.dump(model, directory / "polarity.joblib")
+
+
 def main(out: Path) -> None:
     """Creates a directory for each party."""
     for party in ["lab", "north", "researcher", *COMPANIES]:
         (out / party).mkdir(parents=True)
 
-    training = reviews(2000, german_share=0)
-    model = make_pipeline(TfidfVectorizer(), LogisticRegression()).fit(training.text, training.label)
-    joblib.dump(model, out / "researcher/polarity.joblib")
-
+    train(out / "researcher", german_share=0)
     for company in COMPANIES:
         reviews(500, german_share=0.2).to_csv(out / company / "reviews.csv", index=False)
+    train(out / "researcher/retrained", german_share=0.2)
 
 
 if __name__ == "__main__":

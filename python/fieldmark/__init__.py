@@ -32,6 +32,7 @@ __all__ = [
     "feedback",
     "findings",
     "grant_access",
+    "improve",
     "init",
     "invite",
     "join",
@@ -79,8 +80,10 @@ __all__ = [
     "task",
     "tasks",
     "trust",
+    "verdicts",
     "verify",
     "verify_audit",
+    "verify_campaign",
     "withdraw",
 ]
 __version__ = "0.5.0"
@@ -99,6 +102,7 @@ evaluate = _here.evaluate
 feedback = _here.feedback
 findings = _here.findings
 grant_access = _here.grant_access
+improve = _here.improve
 init = _here.init
 invite = _here.invite
 join = _here.join
@@ -145,6 +149,8 @@ subscribe = _here.subscribe
 task = _here.task
 tasks = _here.tasks
 trust = _here.trust
+verdicts = _here.verdicts
 verify = _here.verify
 verify_audit = _here.verify_audit
+verify_campaign = _here.verify_campaign
 withdraw = _here.withdraw

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from fieldmark import exporting
-from fieldmark.connection import Connection, Data, Names, StrPath, mappings, option, options, warned
+from fieldmark.connection import Connection, Data, Names, StrPath, mappings, option, options, until, warned
 from fieldmark.series import series_table
 from fieldmark.table import Row, Table
 
@@ -125,12 +125,36 @@ class Challenges(Connection):
         with exporting.scratch() as folder:
             return warned(self._ask("campaign", "create", *words, "--", exporting.specification(spec, folder)))
 
+    def improve(
+        self,
+        model: str,
+        *,
+        epsilon: float | None = None,
+        companies: int | None = None,
+        records: int | None = None,
+        name: str | None = None,
+        committee: Names = (),
+        eligible: Names = (),
+        endorsed_by: Names = (),
+        open: bool = False,
+        dry_run: bool = False,
+    ) -> Row:
+        """Opens a campaign that trains the next version of your published model, and returns its `name` and its `forecast`.
+
+        The arguments are the options of `fieldmark campaign create --improve`, and default to the terms of the model's series.
+        `dry_run` signs nothing, and returns only the forecast. Your node opens each round and signs the version, so it must
+        keep running: in a script, call `show_campaign` with `wait`.
+        """
+        words = options(improve=model, epsilon=epsilon, companies=companies, records=records, name=name)
+        words += options(committee=committee, eligible=eligible, endorsed_by=endorsed_by, open=open, dry_run=dry_run)
+        return warned(self._ask("campaign", "create", *words))
+
     def join_campaign(
         self,
         campaign: str,
         dataset: StrPath,
         *,
-        epsilon: float,
+        epsilon: float | None = None,
         trust_models: bool = False,
         label_map: Mapping[Any, str] | None = None,
         columns: Mapping[str, str] | None = None,
@@ -138,11 +162,25 @@ class Challenges(Connection):
     ) -> Row:
         """Contributes a registered dataset or a file to every round, at a total of at most `epsilon` for each record.
 
+        `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
         `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`.
         """
         words = options(dataset=dataset, budget=epsilon, trust_models=trust_models, dry_run=dry_run)
         return warned(self._ask("campaign", "join", *words, *mappings(label_map, columns), "--", campaign))
 
-    def show_campaign(self, campaign: str) -> Row:
-        """Returns a campaign's rounds and their privacy cost, as the JSON of `fieldmark campaign show`."""
-        return dict(self._ask("campaign", "show", "--", campaign))
+    def show_campaign(self, campaign: str, *, wait: float | None = None) -> Row:
+        """Returns the JSON of `fieldmark campaign show`, waiting up to `wait` seconds until it is finished or stopped.
+
+        After `improve`, `selection` compares the candidate with its parent on held-out records, and `result` is the new
+        version, or None if the selection kept nothing. A company that took part also gets its private `own_gain`.
+        """
+
+        def show() -> Row | None:
+            shown: Row = self._ask("campaign", "show", "--", campaign)
+            return shown if wait is None or shown["stage"] in ("finished", "stopped") else None
+
+        return until(f"the end of {campaign}", wait or 0, show)
+
+    def verify_campaign(self, campaign: str) -> Row:
+        """Recomputes a campaign's result from its base and its released rounds, and raises an error if the release differs."""
+        return dict(self._ask("campaign", "verify", "--", campaign))

@@ -29,6 +29,7 @@ class Evaluation(Scores):
     `findings` has a row for each condition under which a model scores significantly worse than on the other records.
     `conditions` has the score under every single condition. `detectable_drops` has, for each model, the drop under a tested
     condition with a tenth of the records that would probably have been found, or None.
+    If a release is evaluated with its parent, `verdicts` states which findings it fixed, as in `fieldmark.verdicts`.
     """
 
     def __init__(
@@ -46,6 +47,7 @@ class Evaluation(Scores):
         self.weighting = weighting
         self.findings = Table([])
         self.conditions = Table([])
+        self.verdicts = Table([])
         self.detectable_drops: dict[str, float | None] = {}
         self._file = None if predictions is None else (predictions.suffix.lower(), predictions.read_bytes())
         self._predictions: pandas.DataFrame | None = None

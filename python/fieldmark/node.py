@@ -16,7 +16,7 @@ from fieldmark.datasets import Datasets
 from fieldmark.evaluation import Evaluation
 from fieldmark.networks import Networks
 from fieldmark.program import FieldmarkError, Isolation, ask, report, sandboxed, several
-from fieldmark.results import Results, condition_table, finding_table
+from fieldmark.results import Results, condition_table, finding_table, verdict_table
 from fieldmark.series import Series
 from fieldmark.table import Row, Scores, Table
 
@@ -431,7 +431,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         card: str = "",
         *,
         name: str | None = None,
-        version: str = "1.0.0",
+        version: str | None = None,
         license: str = "unstated",
         dry_run: bool = False,
         confirm_redistribution: bool = False,
@@ -447,7 +447,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         but no row is. An estimator is rejected if the converted model's probabilities or predictions differ from its own, on
         these rows or on generated ones.
 
-        `card` is a one-sentence description, or a full model card with a YAML header.
+        `card` is a one-sentence description, or a full model card with a YAML header. Without `version`, a new name gets 1.0.0,
+        and a changed model gets the next minor version, with your newest release as its parent.
 
         A package directory already contains all of this, so pass only its path. A model file or a downloaded model directory
         without `name` is imported into `./NAME`, which a repeated call reuses. A name such as "hf:OWNER/NAME" or
@@ -478,15 +479,23 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             elif packages.is_named(model):
                 if sample is not None or card:
                     raise FieldmarkError(f"{model} has its own sample and card; omit them", "usage")
-                folder = packages.imported(str(model), name, scratch, version=version, license=license)
-            elif name is None and isinstance(model, str | os.PathLike) and sample is None and not card and version == "1.0.0":
+                folder = packages.imported(str(model), name, scratch, version=version or "1.0.0", license=license)
+                flags += ["--next-version"] * (version is None)
+            elif (
+                name is None
+                and isinstance(model, str | os.PathLike)
+                and sample is None
+                and not card
+                and version in (None, "1.0.0")
+            ):
                 folder = Path(model)
                 flags += [] if license == "unstated" else [f"--license={license}"]
             elif name is None:
                 raise FieldmarkError("a release requires a name: publish(model, sample, card, name=…)")
             else:
                 folder = packages.package(model, sample, name, scratch)
-                packages.describe(folder, card, version=version, license=license)
+                packages.describe(folder, card, version=version or "1.0.0", license=license)
+                flags += ["--next-version"] * (version is None)
             flags += ["--allow-private-data"] * allow_private_data
             flags += [] if access is None else [f"--access={access}"]
             flags += [] if mirrors is None else [f"--mirror={mirror}" for mirror in mirrors] or ["--no-mirrors"]
@@ -706,6 +715,7 @@ def _evaluation(result: Row, predictions: Path | None) -> Evaluation:
     evaluation = Evaluation(rows, predictions, **parts)
     evaluation.findings = finding_table((model["name"], model) for model in result["models"])
     evaluation.conditions = condition_table((model["name"], model) for model in result["models"])
+    evaluation.verdicts = verdict_table((model["name"], model) for model in result["models"])
     evaluation.detectable_drops = {model["name"]: model.get("detectable_drop") for model in result["models"]}
     return evaluation
 

@@ -9,6 +9,7 @@ from fieldmark.table import Row, Table, selected
 
 _FINDING = ("model", "family", "condition", "share", "is_share_minimum", "metric", "value", "lo", "hi", "overall")
 _DIRECTION = ("direction", "positive")
+_VERDICT = ("model", "parent", "condition", "verdict", "metric", "change", "lo", "hi")
 
 
 class Results(Connection):
@@ -60,6 +61,17 @@ class Results(Connection):
         rows = ({**_result(result), **finding} for result in shown["results"] for finding in finding_table([(name, result)]))
         return selected(rows, *_FINDING, "leaderboard", "warning", *_DIRECTION)
 
+    def verdicts(self, model: str, *, wait: float | None = None) -> Table:
+        """Returns what became of the findings of a release's parent, waiting up to `wait` seconds for a result.
+
+        `verdict` is "fixed", "remaining", "new", "worse" or "undecided". `change` is the release's `metric` minus its parent's
+        on the same records, and `lo` and `hi` bound it with simultaneous 95% confidence; they are None with too few records.
+        """
+        shown = self._shown(model, wait)
+        name = f"{shown['name']}@{shown['version']}"
+        rows = ({**_result(result), **verdict} for result in shown["results"] for verdict in verdict_table([(name, result)]))
+        return selected(rows, *_VERDICT, "leaderboard", "warning")
+
     def model_index(self, challenge: str, proof_url: str, *, model: str | None = None, latest: bool = False) -> str:
         """Returns a result as YAML for the metadata of a Hugging Face model card.
 
@@ -105,6 +117,16 @@ def condition_table(results: Iterable[tuple[str, Row]]) -> Table:
         for score in result.get("tested", {}).get("scores", [])
     )
     return selected(rows, *_FINDING)
+
+
+def verdict_table(results: Iterable[tuple[str, Row]]) -> Table:
+    """Returns the verdicts against the parent in pairs of a model's name and its result."""
+    rows = []
+    for model, result in results:
+        for condition in result.get("verdicts", {}).get("conditions", []):
+            change = condition["change"] or {}
+            rows.append({"model": model, **result["verdicts"], **condition, **change, "change": change.get("value")})
+    return selected(rows, *_VERDICT)
 
 
 def _result(result: Row) -> Row:

@@ -1,5 +1,6 @@
 """Runs the findings notebook, and then the other functions of all roles on its network: drive_findings.py NOTEBOOK."""
 
+import runpy
 import sys
 import tomllib
 from contextlib import redirect_stderr
@@ -7,7 +8,9 @@ from io import StringIO
 from pathlib import Path
 from unittest import TestCase
 
+import joblib
 import nbformat
+import pandas
 from nbclient import NotebookClient
 
 import fieldmark
@@ -62,6 +65,34 @@ def check_challenge(operator, companies, applications, root):
     assert abs(budget["epsilon_spent"] - 4) < 0.01 and budget["epsilon_limit"] == 8, budget
 
 
+def check_improvement(researcher, companies, root):
+    """The last part of the researcher's tutorial."""
+    for party in ["researcher", *companies]:
+        (root / "files" / party).mkdir(parents=True)
+    runpy.run_path(str(Path(__file__).parents[2] / "docs/examples/customers.py"))["main"](root / "files")
+    acme, rows = companies["acme"], pandas.read_csv(root / "files/acme/customers.csv")
+    researcher.publish(joblib.load(root / "files/researcher/churn.joblib"), rows.drop(columns="label"), name="churn")
+    series = researcher.create_series("churn")["name"]
+    for name, company in companies.items():
+        company.join_series(series, dataset=root / "files" / name / "customers.csv", epsilon=6)
+    finding = researcher.findings("churn", wait=600)[0]["condition"]
+
+    assert researcher.improve("churn", dry_run=True)["forecast"]["version"] == "1.1.0"
+    campaign = researcher.improve("churn")["name"]
+    for company in companies.values():
+        company.join_campaign(campaign, "customers")
+    finished = acme.show_campaign(campaign, wait=900)
+    assert finished["selection"]["decision"] == "kept" and finished["result"]["name"] == "churn@1.1.0", finished
+    own_loss = finished["own_gain"]["metrics"][0]
+    assert own_loss["candidate"] < own_loss["parent"], own_loss
+    assert acme.verify_campaign(campaign)["release"] == finished["result"]["release"]
+
+    verdicts = researcher.verdicts("churn@1.1.0", wait=600)
+    assert any(row["condition"] == finding and row["verdict"] in ("fixed", "remaining") for row in verdicts), verdicts
+    exact = acme.evaluate(rows, ["churn@1.0.0", "churn@1.1.0"]).verdicts
+    assert any(row["parent"] == "churn@1.0.0" and row["change"] > row["lo"] > 0 for row in exact), exact
+
+
 def check_network(lab, researcher, acme, url, root):
     with refused(fieldmark.FieldmarkError, "(?s)pass yes=True.*university"):
         fieldmark.Node(root / "undecided").join(url)
@@ -72,7 +103,7 @@ def check_network(lab, researcher, acme, url, root):
     assert researcher.invite(name="ada", role="researcher").startswith("fieldmark://")
     acme.leave_series("loans-in-use")
     researcher.stop_series("loans-in-use", "finished")
-    assert researcher.list_series()[0]["stopped"] == "finished"
+    assert [row["stopped"] for row in researcher.list_series() if row["name"] == "loans-in-use"] == ["finished"]
     (domain,) = (row["domain"] for row in lab.list_admissions() if row["company"] == "acme")
     lab.deny_admission(domain, reason="not a company")
     with refused(fieldmark.FieldmarkError, "not a company"):
@@ -82,15 +113,16 @@ def check_network(lab, researcher, acme, url, root):
 CHECKS = f"""
 import sys
 sys.path.append({str(Path(__file__).resolve().parent)!r})
-from drive_findings import check_challenge, check_finding, check_network, check_warning
+from drive_findings import check_challenge, check_finding, check_improvement, check_network, check_warning
 
 check_finding(researcher, companies["acme"], findings, requests, root)
 check_warning(researcher, root)
 check_challenge(researcher, list(companies.values()), applications, root)
+check_improvement(researcher, companies, root)
 check_network(lab, researcher, companies["acme"], url, root)
 """
 
 if __name__ == "__main__":
     notebook = nbformat.read(sys.argv[1], as_version=4)
     notebook.cells.append(nbformat.v4.new_code_cell(CHECKS))
-    NotebookClient(notebook, timeout=300).execute()
+    NotebookClient(notebook, timeout=1800).execute()

@@ -11,7 +11,7 @@ from pathlib import Path
 import joblib
 import pandas as pd
 from sklearn.compose import ColumnTransformer
-from sklearn.ensemble import GradientBoostingRegressor
+from sklearn.ensemble import GradientBoostingClassifier, GradientBoostingRegressor
 from sklearn.impute import SimpleImputer
 from sklearn.linear_model import LogisticRegression
 from sklearn.pipeline import make_pipeline
@@ -46,6 +46,21 @@ def churn(data: Path) -> None:
     share(rows[1300:])
 
 
+def churn_no_fibre(data: Path) -> None:
+    """The model of six_cases.py that saw no fibre customer, 1,000 rows for each company, and the rest in other.csv."""
+    rows = pd.read_csv(data / "tables/telco.csv.gz").sample(frac=1, random_state=1)
+    rows["TotalCharges"] = pd.to_numeric(rows.TotalCharges, errors="coerce")
+    own = rows[:2300].query("InternetService != 'Fiber optic'")[300:]
+    fit(
+        "churn",
+        own.drop(columns=["customerID", "Churn"]),
+        own.Churn,
+        GradientBoostingClassifier(n_estimators=60, random_state=0),
+    )
+    share(rows[2300:5300])
+    rows[5300:].to_csv("other.csv", index=False)
+
+
 def housing(data: Path) -> None:
     """Gradient boosting on 8,000 districts of California."""
     rows = pd.read_csv(data / "tables/housing.csv.gz").sample(frac=1, random_state=1)
@@ -73,4 +88,4 @@ def intents(data: Path) -> None:
 
 
 if __name__ == "__main__":
-    {"churn": churn, "housing": housing, "intents": intents}[sys.argv[2]](Path(sys.argv[1]))
+    {"churn": churn, "churn-no-fibre": churn_no_fibre, "housing": housing, "intents": intents}[sys.argv[2]](Path(sys.argv[1]))

@@ -21,6 +21,7 @@ mod stage;
 mod stand_in;
 
 pub use campaign::rehearse;
+pub use defaults::improving;
 pub use forecast::beats;
 pub use split::split_unevenly;
 

@@ -10,12 +10,13 @@ use crate::setup::packages::{MODULE, VERIFIER};
 use crate::workspace::Workspace;
 
 /// What mypy checks; tests have no types.
-const TYPED: [&str; 6] = [
+const TYPED: [&str; 7] = [
     "python/fieldmark",
     "python/backend.py",
     "docs/examples/verify.py",
     "docs/examples/pilot.py",
     "docs/examples/reviews.py",
+    "docs/examples/customers.py",
     "docs/examples/network.py",
 ];
 

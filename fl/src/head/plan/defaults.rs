@@ -82,20 +82,47 @@ pub(super) fn descent(scenario: &Scenario, epsilon: f64, stage: &Stage) -> Setti
         rounds,
         sums_share,
         clip: UNCLIPPED,
-        learning_rate: rate(scenario, stage, 0.002 * precision(scenario, epsilon)),
+        learning_rate: rate(scenario, stage.curvature, 0.002 * precision(scenario, epsilon)),
         scale: if is_trained { 0.01 } else { 0.5 },
         prior: f64::from(u8::from(is_trained)),
         bounds: bounds(scenario, rounds),
     }
 }
 
+/// The settings of a campaign that improves a published head, from public facts alone.
+///
+/// Descent starts from that head: the first round, in which features are computed, has the least weight that a campaign
+/// allows. The steps are as long as the noise permits, and the selection shortens them if they overshoot.
+#[must_use]
+pub fn improving(scenario: &Scenario, epsilon: f64) -> Settings {
+    let rounds = 7;
+    let (clip, sums_share) = match (scenario.objective, scenario.outputs) {
+        // Among few classes, clipping would favour the majority.
+        (Objective::Classes, ..=10) => (UNCLIPPED, 0.01),
+        (Objective::Classes, _) => (0.5, 0.01),
+        // The first round adds the mean residual to the bias.
+        (Objective::Value { .. }, _) => (0.5, 0.1),
+    };
+    // The projection leaves the first feature a few times the mean variance.
+    let curvature = (6.0 / scenario.dimension.unwrap_or(1) as f64).min(1.0);
+    Settings {
+        rounds,
+        sums_share,
+        clip,
+        learning_rate: rate(scenario, curvature, 0.015 / clip * precision(scenario, epsilon)),
+        scale: 1e-6,
+        prior: 1.0,
+        bounds: bounds(scenario, rounds),
+    }
+}
+
 /// A learning rate, lowered to one at which descent is stable.
-fn rate(scenario: &Scenario, stage: &Stage, wanted: f64) -> f64 {
+fn rate(scenario: &Scenario, curvature: f64, wanted: f64) -> f64 {
     let stable = match scenario.objective {
         Objective::Classes => 1.25 * scenario.outputs as f64,
         Objective::Value { .. } => 0.7,
     };
-    short(wanted.min(stable / stage.curvature.max(f64::from(BIAS_INPUT * BIAS_INPUT))))
+    short(wanted.min(stable / curvature.max(f64::from(BIAS_INPUT * BIAS_INPUT))))
 }
 
 fn from_sums(scenario: &Scenario, epsilon: f64, stage: &Stage) -> Settings {
@@ -123,7 +150,7 @@ fn from_sums(scenario: &Scenario, epsilon: f64, stage: &Stage) -> Settings {
         clip,
         learning_rate: rate(
             scenario,
-            stage,
+            stage.curvature,
             0.015 / clip.max(0.5) * precision(scenario, epsilon),
         ),
         scale: short(scale),

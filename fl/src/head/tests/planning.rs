@@ -1,7 +1,7 @@
 //! Plans, and the campaigns that follow them.
 
-use super::{RANGE, clusters, slopes};
-use crate::head::plan::{Plan, Scenario, plan, rehearse, split_unevenly};
+use super::{RANGE, axes, clusters, slopes, zeros};
+use crate::head::plan::{Plan, Scenario, improving, plan, rehearse, split_unevenly};
 use crate::head::{Example, HeadError, Label, Objective, score};
 
 const SIZES: (usize, usize) = (6, 16);
@@ -186,4 +186,35 @@ fn companies_get_equal_numbers_of_records_and_different_label_mixes() {
         largest
     };
     assert!(largest_share(0.5) > 100 && largest_share(1e4) < 46);
+}
+
+#[test]
+fn an_improvement_starts_from_the_published_head_and_learns_what_it_lacked() {
+    let mut weak = axes((12, 32), 0);
+    weak.weights[0] = 5.0;
+    for (objective, base, mut records, gain) in [
+        (Objective::Classes, weak, clusters(4_600, (12, 32), 0.25, 1), 0.02),
+        (RANGE, zeros(1, 8), slopes(4_600, 1), -2.0),
+    ] {
+        let scenario = Scenario {
+            companies: 3,
+            records: 1_500,
+            dimension: Some(base.dimension()),
+            ..scenario(objective, base.outputs())
+        };
+        let held_out = records.split_off(3_600);
+        let companies = Vec::from_iter(records.chunks(1_200).map(<[Example]>::to_vec));
+        let mut settings = improving(&scenario, 4.0);
+        let improved = rehearse(&scenario, 4.0, &settings, &base, &companies, 0).unwrap();
+        let change = score(objective, &improved, &held_out) - score(objective, &base, &held_out);
+        assert!(change / gain > 1.0, "{objective:?}: {change}");
+
+        settings.learning_rate = 0.0;
+        let start = rehearse(&scenario, 4.0, &settings, &base, &companies, 0).unwrap();
+        let mut weights = start.weights().iter().zip(base.weights());
+        assert!(
+            weights.all(|(start, base)| (start - base).abs() < 1e-4),
+            "{start:?}"
+        );
+    }
 }

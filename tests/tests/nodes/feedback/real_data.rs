@@ -11,6 +11,8 @@ use super::joining::printed;
 use super::{LIMIT, number, text};
 use crate::modes::at;
 
+mod improving;
+
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/data");
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/real_cases.py");
 const COMPANIES: [&str; 3] = ["acme", "globex", "initech"];
@@ -41,14 +43,19 @@ fn write_case(network: &Consortium, case: &str) -> Result<()> {
     Ok(())
 }
 
-/// The model's findings from the reports of all companies. The other options are those that a public network supplies.
-fn findings(network: &Consortium, model: &str, options: &str, label: &str) -> Result<Value> {
+/// The options of `feedback create` that a public network supplies.
+fn participants(network: &Consortium) -> Result<String> {
     let (committee, eligible) = network.identities()?;
-    let participants = format!(
+    Ok(format!(
         "--committee {} --eligible {} --reports-expected 3",
         committee.join(","),
         eligible.join(",")
-    );
+    ))
+}
+
+/// The model's findings from the reports of all companies, whose budgets leave room for a campaign.
+fn findings(network: &Consortium, model: &str, options: &str, label: &str) -> Result<Value> {
+    let participants = participants(network)?;
     network.ask(
         OPERATOR,
         &format!("feedback create {model} {participants} {options}"),
@@ -61,7 +68,7 @@ fn findings(network: &Consortium, model: &str, options: &str, label: &str) -> Re
             .ask_until_found(&["challenge", "show", &series], LIMIT, || Ok(()))?;
         network.ask(
             company,
-            &format!("feedback join {series} --dataset {company}.csv --label {label}"),
+            &format!("feedback join {series} --dataset {company}.csv --label {label} --budget 8"),
         )?;
     }
     network.ask(
@@ -129,7 +136,7 @@ fn a_housing_model_has_a_finding_in_dollars() -> Result<()> {
 
 #[test]
 #[ignore = "slow: downloads MiniLM, and runs it on 11,000 texts"]
-fn a_minilm_head_fails_on_an_intent_that_its_training_lacked() -> Result<()> {
+fn a_minilm_head_fails_on_an_intent_that_its_training_lacked_and_is_improved() -> Result<()> {
     let Some(network) = start()? else { return Ok(()) };
     network.ask(OPERATOR, "import --from hf:Xenova/all-MiniLM-L6-v2 download")?;
     write_case(&network, "intents")?;
@@ -146,6 +153,12 @@ fn a_minilm_head_fails_on_an_intent_that_its_training_lacked() -> Result<()> {
     ensure!(
         first.contains("'card_arrival'") || first.contains("'pending_transfer'"),
         "{found}"
+    );
+
+    let verdict = improving::Terminals::new(&network).improve("intents")?;
+    ensure!(
+        text(&verdict, "/metrics/1/name")? == "accuracy" && text(&verdict, "/metrics/1/outcome")? == "better",
+        "{verdict}"
     );
     Ok(())
 }
