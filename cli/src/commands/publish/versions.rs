@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use fieldmark_api::campaigns::Campaigns;
+use fieldmark_api::campaigns::{CampaignSummary, Campaigns};
 use fieldmark_api::node::Status;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_compress::variant;
 use fieldmark_package::Package;
+use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::{Release, next_version};
 
@@ -40,21 +41,25 @@ pub(super) fn assign(client: &Client, folder: &Path, out: &Output) -> anyhow::Re
     };
     let release = package.hash()?;
     if taken.as_ref().is_some_and(|taken| has_files(taken, &release)) {
+        if parent.row.version != model.version {
+            out.warning(&format!(
+                "this model is already published as {}, and {} stays the newest version; to roll back, withdraw that one",
+                package.title(),
+                parent.row.version
+            ));
+        }
         return Ok(());
     }
     if has_files(parent, &release) {
         return Ok(variant::set_version(folder, &parent.row.version, parent.parent)?);
     }
-    // A running campaign has signed the version of its result.
-    let mut campaigns = client.get::<Campaigns>("campaigns")?.into_read().campaigns;
-    campaigns.retain(|campaign| {
-        let base = campaign
-            .base
-            .as_ref()
-            .and_then(|base| base.name.as_ref()?.split_once('@'));
-        let is_running = campaign.stopped.is_none() && campaign.stage != "finished";
-        is_running && campaign.author == author && base.is_some_and(|(name, _)| name == model.name)
-    });
+    let campaigns = running_campaigns(client, author, &model.name)?;
+    for campaign in &campaigns {
+        out.note(&format!(
+            "the campaign '{}' still trains an earlier release, and has reserved version {}",
+            campaign.name, campaign.version
+        ));
+    }
     let mut version = next_version(&parent.row.version);
     while campaigns.iter().any(|campaign| campaign.version == version)
         || own(&format!("@{version}"))?.is_some()
@@ -67,6 +72,24 @@ pub(super) fn assign(client: &Client, folder: &Path, out: &Output) -> anyhow::Re
         model.name, parent.row.version
     ));
     Ok(())
+}
+
+/// The author's unfinished campaigns on a model. Each has signed the version of its result.
+fn running_campaigns(
+    client: &Client,
+    author: PublicKey,
+    model: &str,
+) -> anyhow::Result<Vec<CampaignSummary>> {
+    let mut campaigns = client.get::<Campaigns>("campaigns")?.into_read().campaigns;
+    campaigns.retain(|campaign| {
+        let base = campaign
+            .base
+            .as_ref()
+            .and_then(|base| base.name.as_ref()?.split_once('@'));
+        let is_running = campaign.stopped.is_none() && campaign.stage != "finished";
+        is_running && campaign.author == author && base.is_some_and(|(name, _)| name == model)
+    });
+    Ok(campaigns)
 }
 
 /// Whether a published release has the files of a new one, apart from the manifest and the card.

@@ -23,6 +23,13 @@ use fieldmark_tensors::{Datatype, Elements, Tensor};
 
 const ROWS: usize = 30;
 const NUMBERS: [f32; 5] = [-1.0, 0.0, 0.5, 1.0, 2.0];
+/// Each with the start of its SHA-256 after two corrections. If that changes, published results no longer verify.
+const FIXTURES: [(&str, &str); 4] = [
+    ("tabular/fraud-a", "99c639526a54d1c5"),
+    ("exports/customers", "16bd4a7d5db71cf4"),
+    ("frameworks/boosted/model", "964222442c552349"),
+    ("exports/rent", "2f49c7a881edb156"),
+];
 
 /// The package of a fixture, and its signature with names for all columns.
 async fn imported(fixture: &str, home: &Path) -> (Package, Signature) {
@@ -53,8 +60,13 @@ fn tensor(input: &Input, rows: usize) -> Tensor {
     let shape = [i64::try_from(rows).unwrap(), input.shape[1]];
     let cells = 0..rows * input.columns.len();
     let numbers = cells.clone().map(|at| NUMBERS[(at + input.name.len()) % 5]);
+    // The fixtures fail on unknown categories.
+    let words = match input.name.as_str() {
+        "channel" => ["web", "shop", "app"],
+        _ => ["north", "south", "west"],
+    };
     match input.datatype.as_str() {
-        "BYTES" => Tensor::texts(&input.name, shape, cells.map(|at| ["web", "unknown", ""][at % 3])),
+        "BYTES" => Tensor::texts(&input.name, shape, cells.map(|at| words[at % 3])),
         "FP32" => Tensor::fp32(&input.name, shape, &Vec::from_iter(numbers)),
         _ => Tensor {
             name: input.name.clone(),
@@ -133,12 +145,7 @@ fn cells(signature: &Signature, layout: &Layout, row: usize) -> Vec<u16> {
 
 #[tokio::test]
 async fn a_model_that_is_corrected_twice_keeps_its_interface_and_predicts_as_the_trainer() {
-    for fixture in [
-        "tabular/fraud-a",
-        "exports/customers",
-        "frameworks/boosted/model",
-        "exports/rent",
-    ] {
+    for (fixture, hash) in FIXTURES {
         let home = tempfile::tempdir().unwrap();
         let (package, mut signature) = imported(fixture, home.path()).await;
         if fixture == "tabular/fraud-a" {
@@ -191,6 +198,9 @@ async fn a_model_that_is_corrected_twice_keeps_its_interface_and_predicts_as_the
             assert_label_follows(&signature, &after);
             before = after;
         }
+        let release = package.hash().unwrap();
+        let found = release.entry_artifact().unwrap().sha256.to_string();
+        assert!(found.starts_with(hash), "{fixture}: {found}");
     }
 }
 
