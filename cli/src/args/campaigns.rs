@@ -133,7 +133,7 @@ pub(crate) struct Improve {
     /// Number of companies to wait for [default: as in the series, or 3]
     #[arg(long, value_name = "N", conflicts_with = "file")]
     pub(crate) companies: Option<u32>,
-    /// Most records per company [default: 5 times the series' limit; for a head, twice]
+    /// Most records per company [default: the series' limit, or more if its reports come near that]
     #[arg(long, value_name = "N", conflicts_with = "file")]
     pub(crate) records: Option<u32>,
     /// Name of the campaign [default: MODEL-improved]

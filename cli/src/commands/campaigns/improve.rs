@@ -1,7 +1,7 @@
 //! `campaign create --improve`, and the verdict of such a campaign as text.
 
 use fieldmark_api::campaigns::{
-    CampaignDetail, CreatedImprovement, ImproveModel, ImprovementForecast, SelectionVerdict,
+    CampaignDetail, Campaigns, CreatedImprovement, ImproveModel, ImprovementForecast, SelectionVerdict,
 };
 use fieldmark_node::training::features::OwnGain;
 use fieldmark_node_core::series::feedback::IMPROVEMENT_EPSILON;
@@ -34,9 +34,22 @@ pub(super) fn create(global: &Global, args: &Improve, out: &Output) -> anyhow::R
         open: args.open,
         dry_run: args.dry_run,
     };
-    let response = Client::connect(global)?.post::<CreatedImprovement>("improvements", &request)?;
+    let client = Client::connect(global)?;
+    let earlier = client.get::<Campaigns>("campaigns")?.into_read().campaigns;
+    let response = client.post::<CreatedImprovement>("improvements", &request)?;
     let CreatedImprovement { forecast, campaign } = response.into_read();
     crate::commands::releases::tell_withdrawn(global, &request.model, out);
+    let mut unsuccessful = earlier.iter().filter(|one| one.kept_nothing());
+    if let Some(one) = unsuccessful.find(|one| {
+        one.base
+            .iter()
+            .any(|base| base.name.as_ref() == Some(&forecast.model))
+    }) {
+        out.warning(&text::plain(&format!(
+            "campaign '{}' ended without a new version of {}; on the same data and at the same ε, another probably will too",
+            one.name, forecast.model
+        )));
+    }
     let Some(created) = campaign else {
         out.note("Nothing was signed; omit --dry-run to create the campaign.");
         return out.result(&json!({ "forecast": forecast }), || forecast_text(&forecast));
@@ -113,6 +126,9 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
     });
     let findings = forecast.findings.iter().flatten();
     lines.extend(findings.map(|finding| format!("  {}: {}", finding.condition, finding.explanation)));
+    if !forecast.regression && !forecast.columns.is_empty() {
+        lines.push("A model that is weighted towards a rare class keeps that weighting, and the false alarms that it causes.".to_owned());
+    }
     text::paragraph(&lines)
 }
 

@@ -120,6 +120,7 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, check: &Check<'_>) -> anyhow
     more.extend(futile_comparison(&joining.campaign));
     more.iter().for_each(|warning| out.warning(warning));
     warnings.append(&mut more);
+    let response = joining.post(dataset, mode, false)?;
     if args.epsilon_max.is_none() {
         let cost = oversize::ceiling(joining.campaign.summary.epsilon_total);
         out.note(&format!(
@@ -127,7 +128,6 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, check: &Check<'_>) -> anyhow
             joining.limit()
         ));
     }
-    let response = joining.post(dataset, mode, false)?;
     let Some(joined) = approvers::joined::<CampaignDetail>(global, &response, out)? else {
         return Ok(());
     };

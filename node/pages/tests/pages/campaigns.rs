@@ -40,6 +40,34 @@ fn a_head_campaign_shows_its_schedule_and_names_a_withheld_share() {
 }
 
 #[test]
+fn an_improvement_without_a_version_shows_the_reason_and_each_recall() {
+    let mut campaign = sample::head_campaign(true);
+    let change = serde_json::json!({
+        "name": HOSTILE, "difference": { "value": -0.3, "lo": -0.4, "hi": -0.2 }, "outcome": "worse",
+    });
+    let selection = serde_json::json!({
+        "decision": "lowers-recall", "records": 600, "metrics": [change], "recalls": [change],
+        "parent": campaign.base, "task": campaign.id, "trusted": true,
+    });
+    campaign.selection = serde_json::from_value(selection).unwrap();
+    campaign.improvement = true;
+    campaign.result = None;
+    campaign.verdict = None;
+    let page = page_of(&campaign);
+    for expected in [
+        "gets no new version",
+        "may lower the recall",
+        "<td>recall of ",
+        "-0.300 [",
+    ] {
+        assert!(page.contains(expected), "{expected} is not in {page}");
+    }
+    for absent in [HOSTILE, "campaign refit", "campaign verify"] {
+        assert!(!page.contains(absent), "{absent} is in {page}");
+    }
+}
+
+#[test]
 fn a_worse_result_is_marked_on_every_page_that_shows_it() {
     let (worse, better) = (sample::head_campaign(true), sample::campaign(30));
     for site in [SITE, Site::STATIC] {

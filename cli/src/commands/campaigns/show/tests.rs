@@ -217,7 +217,7 @@ fn an_improvement_without_a_version_shows_the_reason_and_each_recall() {
     }));
     let shown = lines(&show_text(&found, false)).join("\n");
     for expected in [
-        "verdict no new version, because the correction lowers the recall",
+        "verdict no new version, because the correction may lower the recall",
         "recall of 'fraud' 0.500 [0.400, 0.600] 0.200 [0.100, 0.300] -0.300 [-0.400, -0.200] significantly worse",
     ] {
         assert!(shown.contains(expected), "{shown}");

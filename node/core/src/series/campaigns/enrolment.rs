@@ -303,7 +303,23 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Data
         let epsilon = Some(format!("{:.1}", (needed * 10.0).ceil() / 10.0));
         return refuse_with("refused", message, Remedy::RaiseBudget { epsilon });
     }
-    Ok(charged.map(|_| ()))
+    let Err(mut refusal) = charged else {
+        return Ok(Ok(()));
+    };
+    if view.campaign.improvement.is_some()
+        && cost.is_parallel
+        && let Ok(Some(filter)) = budgets::filter(&ctx.view, source)
+        && filter.remaining() < cost.total()
+    {
+        let affordable = (cost::epsilon(&view.campaign, filter.remaining()) * 10.0).floor() / 10.0;
+        if affordable > 0.0 {
+            refusal.message = format!(
+                "ask the operator for a campaign with an epsilon of at most {affordable}, because this one is too costly for {}",
+                refusal.message
+            );
+        }
+    }
+    Ok(Err(refusal))
 }
 
 /// A step failed before its charge. If this node's step before did too, the cause is lasting, and the node leaves the campaign, so

@@ -28,7 +28,7 @@ pub use series::ModelSeries;
 
 /// The expected number of companies, if no series shows it.
 const COMPANIES_DEFAULT: u32 = 3;
-/// A series samples a dataset above its limit at no cost, but a campaign does not, so its limit is this many times higher.
+/// A series samples a dataset above its limit at no cost, but a campaign does not, so it allows this multiple of the mean report.
 const TABLE_HEADROOM: u32 = 5;
 /// The same for a head. Isolated mode plans the backbone's time for the whole limit.
 const HEAD_HEADROOM: u32 = 2;
@@ -111,7 +111,9 @@ impl Improvable {
         } else {
             TABLE_HEADROOM
         };
-        let records_max = task.map_or(RECORDS_DEFAULT, |task| task.statistics.records_max);
+        let mean = series.map_or(RECORDS_DEFAULT, |series| series.records);
+        let records_max =
+            (mean.next_multiple_of(100) * headroom).max(task.map_or(0, |task| task.statistics.records_max));
         let window_seconds = task.map_or(0, |task| {
             task.closes_at_ms.saturating_sub(task.opens_at_ms) / 1_000
         });
@@ -126,9 +128,7 @@ impl Improvable {
             delta: DELTA_DEFAULT,
             companies,
             min_batch: min_batch.max(companies.saturating_sub(1)).max(BATCH_MIN),
-            records: request
-                .records
-                .unwrap_or(records_max.saturating_mul(headroom).min(RECORDS_MAX)),
+            records: request.records.unwrap_or(records_max.min(RECORDS_MAX)),
             // The first round runs the model, as a window does.
             first_round_seconds: Some(window_seconds.max(FIRST_ROUND_SECONDS)),
             eligible: request.eligible.clone(),

@@ -15,6 +15,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use super::{COMPANIES_DEFAULT, Improvable};
 use crate::registry::participation::eligible;
 use crate::replication::membership::invites;
+use crate::series::feedback::RECORDS_DEFAULT;
 use crate::views::board::findings::Pool;
 use crate::views::board::noisy_sum;
 
@@ -25,7 +26,7 @@ pub struct ModelSeries {
     pub(super) task: Task,
     /// The reports of its largest result, or else those that it expects.
     pub(super) companies: u32,
-    /// Their mean number of records, or else their limit.
+    /// Their mean number of records, or else the usual number.
     pub(super) records: u32,
     /// The release's findings in its latest result, and the conditions of that.
     findings: Option<(Vec<ConditionScore>, Extra)>,
@@ -61,7 +62,7 @@ impl ModelSeries {
         };
         let mut found = Self {
             companies: companies.max(task.min_batch),
-            records: task.statistics.records_max,
+            records: task.statistics.records_max.min(RECORDS_DEFAULT),
             task,
             findings: None,
         };
@@ -127,7 +128,7 @@ impl ModelSeries {
                 ),
                 Reach::Hard => (
                     "hard",
-                    "unlikely to improve; its errors go both ways, so the segment may simply be hard",
+                    "may simply be hard, which no correction changes; its errors have no significant direction",
                 ),
                 Reach::Unreachable if is_table => (
                     "unreachable",

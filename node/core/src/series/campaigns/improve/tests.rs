@@ -53,6 +53,7 @@ fn a_campaign_takes_the_terms_of_the_series_and_a_free_name_and_version() {
         model.series.as_ref().unwrap().task.committee
     );
     assert_eq!((forecast.companies, forecast.records), (5, 400));
+    assert_eq!(first.round.statistics.records_max, 10_000);
     let finding = &forecast.findings.unwrap()[0];
     assert_eq!(
         (finding.condition.as_str(), finding.reach.as_str()),
