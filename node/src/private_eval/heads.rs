@@ -80,7 +80,7 @@ impl Step {
 
     /// The `Trial` port.
     pub(super) async fn trial(&self, node: &NodeHandle) -> Result<WorkPlan, CommandError> {
-        let each = u64::from(self.base.records_each(&self.data));
+        let each = u64::from(pace::records_each(&self.base, &self.data));
         let from_cache = match self.task.round() {
             Some(round) if round.is_selection => {
                 pace::selection(&self.base, round.number).saturating_mul(each)
@@ -95,7 +95,9 @@ impl Step {
             return Ok(from_cache.into());
         }
         let mut prepared = self.prepare(node).await?;
-        prepared.plan.unit_ms = prepared.plan.unit_ms.saturating_mul(each);
+        // The sensitivity of the noisy send time covers a person with the most records, not the mean.
+        let most = u64::from(self.base.records_each(&self.data));
+        prepared.plan.unit_ms = prepared.plan.unit_ms.saturating_mul(most);
         prepared.add_fixed(pace::features(&self.base).saturating_mul(each));
         prepared.add_fixed(pace::levels(&self.base, &prepared).saturating_mul(each));
         prepared.add_fixed(pace::drawing(&self.data, self.base.statistics.records_max));
@@ -226,7 +228,7 @@ impl Step {
         };
         // The window's time is divided among all records of all persons.
         let most = &mut task.statistics.records_max;
-        *most = most.saturating_mul(self.base.records_each(&self.data));
+        *most = most.saturating_mul(pace::records_each(&self.base, &self.data));
         let declared = Declared::of(&self.data);
         // Without its type erased, the future nests deeper than the compiler's recursion limit.
         let prepared: futures::future::BoxFuture<'_, _> = match self.base.head() {

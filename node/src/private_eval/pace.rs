@@ -282,6 +282,16 @@ pub(super) fn features(base: &Base) -> u64 {
     )
 }
 
+/// The records that are planned for each unit of a campaign. A correction plans no more than its dataset declares in all.
+pub(super) fn records_each(base: &Base, data: &Dataset) -> u32 {
+    let most = base.records_each(data);
+    let Trainable::Correction(setup) = &base.trainable else {
+        return most;
+    };
+    let mean = table_rows(setup, data).div_ceil(setup.records_max.max(1).into());
+    u32::try_from(mean).map_or(most, |mean| mean.clamp(1, most))
+}
+
 /// Most rows that a table campaign takes from a dataset.
 pub(super) fn table_rows(setup: &Setup, data: &Dataset) -> u64 {
     let units = u64::from(setup.records_max);

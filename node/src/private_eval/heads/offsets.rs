@@ -46,7 +46,8 @@ struct Company {
 impl Company {
     async fn new(model: (&str, &str, &[u8]), is_regression: bool) -> Self {
         let lone = Lone::start();
-        let output = "[[output]]\nname = 'y'\ndatatype = 'FP32'";
+        let datatype = if model.0 == "python" { "FP64" } else { "FP32" };
+        let output = format!("[[output]]\nname = 'y'\ndatatype = '{datatype}'");
         let manifest = match is_regression {
             true => format!("{INPUT}{output}\nshape = [-1, 1]\n"),
             false => format!("labels = ['0', '1']\n{INPUT}{output}\nshape = [-1, 2]\nrole = 'logits'\n"),
