@@ -392,13 +392,15 @@ class Layout:
             13: 1,
         }
         self.length = 1 + m * s + paired * (m * (s > 1 or steps > 1) + pairs) + calibration * m + self.missing * s
-        self.length += sum(sizes[key] for key in collected)
+        self.version_differences = int(statistics.integer(45) > 0 and s == 1)
+        self.length += sum(sizes[key] for key in collected) + self.version_differences
 
         w = 20 * s * s
         r = max(1, isqrt(isqrt(36 * m * s * isqrt(s * 10**6) * w**4 // 10**5)))
         per_site, checks_labels, families = statistics.integer(33), statistics.integer(35), statistics.repeated(37)
         if any((kind, self.missing, by_slice, collected, classes, groups, bins, per_site, checks_labels, families)):
-            while 4 * (r * r + m * s * w * w) <= 2**38:
+            of_classes = [levels(one) for one in map(Message, families) if one.data(1) in (b"class", b"classes")]
+            while 4 * (r * r + m * s * w * w) <= 2 ** (30 if sum(of_classes) > 250 else 38):
                 r, w = 2 * r, 2 * w
         self.records_weight, self.views_weight, self.amplitude = r, w, max(1, w // steps) * steps
 
@@ -431,11 +433,20 @@ class Layout:
 
     def sums(self, shares: list[bytes], groups: int) -> list[list[int]]:
         """Adds the shares of all aggregators, and returns the vector of each replicate group or site."""
-        require(all(len(share) == 16 * groups * self.length for share in shares), "a share has the wrong length")
+        is_packed = self.length > 1900
+        count = (self.length + 2) // 3 if is_packed else groups * self.length
+        require(all(len(share) == 16 * count for share in shares), "a share has the wrong length")
         elements = [[int.from_bytes(share[at : at + 16], "little") for at in range(0, len(share), 16)] for share in shares]
         require(all(element < MODULUS for share in elements for element in share), "a share is not in the field")
         sums = [sum(column) % MODULUS for column in zip(*elements, strict=True)]
         signed = [value - MODULUS if value > MODULUS // 2 else value for value in sums]
+        if is_packed:
+            packed, signed = signed, []
+            for rest in packed:
+                for _ in range(min(3, self.length - len(signed)) - 1):
+                    rest, low = divmod(rest + 2**41, 2**42)
+                    signed.append(low - 2**41)
+                signed.append(rest)
         require(all(abs(value) < 2**80 for value in signed), "the shares do not belong together")
         return [signed[at : at + self.length] for at in range(0, len(signed), self.length)]
 
@@ -481,9 +492,8 @@ class Layout:
 
         records, values, slices, is_shown = count(0, self.records_weight), [], [], True
         for at in range(self.slices):
-            views, is_estimable, is_enough = (
-                count(1 + self.models * self.slices + at, self.views_weight) if self.missing else records
-            )
+            views_at = 1 + self.models * self.slices + self.version_differences + at
+            views, is_estimable, is_enough = count(views_at, self.views_weight) if self.missing else records
             copy = model * self.slices + at
             if self.ranking:
                 values.append(ranked(self.ranking, at))

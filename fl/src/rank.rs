@@ -231,12 +231,10 @@ fn pair_variance(release: &Release, first: u16, second: u16, numerator: &Estimat
     let n = records.value;
     let least = (numerator.value / n) * (numerator.value / n);
     let spread = sqrt(score_variance(release, first, z)) + sqrt(score_variance(release, second, z));
-    if release.schema().has_missing_views() {
-        // Per record of all, of which a slice may have few: it can exceed 1.
-        return (least + spread * spread, true);
-    }
-    let worst = (least + spread * spread).min(1.0);
-    if let Some(weights) = release.weights() {
+    let may_lack_views = release.schema().has_missing_views();
+    // Per record of all, of which a slice may have few: it can then exceed 1.
+    let worst = (least + spread * spread).min(if may_lack_views { f64::INFINITY } else { 1.0 });
+    if let Some(weights) = release.weights().filter(|_| !may_lack_views) {
         return (
             weighted_pair(release, first, second, weights, worst).max(least.min(worst)),
             true,
@@ -247,9 +245,15 @@ fn pair_variance(release: &Release, first: u16, second: u16, numerator: &Estimat
         Some(squares) => {
             let mean = squares.value / n;
             let noise = squares.variance + mean * mean * records.variance;
+            // Only a layout with one slice has both differences and missing views. Its field score scales each view up.
+            let scale = if may_lack_views {
+                n / release.views(0).value.max(1.0)
+            } else {
+                1.0
+            };
             let variance = VarianceEstimate {
-                value: 0.5 + mean,
-                deviation: sqrt(noise) / n,
+                value: (0.5 + mean) * scale * scale,
+                deviation: sqrt(noise) / n * scale * scale,
                 most: worst,
             };
             (

@@ -64,13 +64,18 @@ pub fn last_signed(store: &dyn Read, view: &TaskView, limit: usize) -> Result<Ve
     Ok(found)
 }
 
-/// The window with the current terms of a challenge's series. In a feedback series that is the last signed one, which need not be
-/// the last to open if the operator's clock was once ahead.
+/// The window with the current terms of a challenge's series. In a feedback series that is the last one signed on its schedule,
+/// which need not be the last to open if the operator's clock was once ahead.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn latest(store: &dyn Read, challenge: &RecordId) -> Result<Option<Window>, StoreError> {
     match window(store, challenge)? {
+        Some(own) if own.task.task.is_version_window() => {
+            let first = Series::of(store, challenge)?.map(|series| window(store, &series.id));
+            let first = first.transpose()?.flatten();
+            first.map_or(Ok(None), |first| Ok(last_signed(store, &first.task, 1)?.pop()))
+        }
         Some(own) if own.task.task.recurrence.is_some() => Ok(last_signed(store, &own.task, 1)?.pop()),
         _ => Ok(windows(store, challenge)?.pop()),
     }

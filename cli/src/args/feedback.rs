@@ -459,6 +459,11 @@ pub(crate) struct JoinWindows {
     /// A registered file that has changed is read again.
     #[arg(long, requires = "dataset")]
     pub(crate) new_records: bool,
+    /// How many new versions the dataset scores at once beside their parents, each at the full cost [default: 1]
+    ///
+    /// The limit is for the whole series. Further versions wait for the next scheduled window.
+    #[arg(long, value_name = "N", requires = "dataset", hide_short_help = true)]
+    pub(crate) version_windows: Option<u32>,
     /// Limit on the ε (epsilon) that the series may cost a record or request; also the budget of new data [default: 4]
     #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,

@@ -133,3 +133,43 @@ fn a_single_model_is_first() {
     assert_eq!(ranking.sets, [RankSet { best: 1, worst: 1 }]);
     assert!(!ranking.separable);
 }
+
+#[test]
+fn two_versions_are_paired_although_half_of_the_records_have_no_view() {
+    use crate::schema::{Details, Extra, RecordOutcome, ViewOutcome};
+    let compared = |compares_versions| {
+        let extra = Extra {
+            missing_views: true,
+            compares_versions,
+            ..Extra::PLAIN
+        };
+        let statistics = Statistics {
+            extra,
+            ..Statistics::default()
+        };
+        let schema = Schema::new(&SchemaParams {
+            models: 2,
+            slices: 1,
+            cap: 2_000,
+            statistics,
+        })
+        .unwrap();
+        let record = |row: u32| {
+            let view = |correct| {
+                vec![(row < 1_000).then(|| ViewOutcome::of_score(f64::from(u8::from(row < correct))))]
+            };
+            RecordOutcome::detailed(Details {
+                views: vec![view(700), view(730)],
+                ..Details::default()
+            })
+        };
+        let vector = schema.release(&schema.measure(&Vec::from_iter((0..2_000).map(record))).unwrap());
+        rank(&Release::new(&schema, &vector, 1, 2).unwrap())
+    };
+    assert!(!compared(false).separable);
+    let paired = compared(true);
+    assert!(paired.separable);
+    // The versions differ on 3% of the 1,000 labelled records.
+    let ratio = paired.comparisons[0].spread.sampling / sqrt(0.03 / 1_000.0);
+    assert!((0.99..1.2).contains(&ratio), "{ratio}");
+}

@@ -56,6 +56,8 @@ const FAMILIES_PER_CLASS_PART: u64 = 5;
 /// Weights are scaled up to a squared sensitivity of the counts near this, so that rounding
 /// weights to integers costs nothing; only where a task collects more than the plain statistics.
 const FINE_SENSITIVITY: u64 = 1 << 38;
+/// The same where shares may be packed, so that an entry of 42 bits holds the sum of ten million records.
+const PACKED_SENSITIVITY: u64 = 1 << 30;
 
 /// A table of a statistic beyond scores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -537,7 +539,8 @@ fn shapes(params: &SchemaParams, weights: &Weights) -> Vec<Shape> {
     if statistics.paired && (slices > 1 || steps > 1) {
         shapes.push(Shape::sums(Family::Squares, models, squares, weights.square));
     }
-    if statistics.paired {
+    // With several slices of different sizes, a record's squared difference is not that of the field scores.
+    if statistics.paired || extra.compares_versions && slices == 1 && !extra.is_structured() {
         shapes.push(Shape::sums(
             Family::Differences,
             pairs(models),
@@ -635,7 +638,11 @@ fn scale(params: &SchemaParams, counts: u64) -> u64 {
         return 1;
     }
     let mut scale = 1;
-    while counts.saturating_mul(4 * scale * scale) <= FINE_SENSITIVITY {
+    let most = match params.statistics.extra.conditions.has_many_classes() {
+        true => PACKED_SENSITIVITY,
+        false => FINE_SENSITIVITY,
+    };
+    while counts.saturating_mul(4 * scale * scale) <= most {
         scale *= 2;
     }
     scale

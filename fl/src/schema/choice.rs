@@ -72,6 +72,9 @@ pub struct Extra {
     /// Whether proofs bound the total of each table, instead of each cell.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub proves_totals: bool,
+    /// Whether its two models are a parent and its new version, whose scores are paired although views may be missing.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub compares_versions: bool,
     /// Most positive records in a report. It needs `proves_totals`, and a ranking metric of one class against the rest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub positives_max: Option<u32>,
@@ -98,6 +101,7 @@ impl Extra {
         label_groups: 0,
         conditions: super::ConditionShape::NONE,
         proves_totals: false,
+        compares_versions: false,
         positives_max: None,
     };
 }

@@ -96,6 +96,7 @@ impl Series {
             return Ok(series.filter(|series| series.operator == task.author));
         }
         let (kind, start) = match task.task.recurrence {
+            Some(_) if task.task.is_version_window() => (SeriesKind::Feedback, challenge),
             Some(_) => (
                 SeriesKind::Feedback,
                 first_of_schedule(store, task)?.or(challenge),
@@ -122,7 +123,7 @@ impl Series {
     }
 }
 
-/// Equal for all tasks of one feedback series.
+/// Equal for all scheduled tasks of one feedback series.
 pub(super) fn schedule(view: &TaskView) -> Option<Vec<u8>> {
     index::schedule_key(&view.author, &view.task)
 }

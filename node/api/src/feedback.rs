@@ -269,6 +269,9 @@ pub struct EnrolRelease {
     /// States that no earlier report to the series had the records of `dataset`, so that it is reported on the same releases again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_records: bool,
+    /// How many version windows `dataset` enters in all. Each compares a new version with its parent, at the full cost. Default: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_windows: Option<u32>,
     /// A dataset or data source whose records overlap with the served requests, which then share its budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
@@ -484,6 +487,9 @@ pub struct FilledWindow {
     pub task: RecordId,
     /// Window number.
     pub window: u64,
+    /// The number of a version window, from 1. `window` is then that of the scheduled window before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_window: Option<u32>,
     /// Number of predictions included; of a dataset's records, once they are scored.
     pub records: usize,
     /// The dataset that was reported instead of served requests.

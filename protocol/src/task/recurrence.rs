@@ -1,7 +1,7 @@
 //! Recurring windows: a feedback window repeats a task with the same name, author and parameters, each time
 //! as a task record of its own with the next number.
 
-use super::{SCORER_VERSION, Statistics, Task, TaskError, range};
+use super::{IMPROVEMENT_VERSION, SCORER_VERSION, Statistics, Task, TaskError, range};
 use crate::wire;
 
 /// Shortest and longest time from the opening of one window to that of the next: a second to a year.
@@ -59,7 +59,53 @@ impl Task {
     /// duration, companies may report to it at any time, and later windows do not inherit its `reports_expected`.
     #[must_use]
     pub const fn takes_history(&self) -> bool {
-        self.statistics.extra.starts_with_history && self.window == 0
+        self.statistics.extra.starts_with_history && self.window == 0 && !self.is_version_window()
+    }
+
+    /// Whether it is a window outside its series' schedule, which compares a parent and its new version, in that order, on datasets.
+    /// It has the terms and the number of the scheduled window that its challenge names as previous.
+    #[must_use]
+    pub const fn is_version_window(&self) -> bool {
+        self.statistics.extra.version_window != 0
+    }
+
+    /// Whether its series opens version windows. A series keeps its task version, so an earlier one opens none.
+    #[must_use]
+    pub fn has_version_windows(&self) -> bool {
+        self.version >= IMPROVEMENT_VERSION
+            && self.recurrence.is_some_and(|series| series.follows_releases)
+            && self.statistics.extra.external.is_empty()
+            && !self.reports_ratings()
+    }
+
+    /// The name of its challenge as a window of a series.
+    #[must_use]
+    pub fn window_name(&self) -> String {
+        match (self.statistics.extra.version_window, self.window) {
+            (0, 0) => self.name.clone(),
+            (0, window) => format!("{}-w{window}", self.name),
+            (number, _) => format!("{}-v{number}", self.name),
+        }
+    }
+
+    /// When the last window of its series closes; for a task that does not recur, when it closes itself.
+    #[must_use]
+    pub fn series_closes_at_ms(&self) -> u64 {
+        let later_ms = self.recurrence.map_or(0, |series| {
+            let later = u64::from(series.windows).saturating_sub(self.window.saturating_add(1));
+            later.saturating_mul(series.period_ms)
+        });
+        self.closes_at_ms.saturating_add(later_ms)
+    }
+
+    pub(super) fn check_version_window(&self) -> Result<(), TaskError> {
+        if self.is_version_window() && !(self.has_version_windows() && self.statistics.releases.len() == 2) {
+            return Err(TaskError::Needs {
+                what: "a new version beside its parent",
+                needs: "exactly two releases, in a feedback series that follows releases",
+            });
+        }
+        Ok(())
     }
 
     /// A default label and a label check belong to a series that is scored against classes or numbers, and exclude each other.

@@ -94,6 +94,8 @@ pub struct Extra {
     /// Whether isolated mode allots time by each record's size, and may send the report after their noisy sum. A tenth of the
     /// task's ρ is reserved for that.
     pub plans_by_size: bool,
+    /// The number of a version window in its series, from 1; 0 in any other task. See [`super::Task::is_version_window`].
+    pub version_window: u32,
     /// Whether each contribution must be that of one person.
     pub per_person: bool,
     /// See [`super::Task::windows_per_person`]; 0: not stated. It needs `per_person`.
@@ -252,6 +254,7 @@ impl Statistics {
             text_bytes_max: extra.text_bytes_max,
             pixels_max: extra.pixels_max,
             plans_by_size: extra.plans_by_size,
+            version_window: extra.version_window,
             per_person: extra.per_person,
             windows_per_person: extra.windows_per_person,
             per_site: extra.per_site,
@@ -309,6 +312,9 @@ impl Extra {
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
+        if self.version_window != 0 {
+            return super::IMPROVEMENT_VERSION;
+        }
         if self.plans_by_size {
             return SIZE_VERSION;
         }
@@ -568,6 +574,7 @@ impl Extra {
             text_bytes_max: wire.text_bytes_max,
             pixels_max: wire.pixels_max,
             plans_by_size: wire.plans_by_size,
+            version_window: wire.version_window,
             per_person: wire.per_person,
             windows_per_person: wire.windows_per_person,
             per_site: wire.per_site,

@@ -191,7 +191,8 @@ pub(in crate::commands) fn announce(
         let join = series::join_command(&spec.name, forecast, !run_time::is_replayed(spec));
         let command = match run_time::is_replayed(spec) {
             true => format!(
-                "{join} --dataset FILE\nWithout --dataset, a company reports the requests that it serves or logs."
+                "{}\nWithout --dataset, a company reports the requests that it serves or logs.",
+                series::dataset_command(spec, forecast)
             ),
             false => join.clone(),
         };

@@ -184,6 +184,7 @@ impl<'a> Joining<'a> {
             Some(name) => EnrolRelease {
                 dataset: Some(name.to_owned()),
                 new_records: args.new_records,
+                version_windows: args.version_windows,
                 ..common
             },
             None => EnrolRelease {
@@ -331,6 +332,7 @@ impl<'a> Joining<'a> {
             ("first window", first),
             ("until", terms.until()),
         ]);
+        fields.extend(terms.versions());
         let forecast = enrolled.forecast.as_ref();
         let scope = match enrolled.preview.as_ref().is_some_and(|terms| terms.per_person) {
             _ if enrolled.dataset_plan.is_some() => {

@@ -7,12 +7,14 @@ use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_fl::registry::Definition;
 use fieldmark_node::home::Home;
 use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
-use fieldmark_node_core::series::feedback::{offers, records_allowed};
+use fieldmark_node_core::series::feedback::{
+    IMPROVEMENT_EPSILON, VERSION_WINDOWS_DEFAULT, loop_budget, offers, records_allowed,
+};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::manifest::Manifest;
-use fieldmark_protocol::task::ExternalModel;
+use fieldmark_protocol::task::{ExternalModel, IMPROVEMENT_VERSION};
 use fieldmark_results::score_text;
 use serde_json::json;
 
@@ -42,6 +44,31 @@ pub(in crate::commands) fn join_command(name: &str, forecast: &Forecast, needs_t
         "fieldmark feedback join {name}{}{}{mode}",
         budget.unwrap_or_default(),
         delta.unwrap_or_default()
+    )
+}
+
+/// The command that joins a series with a file. A file's budget is fixed by that command, so it includes improving the model.
+pub(in crate::commands) fn dataset_command(spec: &ChallengeSpec, forecast: &Forecast) -> String {
+    let has_versions = spec
+        .feedback
+        .as_ref()
+        .is_some_and(|series| series.follow_releases)
+        && Draft(spec)
+            .extra()
+            .is_ok_and(|extra| extra.least_version() >= IMPROVEMENT_VERSION);
+    let needed =
+        loop_budget(forecast.epsilon, forecast.delta, VERSION_WINDOWS_DEFAULT).filter(|_| has_versions);
+    let whole = Forecast {
+        epsilon: needed.unwrap_or(forecast.epsilon),
+        ..forecast.clone()
+    };
+    let reason = needed.map(|_| {
+        format!("\nThat budget also pays for a campaign at ε = {IMPROVEMENT_EPSILON}, if the company joins one, and for scoring the new version.")
+    });
+    format!(
+        "{} --dataset FILE{}",
+        join_command(&spec.name, &whole, false),
+        text::optional(reason)
     )
 }
 
@@ -176,7 +203,9 @@ fn windows_text(client: &Client, answer: &Windows) -> String {
     let row = |window: &FilledWindow| {
         vec![
             window.series.clone(),
-            window.window.to_string(),
+            window
+                .version_window
+                .map_or_else(|| window.window.to_string(), |number| format!("v{number}")),
             window.records.to_string(),
             window.labelled.to_string(),
             window.logged.to_string(),

@@ -4,6 +4,7 @@ use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::challenges::{JoinPreview, Mode};
 use fieldmark_api::feedback::{DatasetPlan, EnrolledRelease};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
+use fieldmark_node_core::series::feedback::{IMPROVEMENT_EPSILON, VERSION_WINDOWS_DEFAULT, loop_budget};
 use fieldmark_protocol::task::Task;
 
 use crate::args::feedback::JoinWindows;
@@ -47,6 +48,7 @@ impl Terms<'_> {
                 ("budget", self.budget(found)),
             ]);
         }
+        rows.extend(self.versions());
         rows.push(("until", self.until()));
         rows.push(("all terms", "repeat the command with --dry-run".to_owned()));
         text::fields(&rows)
@@ -74,6 +76,46 @@ impl Terms<'_> {
             ("who asks", format!("{operator}, {domain}")),
             ("purpose", stated(&request.purpose)),
             ("contact", stated(&request.contact)),
+        ]
+    }
+
+    /// What a dataset does for new versions, and the budget that it needs if it also trains one.
+    pub(super) fn versions(&self) -> Vec<(&'static str, String)> {
+        let count = self.args.version_windows.unwrap_or(VERSION_WINDOWS_DEFAULT);
+        let needed = loop_budget(self.task.privacy.epsilon(), self.task.privacy.delta(), count);
+        let Some(needed) = needed.filter(|_| self.args.dataset.is_some() && self.task.has_version_windows())
+        else {
+            return Vec::new();
+        };
+        let price = self
+            .enrolled
+            .preview
+            .as_ref()
+            .and_then(|found| found.costs.as_ref());
+        let advice = match price.map(|price| price.epsilon_limit) {
+            Some(limit) if limit < needed => {
+                format!("; this dataset's is fixed at {limit}, so it can join only a cheaper campaign")
+            }
+            None if self.args.epsilon.unwrap_or(EPSILON_DEFAULT) < needed => {
+                format!(
+                    "; to allow that, pass --budget {needed} now, because a dataset's budget cannot be raised"
+                )
+            }
+            _ => String::new(),
+        };
+        vec![
+            (
+                "new versions",
+                format!(
+                    "up to {count} scored at once beside the parent (--version-windows); others in the next window"
+                ),
+            ),
+            (
+                "with a campaign",
+                format!(
+                    "these reports and a campaign at ε = {IMPROVEMENT_EPSILON} need a budget of ε = {needed}{advice}"
+                ),
+            ),
         ]
     }
 
@@ -131,7 +173,9 @@ impl Terms<'_> {
         let is_later = match self.enrolled.dataset_plan {
             Some(DatasetPlan::Reported) => true,
             Some(DatasetPlan::NextWindow { .. }) => self.args.new_records,
-            _ => false,
+            // Only a version window is open to it, if the latest scheduled one is already paid for.
+            Some(DatasetPlan::OpenWindow) => found.costs.iter().any(|price| price.rho_cost <= 0.0),
+            None => false,
         };
         found
             .costs

@@ -106,6 +106,19 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         });
     }
     parts.extend(earlier(model, is_verbose));
+    if let Some(newest) = model
+        .release
+        .newest_version
+        .as_ref()
+        .filter(|_| leading.is_some())
+    {
+        let row = &model.release.row;
+        parts.push(text::plain(&format!(
+            "For the results of the newest version, see `fieldmark show {}/{}@{newest}`.",
+            row.author.fingerprint(),
+            row.name
+        )));
+    }
     parts
 }
 
@@ -259,8 +272,15 @@ pub(super) fn waiting(client: &Client, model: &ModelOverview) -> Option<String> 
         } else {
             " is measuring this version, and"
         };
+        let task = fieldmark_protocol::task::Task::decode(&hex::decode(&found.task_payload).ok()?).ok()?;
+        let limit = match task.statistics.extra.version_window {
+            0 | 1 => String::new(),
+            number => format!(
+                " A company that scored the earlier versions reports only if it joins with --version-windows {number}."
+            ),
+        };
         Some(text::plain(&format!(
-            "'{}'{purpose} is waiting for {needs}.",
+            "'{}'{purpose} is waiting for {needs}.{limit}",
             found.row.name
         )))
     };

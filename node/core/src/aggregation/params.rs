@@ -118,6 +118,7 @@ pub fn extra_params(extra: &task::Extra) -> schema::Extra {
         label_groups: label_groups(extra),
         conditions: schema::ConditionShape::of(&extra.conditions),
         proves_totals: extra.proves_totals(),
+        compares_versions: extra.version_window != 0,
         positives_max: Some(extra.positives_max).filter(|most| *most != 0),
     }
 }
@@ -289,7 +290,7 @@ fn sensitivities(task: &Task) -> Result<(u64, u64), ParamsError> {
     }
     let schema = Schema::new(&schema_params(task))?;
     let (groups, entries) = (task.groups(task.reports_max()), schema.len());
-    if entries.saturating_mul(groups) > schema::ENTRIES_MAX {
+    if !schema.holds_groups(groups) {
         return Err(match task.is_per_site() {
             true => ParamsError::Sites {
                 sites: groups,

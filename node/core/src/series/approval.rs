@@ -119,6 +119,7 @@ fn is_standing(terms: &ApprovalTerms, consent: &Consent, window: u64) -> bool {
         && terms.record == consent.terms_of(window)
         && (&terms.data.name, terms.epsilon_max) == (&choice.dataset, choice.epsilon_max)
         && covers_mode(terms, consent, choice.mode)
+        && consent.version_windows() <= terms.version_windows.unwrap_or(0)
         && consent.enrolment().is_none_or(|own| own.traffic == terms.traffic)
 }
 

@@ -72,7 +72,15 @@ pub(super) enum Scope {
     /// Every window that covers requests served since the enrolment.
     Feedback(Box<feedback::Enrolment>),
     /// The windows of a feedback series, with a dataset: one for each set of releases. Reports before `first_window` had other records.
-    Dataset { first_window: u64 },
+    Dataset {
+        first_window: u64,
+        /// How many version windows it enters in all. The consent of a released node has none.
+        #[serde(default)]
+        version_windows: u32,
+        /// Reports to the version windows before this one had other records.
+        #[serde(default)]
+        first_version_window: u32,
+    },
     /// Every step, with a dataset.
     Campaign,
 }
@@ -138,6 +146,9 @@ struct Tracked {
     name: String,
     task: RecordId,
     window: u64,
+    /// Whether it is outside the schedule, and shares its number with a scheduled window.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_version_window: bool,
     rho: Rho,
     /// When to join it; `None` once that is decided.
     due_at_ms: Option<u64>,
@@ -377,7 +388,8 @@ impl Consent {
             )),
             _ => self.affords(store, (&view.id, window.rho), Rho::ZERO)?.is_ok(),
         };
-        Ok(window.is_joined || is_affordable && self.changed_terms(store, view)?.is_none())
+        let is_within_limits = is_affordable && self.exceeded_versions(store, view)?.is_none();
+        Ok(window.is_joined || is_within_limits && self.changed_terms(store, view)?.is_none())
     }
 
     /// Its name, if this node lacks the record of its terms while it is in force, or of a window that it has joined.
@@ -436,19 +448,20 @@ impl Consent {
             Scope::Challenge(_) => {
                 (*id == self.terms || task.window > self.window).then_some(task.opens_at_ms)
             }
+            Scope::Feedback(_) if task.is_version_window() => return,
             Scope::Feedback(enrolment) => feedback::due_at_ms(task, enrolment),
             Scope::Dataset { .. } => Some(task.opens_at_ms),
             Scope::Campaign => Some(task.opens_at_ms.saturating_sub(SKEW_MS)),
         };
-        let is_numbered = task.name == self.name && task.window > 0;
         self.windows.push(Tracked {
-            name: if is_numbered {
-                format!("{}-w{}", task.name, task.window)
+            name: if task.name == self.name {
+                task.window_name()
             } else {
                 task.name.clone()
             },
             task: *id,
             window: task.window,
+            is_version_window: task.is_version_window(),
             // Nobody can join a task with invalid parameters.
             rho: params::check(task).unwrap_or(Rho::ZERO),
             due_at_ms,
@@ -459,10 +472,17 @@ impl Consent {
         });
     }
 
-    /// Whether another task with the same window number was joined. Challenges need not be numbered.
+    /// Whether another task with the same window number was joined. Challenges need not be numbered, and version windows have
+    /// their own limit.
     pub(super) fn is_duplicate(&self, TaskView { id, task, .. }: &TaskView) -> bool {
         let is_twin = |other: &Tracked| other.is_joined && other.window == task.window && other.task != *id;
-        (task.recurrence.is_some() || task.training.is_some()) && self.windows.iter().any(is_twin)
+        let is_numbered = task.recurrence.is_some() && !task.is_version_window() || task.training.is_some();
+        is_numbered
+            && self
+                .windows
+                .iter()
+                .filter(|other| !other.is_version_window)
+                .any(is_twin)
     }
 
     /// Whether its series is stopped, or is a finished campaign.

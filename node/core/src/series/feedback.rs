@@ -44,6 +44,7 @@ pub mod offers;
 mod population;
 mod series;
 mod source;
+mod versions;
 
 pub(crate) use following::{agreed, with_new_releases};
 pub use forecast::{RECORDS_DEFAULT, Traffic, forecast, records_allowed};
@@ -51,6 +52,8 @@ pub use history::{SETTLE_MS, due_at_ms, has_nothing_to_report};
 pub use population::{excludes_persons, lacks_persons};
 pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, left_out, reports_at_ms};
 pub(crate) use series::{Series, person_window, person_windows};
+pub(crate) use versions::version_window;
+pub use versions::{IMPROVEMENT_EPSILON, VERSION_WINDOWS_DEFAULT, loop_budget};
 
 const MEMBERS: u8 = b'b';
 const ADMITTED: u8 = b'u';

@@ -66,11 +66,17 @@ impl Joinable {
     }
 
     fn of_windows(store: &dyn Read, windows: &[Window], now_ms: u64) -> Result<Option<Self>, StoreError> {
-        let Some(last) = windows.last() else {
+        let scheduled = || {
+            windows
+                .iter()
+                .rev()
+                .filter(|window| !window.task.task.is_version_window())
+        };
+        let Some(last) = scheduled().next() else {
             return Ok(None);
         };
         let mut unfinished = None;
-        for window in windows.iter().rev() {
+        for window in scheduled() {
             let task = &window.task.task;
             if task.eligibility != last.task.task.eligibility || task.closes_at_ms <= now_ms {
                 break;
@@ -124,15 +130,11 @@ impl Joinable {
 }
 
 fn terms(task: &Task) -> Terms {
-    let later_ms = task.recurrence.map_or(0, |every| {
-        let later = u64::from(every.windows).saturating_sub(task.window.saturating_add(1));
-        every.period_ms.saturating_mul(later)
-    });
     Terms {
         epsilon_micro: task.privacy.epsilon_micro,
         delta_pico: task.privacy.delta_pico,
         per_person: task.statistics.extra.per_person,
-        closes_at_ms: task.closes_at_ms.saturating_add(later_ms),
+        closes_at_ms: task.series_closes_at_ms(),
         is_feedback: task.recurrence.is_some(),
     }
 }

@@ -48,6 +48,8 @@ pub(crate) struct Scheduler {
     due: BTreeMap<RecordId, u64>,
     /// The series that had no next step, perhaps only because the clock was wrong.
     done: BTreeSet<RecordId>,
+    /// The feedback series, for which any release may be a new version.
+    feedback: BTreeSet<RecordId>,
 }
 
 impl Machine for Scheduler {
@@ -72,6 +74,9 @@ impl Machine for Scheduler {
                 if let Some(Body::Participation(participation)) = Body::of(record) {
                     self.wake(participation.campaign, ctx.now);
                 }
+            }
+            Kind::Release | Kind::RestrictedRelease => {
+                self.due.extend(self.feedback.iter().map(|id| (*id, ctx.now)));
             }
             // A participant may have become eligible.
             Kind::Endorsement => self.due.values_mut().for_each(|at| *at = ctx.now),
@@ -155,6 +160,8 @@ impl Scheduler {
             && let Some(series) = Series::of(&ctx.view, record)?
         {
             self.due.insert(series.id, ctx.now);
+            self.feedback
+                .extend((series.kind == SeriesKind::Feedback).then_some(series.id));
         }
         Ok(())
     }

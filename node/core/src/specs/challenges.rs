@@ -301,8 +301,15 @@ impl Draft<'_> {
 /// The least protocol version of programs that measure these releases as they are meant.
 fn version(store: &dyn Read, statistics: &Statistics, reads_files: bool) -> Result<u32, StoreError> {
     let (mut version, is_run) = (1, statistics.extra.score != ScoreKind::Preference);
+    let mut takes_doubles = BTreeSet::new();
     for id in &statistics.releases {
-        version = version.max(match catalogue::release(store, id)?.map(|view| view.release) {
+        let release = catalogue::release(store, id)?.map(|view| view.release);
+        takes_doubles.extend(
+            release
+                .iter()
+                .map(|release| release.inputs.iter().any(|input| input.datatype == "FP64")),
+        );
+        version = version.max(match release {
             Some(release) if reads_files && is_run && reads_string_columns(&release) => METRIC_VERSION,
             Some(release) => {
                 let own = is_run.then(|| release_version(&release, &statistics.extra.classes));
@@ -311,6 +318,10 @@ fn version(store: &dyn Read, statistics: &Statistics, reads_files: bool) -> Resu
             }
             None => 1,
         });
+    }
+    // Earlier nodes do not replay a request in another float width.
+    if !reads_files && takes_doubles.len() > 1 {
+        version = version.max(fieldmark_protocol::task::IMPROVEMENT_VERSION);
     }
     Ok(version)
 }

@@ -78,6 +78,9 @@ impl JoinPlan {
             None if asked.new_records => {
                 return Err(Failure::invalid("`new_records` applies to a `dataset`"));
             }
+            None if asked.version_windows.is_some() => {
+                return Err(Failure::invalid("`version_windows` applies to a `dataset`"));
+            }
             None => Box::pin(plan_traffic(handle, Arc::clone(&offer), asked)).await?,
         };
         let action = Action::Feedback(Box::new(SeriesJoin {
@@ -155,10 +158,6 @@ fn expectation(
     let forecast = feedback::forecast(task, task.statistics.records_max, now_ms());
     let hopeless = forecast.iter().filter(|it| it.half_width.is_none()).map(too_few);
     let statement = Statement::of(&found.challenge.challenge.scenario);
-    let later_ms = task.recurrence.map_or(0, |series| {
-        let later = u64::from(series.windows).saturating_sub(task.window.saturating_add(1));
-        later.saturating_mul(series.period_ms)
-    });
     Ok(EnrolledRelease {
         enrolled: *id,
         isolation: shown.isolation,
@@ -169,7 +168,7 @@ fn expectation(
             },
             purpose: statement.purpose,
             contact: statement.contact,
-            until_ms: task.closes_at_ms.saturating_add(later_ms),
+            until_ms: task.series_closes_at_ms(),
         }),
         mode: shown.mode,
         warnings: hopeless.chain(warnings).chain(shown.warnings.clone()).collect(),
@@ -334,7 +333,7 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Windows> {
                 windows.extend(window(store, &view, enrolment.as_ref())?);
             }
         }
-        windows.sort_by(|one, other| (&one.series, one.window).cmp(&(&other.series, other.window)));
+        windows.sort_by_key(|one| (one.series.clone(), one.window, one.version_window));
         Ok(Json(Windows {
             series: feedback::enrolments(store)?,
             datasets: consent::dataset_series(store)?,
@@ -402,6 +401,7 @@ fn window(
         series: task.name.clone(),
         task: view.id,
         window: task.window,
+        version_window: Some(task.statistics.extra.version_window).filter(|number| *number != 0),
         records: dataset.as_ref().map_or(members.len(), |_| {
             usize::try_from(counts.records).unwrap_or(usize::MAX)
         }),

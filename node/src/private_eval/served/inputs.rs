@@ -6,7 +6,7 @@ use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::{Input, Manifest};
 use fieldmark_protocol::task::Task;
-use fieldmark_tensors::{Elements, Tensor, element_count, fits};
+use fieldmark_tensors::{Datatype, Elements, Tensor, element_count, fits};
 
 use crate::private_eval::judge::Question;
 use crate::private_eval::{check_outputs, invalid, storage};
@@ -36,7 +36,7 @@ fn counterpart<'t, T>(of: &Input, all: usize, others: &'t [T], name: impl Fn(&T)
     }
 }
 
-/// A stored row as another model takes it: under that model's names, and in its shapes. Values are never converted.
+/// A stored row as another model takes it: under that model's names, in its shapes, and in its float width.
 pub(super) fn adapted(stored: &[Tensor], inputs: &[Input]) -> Option<Vec<Tensor>> {
     let adapt = |input: &Input| {
         let mut tensor = counterpart(input, inputs.len(), stored, |tensor| &tensor.name)?.clone();
@@ -46,9 +46,30 @@ pub(super) fn adapted(stored: &[Tensor], inputs: &[Input]) -> Option<Vec<Tensor>
             tensor.shape = shape;
         }
         tensor.name.clone_from(&input.name);
+        if differ_in_width(tensor.datatype.name(), &input.datatype) {
+            switch_width(&mut tensor);
+        }
         Some(tensor)
     };
     inputs.iter().map(adapt).collect()
+}
+
+fn differ_in_width(one: &str, other: &str) -> bool {
+    matches!((one, other), ("FP32", "FP64") | ("FP64", "FP32"))
+}
+
+/// Converts FP32 to FP64, or the reverse.
+#[expect(clippy::cast_possible_truncation, reason = "the model takes single precision")]
+fn switch_width(tensor: &mut Tensor) {
+    let numbers = tensor.numbers().into_iter();
+    let bytes: Vec<u8> = if tensor.datatype == Datatype::Fp32 {
+        tensor.datatype = Datatype::Fp64;
+        numbers.flat_map(f64::to_le_bytes).collect()
+    } else {
+        tensor.datatype = Datatype::Fp32;
+        numbers.flat_map(|number| (number as f32).to_le_bytes()).collect()
+    };
+    tensor.elements = Elements::Dense(bytes.into());
 }
 
 /// Whether the models of a series must take the same tensors. Embedding models and rerankers each get a query in their own way.
@@ -74,7 +95,9 @@ pub(in crate::private_eval) fn mismatch(served: &Signature, other: &Signature) -
             || is_reshaped
             || is_free(input) && input.shape.len() == stored.shape.len();
         let are_named = !input.columns.is_empty() && !stored.columns.is_empty();
-        if input.datatype != stored.datatype || !is_shaped {
+        if input.datatype != stored.datatype && !differ_in_width(&input.datatype, &stored.datatype)
+            || !is_shaped
+        {
             let (ours, theirs) = ((&input.datatype, &input.shape), (&stored.datatype, &stored.shape));
             Some(format!(
                 "takes {} {:?}, but the requests are {} {:?}",

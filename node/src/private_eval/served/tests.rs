@@ -223,7 +223,7 @@ fn signature(title: &str, name: &str, datatype: &str, shape: &[i64]) -> Signatur
 }
 
 #[test]
-fn a_stored_row_is_replayed_under_other_names_and_shapes_but_never_converted() {
+fn a_stored_row_is_replayed_under_other_names_shapes_and_float_widths() {
     let served = signature("served", "x", "FP32", &[-1, 4]);
     let stored = [Tensor::fp32("x", [1, 4], &[1.0, 2.0, 3.0, 4.0])];
     let square = signature("square", "pixels", "FP32", &[-1, 1, 2, 2]);
@@ -232,7 +232,13 @@ fn a_stored_row_is_replayed_under_other_names_and_shapes_but_never_converted() {
         adapted(&stored, &square.inputs).unwrap(),
         [Tensor::fp32("pixels", [1, 1, 2, 2], &[1.0, 2.0, 3.0, 4.0])]
     );
-    for (datatype, shape) in [("FP32", [-1, 5]), ("FP64", [-1, 4]), ("BYTES", [-1, 1])] {
+    let wide = signature("wide", "x", "FP64", &[-1, 4]);
+    assert_eq!(mismatch(&served, &wide), None);
+    let widened = adapted(&stored, &wide.inputs).unwrap();
+    assert_eq!(widened[0].datatype.name(), "FP64");
+    assert_eq!(widened[0].numbers(), stored[0].numbers());
+    assert_eq!(adapted(&widened, &served.inputs).unwrap(), stored);
+    for (datatype, shape) in [("FP32", [-1, 5]), ("INT64", [-1, 4]), ("BYTES", [-1, 1])] {
         let why = mismatch(&served, &signature("other", "x", datatype, &shape)).unwrap();
         assert!(
             why.contains("cannot be replayed on other") && why.contains(datatype),

@@ -200,14 +200,8 @@ fn deadline(ctx: &Context<'_>, Application { terms, form, .. }: &Application) ->
         return Ok(Ok(None));
     };
     let (task, dataset) = (&view.task, terms.data.name.as_str());
-    if let Some(series) = task.recurrence.filter(|_| terms.kind == JoinKind::Feedback) {
-        let later = u64::from(series.windows)
-            .saturating_sub(task.window)
-            .saturating_sub(1);
-        return Ok(Ok(Some(
-            task.closes_at_ms
-                .saturating_add(later.saturating_mul(series.period_ms)),
-        )));
+    if task.recurrence.is_some() && terms.kind == JoinKind::Feedback {
+        return Ok(Ok(Some(task.series_closes_at_ms())));
     }
     if let Some(limit) = terms.epsilon_max {
         or_refuse!(consent::following(
@@ -316,6 +310,7 @@ fn join(
                 dataset,
                 epsilon_max,
                 has_new_records: terms.new_records,
+                version_windows: terms.version_windows.unwrap_or(0),
                 is_dry_run: false,
             };
             consent::join_with_dataset(ctx, contributor, terms.record, &join)

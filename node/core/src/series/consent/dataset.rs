@@ -32,6 +32,8 @@ pub struct DatasetJoin {
     pub epsilon_max: f64,
     /// The owner's statement that no earlier report to the series had these records.
     pub has_new_records: bool,
+    /// How many version windows of the series this node reports to in all.
+    pub version_windows: u32,
     /// Only check, and store nothing.
     pub is_dry_run: bool,
 }
@@ -88,6 +90,11 @@ pub(in crate::series) fn join_with_dataset(
     };
     let mut consent = or_refuse!(unsaved(ctx, &view, join)?);
     let plan = or_refuse!(plan(ctx, &consent, &view)?);
+    // The next tick makes the report to a version window.
+    let reply = Reply::of(match enters_version_window(ctx, &consent)? {
+        true => DatasetPlan::OpenWindow,
+        false => plan,
+    });
     let is_known = datasets::dataset(&ctx.view, &join.dataset)?.is_some();
     if join.is_dry_run && !is_known {
         or_refuse!(contributor::may_report(
@@ -97,14 +104,14 @@ pub(in crate::series) fn join_with_dataset(
             Mode::Isolated,
             None
         )?);
-        return Ok(Ok(Reply::of(plan)));
+        return Ok(Ok(reply));
     }
     or_refuse!(contributor::suited(ctx, &consent, &view)?);
     if plan == DatasetPlan::OpenWindow {
         or_refuse!(contributor::permitted(ctx, &consent, &view)?);
     }
     if join.is_dry_run {
-        return Ok(Ok(Reply::of(plan)));
+        return Ok(Ok(reply));
     }
     if plan == DatasetPlan::OpenWindow {
         let report = (&view, join.dataset.as_str());
@@ -119,13 +126,13 @@ pub(in crate::series) fn join_with_dataset(
         }
     }
     consent.give(ctx, &view.task);
-    Ok(Ok(Reply::of(plan)))
+    Ok(Ok(reply))
 }
 
 /// The consent that a join asks for. Leaving and joining again does not make a dataset new.
 fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Consent> {
     let (task, name) = (&view.task, &view.task.name);
-    if task.recurrence.is_none() {
+    if task.recurrence.is_none() || task.is_version_window() {
         let series = "challenge".into();
         let message = format!("'{name}' is not a feedback series");
         return refuse_with("invalid", message, Remedy::Join { series });
@@ -145,14 +152,25 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
     }
     let before = of_series(&ctx.view, &view.id)?;
     let mut first_window = before.iter().map(Consent::first_window).max().unwrap_or(0);
+    let mut first_version_window = before
+        .iter()
+        .map(Consent::first_version_window)
+        .max()
+        .unwrap_or(0);
     if join.has_new_records {
-        let reported = own_reports(&ctx.view, view)?.into_iter();
-        first_window = reported.fold(first_window, |first, other| {
-            first.max(other.task.window.saturating_add(1))
-        });
+        for other in own_reports(&ctx.view, view)? {
+            match other.task.statistics.extra.version_window {
+                0 => first_window = first_window.max(other.task.window.saturating_add(1)),
+                number => first_version_window = first_version_window.max(number.saturating_add(1)),
+            }
+        }
     }
     let choice = Choice {
-        scope: Scope::Dataset { first_window },
+        scope: Scope::Dataset {
+            first_window,
+            version_windows: join.version_windows,
+            first_version_window,
+        },
         dataset: join.dataset.clone(),
         mode: Mode::Isolated,
         basis: None,
@@ -163,7 +181,21 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
     ))
 }
 
-/// Which window a consent that is given now reports to first, given the latest one.
+/// Whether a consent that is given now covers an open version window that lacks this node's report.
+fn enters_version_window(ctx: &Context<'_>, consent: &Consent) -> Result<bool, StoreError> {
+    for window in consent.windows.iter().filter(|window| window.is_version_window) {
+        if let Some(view) = tasks::task(&ctx.view, &window.task)?
+            && stage(ctx, &view)? == Stage::Open
+            && !feedback::has_reported(&ctx.view, view.batch())?
+            && consent.covers(&ctx.view, &view)?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Which scheduled window a consent that is given now reports to first, given the latest one.
 fn plan(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<DatasetPlan> {
     if consent.earlier(&ctx.view, view)? != Earlier::Absent {
         return Ok(Ok(DatasetPlan::Reported));
@@ -217,9 +249,50 @@ impl Consent {
 
     const fn first_window(&self) -> u64 {
         match self.choice.scope {
-            Scope::Dataset { first_window } => first_window,
+            Scope::Dataset { first_window, .. } => first_window,
             _ => 0,
         }
+    }
+
+    const fn first_version_window(&self) -> u32 {
+        match self.choice.scope {
+            Scope::Dataset {
+                first_version_window, ..
+            } => first_version_window,
+            _ => 0,
+        }
+    }
+
+    /// How many version windows it covers.
+    pub(in crate::series) const fn version_windows(&self) -> u32 {
+        match self.choice.scope {
+            Scope::Dataset { version_windows, .. } => version_windows,
+            _ => 0,
+        }
+    }
+
+    /// Why it does not cover a version window, if earlier ones have used up its limit. Those that cost nothing do not count.
+    pub(super) fn exceeded_versions(
+        &self,
+        store: &dyn Read,
+        view: &TaskView,
+    ) -> Result<Option<String>, StoreError> {
+        if !view.task.is_version_window() || self.is_joined(&view.id) {
+            return Ok(None);
+        }
+        let mut used = 0;
+        for other in self
+            .windows
+            .iter()
+            .filter(|other| other.is_version_window && other.task != view.id)
+        {
+            let own = contributor::kept(store, other.batch())?;
+            used += u32::from(own.is_some_and(|own| !matches!(own.state, State::Failed | State::Refunded)));
+        }
+        let limit = self.version_windows();
+        Ok((used >= limit).then(|| {
+            format!("your consent limits version windows to {limit}, because each costs a full charge; join again with a higher limit")
+        }))
     }
 
     /// What became of the reports on the same releases as a window's, including its own.
@@ -227,7 +300,11 @@ impl Consent {
         let releases = |view: &TaskView| BTreeSet::from_iter(view.task.statistics.releases.iter().copied());
         let mut found = Earlier::Absent;
         for other in own_reports(store, view)? {
-            if other.task.window >= self.first_window() && releases(&other) == releases(view) {
+            let has_same_records = match other.task.statistics.extra.version_window {
+                0 => other.task.window >= self.first_window(),
+                number => number >= self.first_version_window(),
+            };
+            if has_same_records && releases(&other) == releases(view) {
                 match batch::batch(store, other.batch())?.phase {
                     Phase::Released => return Ok(Earlier::Released),
                     Phase::Aborted => {}

@@ -17,7 +17,9 @@ impl Consent {
         if Series::of(store, &self.series)?.is_some_and(|series| series.stopped.is_some()) {
             return Ok(Some(format!("'{}' was stopped by its operator", self.name)));
         }
-        self.changed_terms(store, view)
+        Ok(self
+            .changed_terms(store, view)?
+            .or(self.exceeded_versions(store, view)?))
     }
 
     pub(super) fn changed_terms(
@@ -46,7 +48,8 @@ pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
     // Only the first window of a series with history closes early.
     let drops_early_close = agreed.takes_history() && now.window > 0 && now.reports_expected == 0;
     let mut now = Task {
-        reports_expected: if drops_early_close {
+        // A version window closes with the reports of the datasets, but never below the minimum batch.
+        reports_expected: if drops_early_close || now.is_version_window() {
             agreed.reports_expected
         } else {
             now.reports_expected
@@ -59,6 +62,7 @@ pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
     };
     let (old, new) = (&agreed.statistics, &mut now.statistics);
     crate::specs::challenges::edges::disregard(&mut new.extra, &old.extra);
+    new.extra.version_window = old.extra.version_window;
     if agreed.recurrence.is_none() {
         now.version = agreed.version;
         new.extra.external.clone_from(&old.extra.external);

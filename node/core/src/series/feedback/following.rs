@@ -7,7 +7,8 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{METRIC_VERSION, RELEASES_MAX, Task};
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::{IMPROVEMENT_VERSION, METRIC_VERSION, RELEASES_MAX, Task};
 
 use crate::aggregation::params;
 use crate::kernel::context::Checked;
@@ -18,13 +19,23 @@ use crate::specs::challenges::{edges, ranking};
 /// The most new releases of one model that enter a window.
 const NEW_MAX: usize = 2;
 
-/// Whether a release can take the place of another: it is the same model, reads and predicts the same things, and is
-/// restricted only if the other is.
-fn succeeds(new: &ReleaseView, old: &ReleaseView) -> bool {
+/// Whether a release can take the place of another in a task's series: it is the same model, reads and predicts the same things,
+/// and is restricted only if the other is.
+fn succeeds(task: &Task, new: &ReleaseView, old: &ReleaseView) -> bool {
     let (ours, theirs) = (&new.release, &old.release);
+    let inputs = |release: &Release| {
+        let mut inputs = release.inputs.clone();
+        // Earlier nodes do not convert between float widths.
+        for input in &mut inputs {
+            if task.version >= IMPROVEMENT_VERSION && input.datatype == "FP64" {
+                "FP32".clone_into(&mut input.datatype);
+            }
+        }
+        inputs
+    };
     new.model() == old.model()
         && (ours.restriction.is_none() || theirs.restriction.is_some())
-        && (&ours.runtime, &ours.inputs, &ours.labels) == (&theirs.runtime, &theirs.inputs, &theirs.labels)
+        && (&ours.runtime, inputs(ours), &ours.labels) == (&theirs.runtime, inputs(theirs), &theirs.labels)
 }
 
 fn views(store: &dyn Read, ids: &[RecordId]) -> Result<Vec<ReleaseView>, StoreError> {
@@ -33,40 +44,77 @@ fn views(store: &dyn Read, ids: &[RecordId]) -> Result<Vec<ReleaseView>, StoreEr
         .collect()
 }
 
+/// The versions of one of a task's models, without their variants.
+pub(super) struct Versions {
+    /// The newest one in the task.
+    pub(super) entered: ReleaseView,
+    /// Those after it that the series can measure, newest first.
+    pub(super) newer: Vec<ReleaseView>,
+    /// Those before it.
+    pub(super) older: Vec<ReleaseView>,
+}
+
+/// Whether a task's series can measure a release in the place of one that it has entered.
+pub(super) fn can_follow(task: &Task, view: &ReleaseView, entered: &ReleaseView) -> bool {
+    view.withdrawn.is_none()
+        && succeeds(task, view, entered)
+        // A release without the scores that the metric needs would make every contributor refuse the window.
+        && ranking::suits(&task.statistics.extra, &view.release)
+        // A series keeps its version, and nodes of an earlier one would ignore the release's threshold.
+        && (task.version >= METRIC_VERSION || !view.release.decision.changes_results())
+}
+
+/// The versions of each model that has a newer one than the task measures.
+pub(super) fn updated_models(store: &dyn Read, task: &Task) -> Result<Vec<Versions>, StoreError> {
+    let releases = &task.statistics.releases;
+    let mut found = Vec::new();
+    for model in BTreeSet::from_iter(views(store, releases)?.iter().map(ReleaseView::model)) {
+        // Newest first.
+        let all = catalogue::of_model(store, &model)?;
+        let mut newer = Vec::from_iter(all.iter().filter(|view| view.variant_of(&all).is_none()).cloned());
+        let Some(at) = newer.iter().position(|view| releases.contains(&view.id)) else {
+            continue;
+        };
+        let older = newer.split_off(at + 1);
+        let entered = newer.remove(at);
+        newer.retain(|view| can_follow(task, view, &entered));
+        if !newer.is_empty() {
+            found.push(Versions {
+                entered,
+                newer,
+                older,
+            });
+        }
+    }
+    Ok(found)
+}
+
 /// The task with the new releases of its models. Each such model keeps its previously newest release beside them, so that the
 /// two are compared on the same requests. The task stays as it is if it cannot hold them.
 pub(crate) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, StoreError> {
-    let entered = views(store, &task.statistics.releases)?;
-    let mut releases = task.statistics.releases.clone();
-    for model in entered.iter().map(ReleaseView::model).collect::<BTreeSet<_>>() {
-        // Newest first.
-        let all = catalogue::of_model(store, &model)?;
-        let is_original = |view: &&ReleaseView| view.variant_of(&all).is_none();
-        let is_entered = |view: &&ReleaseView| task.statistics.releases.contains(&view.id);
-        let Some(newest) = all.iter().filter(is_original).find(is_entered) else {
-            continue;
-        };
-        let newer = all
-            .iter()
-            .take_while(|view| view.id != newest.id)
-            .filter(is_original);
-        let newer = newer.filter(|view| view.withdrawn.is_none() && succeeds(view, newest));
-        // A release without the scores that the metric needs would make every contributor refuse the window.
-        let newer = newer.filter(|view| ranking::suits(&task.statistics.extra, &view.release));
-        // A series keeps its version, and nodes of an earlier one would ignore the release's threshold.
-        let newer =
-            newer.filter(|view| task.version >= METRIC_VERSION || !view.release.decision.changes_results());
-        let newer: Vec<RecordId> = newer.take(NEW_MAX).map(|view| view.id).collect();
-        if !newer.is_empty() {
-            let is_older =
-                |id: &RecordId| *id != newest.id && all.iter().filter(is_original).any(|view| view.id == *id);
-            releases.retain(|id| !is_older(id));
-            releases.extend(newer.iter().rev());
+    let updated = updated_models(store, &task)?;
+    for new_max in (1..=NEW_MAX).rev() {
+        let mut releases = task.statistics.releases.clone();
+        for Versions { newer, older, .. } in &updated {
+            releases.retain(|id| older.iter().all(|view| view.id != *id));
+            releases.extend(newer.iter().take(new_max).rev().map(|view| view.id));
+        }
+        if releases != task.statistics.releases
+            && releases.len() <= RELEASES_MAX
+            && let Some(next) = with_releases(store, &task, releases)?
+        {
+            return Ok(next);
         }
     }
-    if releases == task.statistics.releases || releases.len() > RELEASES_MAX {
-        return Ok(task);
-    }
+    Ok(task)
+}
+
+/// The task with other releases, and the noise that keeps its promise; `None` if it cannot hold them.
+pub(super) fn with_releases(
+    store: &dyn Read,
+    task: &Task,
+    releases: Vec<RecordId>,
+) -> Result<Option<Task>, StoreError> {
     let mut next = task.clone();
     next.statistics.releases = releases;
     edges::inherit(store, &task.statistics, &mut next.statistics)?;
@@ -82,9 +130,7 @@ pub(crate) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, St
             .ok()
         });
     let next = privacy.map(|privacy| Task { privacy, ..next });
-    Ok(next
-        .filter(|next| next.check().is_ok() && params::check(next).is_ok())
-        .unwrap_or(task))
+    Ok(next.filter(|next| next.check().is_ok() && params::check(next).is_ok()))
 }
 
 /// Checks that a window measures only the releases that the owner agreed to, or their successors. Its releases must be known.
@@ -99,7 +145,7 @@ pub(crate) fn agreed(store: &dyn Read, view: &tasks::TaskView) -> Checked<()> {
     let measured = views(store, &view.task.statistics.releases)?;
     let stranger = measured
         .iter()
-        .find(|new| !agreed.iter().any(|old| succeeds(new, old)));
+        .find(|new| !agreed.iter().any(|old| succeeds(&joined.task, new, old)));
     Ok(stranger.map_or(Ok(()), |stranger| {
         let message = format!(
             "the window measures {}, which is not a new release of a model that you agreed to; join the series again to accept it",

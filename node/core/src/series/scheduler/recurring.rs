@@ -8,15 +8,19 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
 use super::Step;
-use crate::series::feedback::with_new_releases;
+use crate::series::feedback::{version_window, with_new_releases};
 use crate::specs::challenges::{Next, NextError, amend, edges};
 
 /// How many windows are searched for a result that refines the bin edges. Older results have refined an earlier window.
 const REFINING_WINDOWS_MAX: usize = 16;
 
-/// Each window is signed when it opens.
+/// Each window is signed when it opens. A scheduled one comes first, so that no version window can hold it up.
 pub(super) fn next_step(store: &dyn Read, series: &RecordId, now_ms: u64) -> Result<Step, StoreError> {
-    Ok(match upcoming(store, series, now_ms)? {
+    let mut next = upcoming(store, series, now_ms)?;
+    if next.as_ref().is_none_or(|(task, _)| now_ms < task.opens_at_ms) {
+        next = version_window(store, series, now_ms)?.or(next);
+    }
+    Ok(match next {
         Some((task, _)) if now_ms < task.opens_at_ms => Step::Wait(task.opens_at_ms),
         Some((task, challenge)) => Step::Sign(Box::new((task, Some(challenge)))),
         None => Step::Done,
@@ -91,7 +95,7 @@ fn upcoming(
     }
     edges::refine(store, &windows, &mut task.statistics)?;
     let challenge = Challenge {
-        name: format!("{}-w{}", task.name, task.window),
+        name: task.window_name(),
         previous: Some(challenge.id),
         ..challenge.challenge.clone()
     };

@@ -180,6 +180,7 @@ impl JoinPlan {
             },
             per_site: shown.per_site.is_some(),
             new_records: matches!(self.source(), Some(Source::Dataset { join, .. }) if join.has_new_records),
+            version_windows: self.version_windows(),
         };
         let form = filing::form(handle, &self.offer, data, shown, &self.scope()).await?;
         Ok((terms, form))
@@ -234,6 +235,14 @@ impl JoinPlan {
         }
     }
 
+    /// How many version windows it covers, if any.
+    fn version_windows(&self) -> Option<u32> {
+        match self.source()? {
+            Source::Dataset { join, .. } => Some(join.version_windows).filter(|count| *count != 0),
+            Source::Traffic { .. } => None,
+        }
+    }
+
     /// What an approval covers, and what the preview's ε pays for.
     fn scope(&self) -> String {
         if let Some(Source::Traffic { price, .. }) = self.source() {
@@ -258,7 +267,10 @@ impl JoinPlan {
             ),
             Action::Feedback(_) => format!(
                 "One report on the dataset to a window of the series, and one more whenever it measures newer releases of these models, without \
-                 a new approval. The ε shown is for one report; all together cost up to ε = {limit}."
+                 a new approval. The ε shown is for one report; all together cost up to ε = {limit}.{}",
+                self.version_windows().map_or_else(String::new, |count| format!(
+                    " Up to {count} of them may be sent as soon as a new version is published."
+                ))
             ),
             Action::Campaign(_) => format!(
                 "One report goes to each step of the campaign. The ε shown is for all steps; repeated rounds cost more, up to ε = {limit} in total."

@@ -38,6 +38,7 @@ pub(super) async fn plan(
         dataset: name.to_owned(),
         epsilon_max: asked.epsilon.unwrap_or(EPSILON_DEFAULT),
         has_new_records: asked.new_records,
+        version_windows: version_windows(task, asked),
         is_dry_run: true,
     };
     let check = SeriesCommand::EnrolDataset {
@@ -85,6 +86,13 @@ pub(super) async fn plan(
     }
     set_plan(&mut expected, task, plan);
     Ok((Source::Dataset { join, due }, expected))
+}
+
+fn version_windows(task: &Task, asked: &EnrolRelease) -> u32 {
+    match task.has_version_windows() {
+        true => asked.version_windows.unwrap_or(feedback::VERSION_WINDOWS_DEFAULT),
+        false => 0,
+    }
 }
 
 /// States the window to which the dataset is reported.

@@ -8,6 +8,8 @@ use super::*;
 use crate::io::{PrivacyCommand, RegistryCommand};
 use crate::series::consent::DatasetJoin;
 
+mod versions;
+
 /// A node that opens four windows, at seconds 100, 160, 220 and 280, and has the dataset `cats`.
 fn company() -> Node {
     let mut node = operating(|task| {
@@ -50,7 +52,7 @@ fn register(node: &mut Node, version: &str) {
 
 fn latest(node: &Node) -> TaskView {
     let all = tasks::tasks(node.store()).unwrap().into_iter();
-    all.max_by_key(|view| view.task.window).unwrap()
+    all.max_by_key(|view| view.task.opens_at_ms).unwrap()
 }
 
 fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {
@@ -60,6 +62,7 @@ fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {
             dataset: "cats".into(),
             epsilon_max: 9.0,
             has_new_records,
+            version_windows: VERSION_WINDOWS_DEFAULT,
             is_dry_run,
         };
         Command::Series(SeriesCommand::EnrolDataset { task, join })
