@@ -155,7 +155,8 @@ fn a_minilm_head_fails_on_an_intent_that_its_training_lacked_and_is_improved() -
         "{found}"
     );
 
-    let verdict = improving::Terminals::new(&network).improve("intents")?;
+    // The default limit is twice as high, and so is the time planned for the first round.
+    let verdict = improving::Terminals::new(&network).improve("intents", "--records 3000")?;
     ensure!(
         text(&verdict, "/metrics/1/name")? == "accuracy" && text(&verdict, "/metrics/1/outcome")? == "better",
         "{verdict}"

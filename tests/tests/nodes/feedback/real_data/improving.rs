@@ -62,9 +62,9 @@ impl<'n> Terminals<'n> {
     }
 
     /// Runs an improvement campaign, has a company recompute its version, and returns the campaign's verdict.
-    pub(super) fn improve(&mut self, model: &str) -> Result<Value> {
+    pub(super) fn improve(&mut self, model: &str, options: &str) -> Result<Value> {
         let (network, campaign) = (self.network, format!("{model}-improved"));
-        let created = self.enter(OPERATOR, &format!("campaign create --improve {model}"))?;
+        let created = self.enter(OPERATOR, &format!("campaign create --improve {model} {options}"))?;
         self.join_as_printed(&created, ["campaign", "show", &campaign], "")?;
         let finished = network.ask("acme", &format!("campaign show {campaign} --wait"))?;
         ensure!(text(&finished, "/selection/decision")? == "kept", "{finished}");
@@ -119,7 +119,7 @@ fn a_churn_model_that_lacked_fibre_customers_is_improved_in_five_commands() -> R
     let shown = terminals.enter(OPERATOR, "show churn")?;
     ensure!(shown.contains("churn@1.0.0 fails on"), "{shown}");
 
-    terminals.improve("churn")?;
+    terminals.improve("churn", "")?;
     result_of(&network, "churn@1.1.0")?;
     let shown = terminals.enter(OPERATOR, "show churn")?;
     for phrase in [
