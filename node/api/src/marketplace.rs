@@ -211,10 +211,10 @@ impl ModelOverview {
         let figures = |one: &MetricChange| {
             let values = one.parent.zip(one.candidate);
             let values = values.map(|(parent, own)| format!("{} → {}, ", parent.value, own.value));
-            let mark = if one.outcome == Outcome::Worse {
-                ", significantly worse"
-            } else {
-                ""
+            let mark = match one.outcome {
+                Outcome::Worse => ", significantly worse",
+                Outcome::Better => ", significantly better",
+                _ => ", no significant change",
             };
             format!("{}{:+}{mark}", values.unwrap_or_default(), one.difference)
         };
@@ -226,6 +226,13 @@ impl ModelOverview {
         sentences.extend(first.map(|one| format!("Held-out recall of '{}': {}.", one.name, figures(one))));
         if recalls.len() > recalls_max {
             sentences.push(format!("The JSON has the recall of {} classes.", recalls.len()));
+        }
+        if let Some(window) = self.results.iter().find(|result| !result.comparison.is_empty()) {
+            sentences.push(format!(
+                "'{}' scores only the held-out fifth of the campaign's datasets, with noise of its own. Where its intervals \
+                 are wider, rely on the figures above.",
+                window.evidence.leaderboard.name
+            ));
         }
         sentences
     }

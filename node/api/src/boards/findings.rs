@@ -1,7 +1,7 @@
 //! Where a model fails, and the sentences in which terminals, pages and news report it.
 
 use fieldmark_protocol::RecordId;
-use fieldmark_results::{ConditionsTested, Finding, Verdicts, score_text};
+use fieldmark_results::{ConditionVerdict, ConditionsTested, Finding, Verdicts, score_text};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -98,7 +98,12 @@ impl Weaknesses {
         sentences.extend(
             self.tested
                 .as_ref()
-                .and_then(|tested| tested.describe(!self.findings.is_empty())),
+                .and_then(|tested| tested.describe(!self.findings.is_empty()))
+                // A column can have enough records for a verdict, and too few for a finding.
+                .map(|coverage| match self.verdicts {
+                    Some(_) => coverage.replacen("Not tested:", "Not tested for new findings:", 1),
+                    None => coverage,
+                }),
         );
         sentences
     }
@@ -117,6 +122,7 @@ impl Weaknesses {
                 .iter()
                 .flat_map(|own| own.sentences(model, findings_max)),
         );
+        sentences.extend(self.inconclusive());
         sentences.extend(described.map(|finding| format!("{model} {}.", finding.describe(whole))));
         match self.findings.len().saturating_sub(findings_max) {
             0 if self.findings.is_empty() => sentences.push(self.absence(model, whole)),
@@ -130,6 +136,21 @@ impl Weaknesses {
             sentences.push(format!("These figures pool {} windows.", self.windows_pooled));
         }
         sentences
+    }
+
+    /// Keeps `Remaining` from being read as "not fixed" where the records are too few to detect a drop.
+    fn inconclusive(&self) -> Option<String> {
+        let changes = self
+            .verdicts
+            .as_ref()?
+            .with(ConditionVerdict::Remaining)
+            .map(|one| one.change);
+        let count = changes
+            .filter(|change| change.is_none_or(|own| (own.lo..=own.hi).contains(&0.0)))
+            .count();
+        (count > 0 && self.detectable_drop.is_none()).then(|| {
+            format!("There are too few records to tell whether {count} of the remaining weaknesses changed.")
+        })
     }
 
     fn absence(&self, model: &str, whole: &str) -> String {

@@ -33,21 +33,22 @@ pub struct PairedCondition {
 }
 
 impl PairedCondition {
-    /// `None` if it is neither a finding nor worse by `z` standard errors.
+    /// A change is significant from `z` standard errors. A finding that appears only because the rest gained more has no verdict.
     fn verdict(&self, z: f64) -> Option<ConditionVerdict> {
         let is_worse = self.gain.is_some_and(|gain| gain.value < -z * gain.deviation);
+        let is_better = self.gain.is_some_and(|gain| gain.value > z * gain.deviation);
         // Few records can hide a finding, so its absence is not enough.
         let has_caught_up = self.gain.is_some_and(|gain| {
             let gap = gain.shortfall / (1.0 - gain.share.min(SHARE_MAX));
-            gain.value > z * gain.deviation && gain.value >= gap
+            is_better && gain.value >= gap
         });
         match (self.was_finding, self.is_finding) {
             (false, true) if is_worse => Some(ConditionVerdict::New),
             _ if is_worse => Some(ConditionVerdict::Worse),
             (true, false) if has_caught_up => Some(ConditionVerdict::Fixed),
             (true, _) => Some(ConditionVerdict::Remaining),
-            (false, true) => Some(ConditionVerdict::Undecided),
-            (false, false) => None,
+            (false, true) if !is_better => Some(ConditionVerdict::Undecided),
+            (false, _) => None,
         }
     }
 }
@@ -75,9 +76,13 @@ pub fn verdicts(
             change: one.gain.map(|gain| change(gain, z, tested)),
         })
     };
-    // A brief result names the first few, so a class that got worse leads, and conditions without figures come last.
+    // A brief result names the first few, so significant changes lead, a class that got worse first. Those without figures are last.
     conditions.sort_by_key(|one| (one.gain.is_none(), one.was_finding || !one.is_class));
-    let conditions = Vec::from_iter(conditions.iter().filter_map(judged));
+    let mut conditions = Vec::from_iter(conditions.iter().filter_map(judged));
+    conditions.sort_by_key(|one| {
+        one.change
+            .is_none_or(|change| (change.lo..=change.hi).contains(&0.0))
+    });
     (!conditions.is_empty()).then(|| Verdicts {
         parent: parent.to_owned(),
         metric: tested.metric.clone(),

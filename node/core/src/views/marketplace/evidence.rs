@@ -19,7 +19,7 @@ use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
-use fieldmark_results::Warning;
+use fieldmark_results::{MetricInfo, ModelDifference, Warning};
 
 use super::{Directory, Reader};
 use crate::views::board::findings::{Parent, Pool};
@@ -45,7 +45,7 @@ struct Scores {
     unvetted: Option<Unvetted>,
     warnings: Vec<Warning>,
     refusal: Option<String>,
-    statements: Vec<String>,
+    differences: Vec<ModelDifference>,
     /// Best first.
     rows: Vec<ModelRow>,
     /// The sorted records from which they follow.
@@ -130,7 +130,7 @@ impl Scores {
             has_label_bias: board.label_bias().is_some(),
             unvetted: board.unvetted(),
             warnings: conclusion.warnings,
-            statements: conclusion.statements,
+            differences: conclusion.differences,
             refusal: board.refusal,
             metric: board.metric,
             contributors: board.contributors,
@@ -198,6 +198,18 @@ impl Leaderboard {
             window: self.window.0,
             windows: self.window.1,
         })
+    }
+
+    /// The paired difference of a vetted version window, in words.
+    fn comparison(&self) -> Vec<String> {
+        let shown = self
+            .scores
+            .differences
+            .iter()
+            .filter(|_| self.parent.is_some() && self.unvetted.is_none());
+        shown
+            .map(|one| format!("In '{}', {}.", self.name, one.describe(&MetricInfo::default())))
+            .collect()
     }
 
     fn row(&self, release: &RecordId) -> Option<&ModelRow> {
@@ -521,10 +533,7 @@ impl Evidence {
                 scenario: board.scenario.clone(),
                 conditions,
                 history,
-                comparison: match (board.parent, board.unvetted) {
-                    (Some(_), None) => board.scores.statements.clone(),
-                    _ => Vec::new(),
-                },
+                comparison: board.comparison(),
                 weaknesses,
             }));
         }

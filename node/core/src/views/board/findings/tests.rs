@@ -282,7 +282,7 @@ fn a_regressor_s_neighbouring_ranges_are_one_finding_and_one_verdict_in_the_targ
         ),
         (
             0,
-            "Tested: column 'age'. Not tested: column 'notes'; pairs of conditions;",
+            "Tested: column 'age'. Not tested for new findings: column 'notes'; pairs of conditions;",
         ),
     ] {
         assert!(
@@ -317,7 +317,7 @@ fn a_parent_s_earlier_finding_gets_a_verdict_in_a_small_window_and_no_fix_on_oth
         (
             vec![first, second],
             60,
-            "Remaining: rows with 'age' 60 or more (too few records to measure a change).",
+            "Remaining: rows with 'age' 60 or more (too few records to measure a change). There are too few records to tell",
         ),
         (
             vec![first, second],
