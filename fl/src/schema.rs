@@ -58,6 +58,10 @@ pub const CONFIDENCE_MAX: u32 = 10;
 pub const ENTRIES_MAX: usize = 1_900;
 /// Most bits of a measurement: the leader's sealed share of 16 bytes each stays under 1 MiB.
 pub const BITS_MAX: u64 = 60_000;
+/// Most entries of a task with many classes, whose shares are [packed](crate::vdaf::packing): a sum of 6 bytes each fits a record.
+const PACKED_ENTRIES_MAX: usize = 5_000;
+/// Most bits of its measurement. It is uploaded like a campaign's round.
+const PACKED_BITS_MAX: u64 = 150_000;
 
 /// Which statistics a task collects beyond the scores. Each raises the noise on all others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,7 +215,7 @@ pub enum SchemaError {
     /// The statistics together do not fit a share.
     #[error(
         "models, slices and statistics need {entries} values and {bits} bits in total, but a share is limited to {ENTRIES_MAX} \
-         values and {BITS_MAX} bits; collect fewer statistics, classes, bins or slices"
+         values and {BITS_MAX} bits ({PACKED_ENTRIES_MAX} and {PACKED_BITS_MAX} if over 250 classes are tested); collect fewer statistics, classes, bins or slices"
     )]
     TooLarge {
         /// Entries of the vector.
@@ -259,10 +263,19 @@ impl Schema {
             entries,
         };
         let (entries, bits) = (schema.len(), schema.measurement_bits());
-        if entries > ENTRIES_MAX || bits > BITS_MAX {
+        let (entries_max, bits_max) = match params.statistics.extra.conditions.has_many_classes() {
+            true => (PACKED_ENTRIES_MAX, PACKED_BITS_MAX),
+            false => (ENTRIES_MAX, BITS_MAX),
+        };
+        if entries > entries_max || bits > bits_max {
             return Err(SchemaError::TooLarge { entries, bits });
         }
         Ok(schema)
+    }
+
+    /// Whether a share holds so many replicate groups or sites. A packed share has only one.
+    pub fn holds_groups(&self, groups: usize) -> bool {
+        groups <= 1 || self.len().saturating_mul(groups) <= ENTRIES_MAX
     }
 
     /// The parameters it was made from.

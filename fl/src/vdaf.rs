@@ -28,6 +28,7 @@ use vector::Vector;
 
 mod circuit;
 mod error;
+pub mod packing;
 mod possible;
 mod range;
 mod shard;

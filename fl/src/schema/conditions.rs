@@ -21,6 +21,8 @@ const OVERLAP_MAX: u32 = 2;
 pub(crate) const OWN_STEPS: u32 = 60;
 /// and to that of the opposite one.
 pub(crate) const OPPOSITE_STEPS: u32 = 22;
+/// Three models' tables of so many classes leave room for their other sums in an ordinary report.
+const FEW_CLASSES_MAX: u16 = 250;
 /// The length of a shape's lists in JSON before task version 12.
 const RELEASED_FAMILIES: usize = 8;
 
@@ -138,6 +140,12 @@ impl ConditionShape {
     /// Whether the tables are weighted and read by the rules of task version 12.
     pub(crate) fn is_current(&self) -> bool {
         self.options.is_some()
+    }
+
+    /// Whether it tests so many classes that its report may be larger than others.
+    pub fn has_many_classes(&self) -> bool {
+        self.families()
+            .any(|(family, levels)| self.is_class(family) && levels > FEW_CLASSES_MAX)
     }
 
     /// How many of the family's first levels are ranges that a finding can join.

@@ -7,7 +7,7 @@
 //! **Noise.** A discrete Gaussian of scale σ is σ²-subgaussian. With the independent noise of all k aggregators, a linear form a·y of the
 //! sum is therefore off by more than t·σ·√k·‖a‖ in one direction with a probability of at most exp(−t²/2). The squared norm of d such
 //! entries has at most the moment generating function of kσ²·χ²(d), so the norm exceeds σ·√k·(√d + t) with at most the same probability.
-//! A batch has fewer than 10,000 one-sided conditions, and t is 10, so an honest result is refused with a probability below 2·10⁻¹⁸.
+//! A batch has fewer than 25,000 one-sided conditions, and t is 10, so an honest result is refused with a probability below 5·10⁻¹⁸.
 
 use libm::sqrt;
 use thiserror::Error;
@@ -19,7 +19,7 @@ use crate::schema::{Entry, Limit, Schema};
 
 /// Standard deviations of noise that every condition allows.
 const DEVIATIONS: f64 = 10.0;
-/// The part of a condition's terms that is allowed for their rounding, which is below 10⁻¹² in a sum of 1,900.
+/// The part of a condition's terms that is allowed for their rounding, which is below 10⁻¹² in a sum of 5,000.
 const ROUNDING: f64 = 1e-9;
 
 /// Why no valid reports could give a sum, even with the committee's noise.

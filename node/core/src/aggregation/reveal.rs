@@ -315,7 +315,7 @@ pub fn published_form(task: &Task, share: &[u8]) -> Share {
     if task.has_share_blobs() {
         Share::Blob(ShareBlob::of(share))
     } else {
-        Share::Inline(share.to_vec())
+        Share::Inline(fieldmark_fl::vdaf::packing::packed(share))
     }
 }
 

@@ -208,6 +208,11 @@ fn both_verifiers_compute_the_same_scores_for_every_layout() -> Result<()> {
     ] {
         cases.push(released(|task| test_columns(task, loss))?);
     }
+    // So many classes need packed shares.
+    let classes = Vec::from_iter((0..700).map(|class| format!("class-{class}")));
+    cases.push(released(|task| {
+        task.statistics.extra.conditions = Conditions::for_model(ConditionInputs::Image, &classes, &[]);
+    })?);
     for kind in ScoreKind::ALL {
         cases.push(released(|task| {
             (task.statistics.paired, task.statistics.calibration) = (true, true);

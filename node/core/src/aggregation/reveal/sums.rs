@@ -178,6 +178,12 @@ fn inline(task: &Task, view: &BatchView) -> Option<Signed> {
     let vdaf = params::shape(task).vdaf().ok()?;
     let inline = view.shares()?.into_iter().map(|held| held.value.share.inline());
     let inline: Vec<&[u8]> = inline.collect::<Option<_>>()?;
+    if let Some(sum) = vdaf.sum_packed(&inline) {
+        return Some(Signed {
+            sums: vec![sum.ok()?],
+            vdaf,
+        });
+    }
     let groups = task.groups(view.transcript().map_or(0, |transcript| transcript.count));
     let bytes = vdaf.aggregate_share_bytes();
     if inline.iter().any(|share| share.len() != groups * bytes) {

@@ -89,12 +89,12 @@ fn fits(draft: Draft<'_>, extra: &Extra) -> bool {
         calibration: false,
         extra: extra.clone(),
     };
+    let params = draft.params(extra);
+    // Single classes matter more than a second new version in one window.
+    let releases = RELEASES_PER_MODEL - u16::from(params.statistics.extra.conditions.has_many_classes());
     let participants = draft.eligible.iter().chain(&draft.endorsed_by).flatten().count();
     statistics.encoded_len() + participants * PARTICIPANT_BYTES + RECORD_RESERVE_BYTES <= PAYLOAD_BYTES_MAX
-        && draft.has_room_for(
-            extra,
-            draft.params(extra).models.saturating_mul(RELEASES_PER_MODEL),
-        )
+        && draft.has_room_for(extra, params.models.saturating_mul(releases))
 }
 
 /// A challenge file keeps its meaning unless it asks for conditions, and a series that is kept open to older nodes stays so.

@@ -294,7 +294,7 @@ impl Draft<'_> {
                 self.min_batch
             ));
         }
-        let room = ENTRIES_MAX / schema.len().max(1);
+        let room = (ENTRIES_MAX / schema.len().max(1)).max(1);
         (usize::try_from(groups).is_ok_and(|groups| groups > room)).then(|| {
             format!(
                 "{groups} groups of {} values exceed the share limit of {ENTRIES_MAX}; use at most {room} groups, or \

@@ -5,7 +5,7 @@ use fieldmark_fl::registry::{
     self, ACCURACY, BINS_DEFAULT, Caps, Definition, Kind, KindInfo, Needs, Ranked, default_edges, knots,
 };
 use fieldmark_fl::rehearsal::{Assumed, Expected, Noise, Rehearsed, Site};
-use fieldmark_fl::schema::{ENTRIES_MAX, Schema, SchemaParams};
+use fieldmark_fl::schema::{Schema, SchemaParams};
 use fieldmark_protocol::release::{ClassScores, Release, TensorSpec};
 use fieldmark_protocol::submission::Admission;
 use fieldmark_protocol::task::{BINS_MAX, Extra, PERSON_ROWS_MAX, Pairing, PersonRows, Ranking, Task};
@@ -112,7 +112,7 @@ pub(crate) fn pair(extra: &mut Extra, pairing: Pairing, fits: impl FnOnce(&Extra
 
 /// Whether so many replicate groups of this layout fit a share.
 pub(crate) fn fits(params: &SchemaParams, groups: u32) -> bool {
-    Schema::new(params).is_ok_and(|schema| schema.len().saturating_mul(groups as usize) <= ENTRIES_MAX)
+    Schema::new(params).is_ok_and(|schema| schema.holds_groups(groups as usize))
 }
 
 /// The names of the ranking metrics other than accuracy, with or without those of structured kinds.

@@ -127,7 +127,9 @@ pub(crate) fn conclude(
     let values = std::iter::once(sum).chain(std::iter::repeat(nothing.as_slice()));
     let shares = values.map(|values| AggregateShare {
         batch,
-        share: Share::Inline(Elements::of(values).encode()),
+        share: Share::Inline(fieldmark_fl::vdaf::packing::packed(
+            &Elements::of(values).encode(),
+        )),
         nonce: [9; 32],
     });
     let shares: Vec<AggregateShare> = shares.take(committee.len()).collect();

@@ -131,7 +131,7 @@ fn every_column_is_tested_unless_the_budget_the_report_or_the_record_is_too_smal
 }
 
 #[test]
-fn classes_are_grouped_only_if_their_sums_exceed_a_report() {
+fn a_series_tests_a_thousand_classes_one_by_one() {
     let family = |series: &str, count: usize, width: usize| {
         let classes = Vec::from_iter((0..count).map(|class| format!("{class:0width$}")));
         let spec = spec(
@@ -141,7 +141,14 @@ fn classes_are_grouped_only_if_their_sums_exceed_a_report() {
                 &format!("[inputs]\nkind = 'image'\nclasses = {classes:?}\n"),
             ],
         );
-        let conditions = Draft(&spec).extra().unwrap().conditions;
+        let extra = Draft(&spec).extra().unwrap();
+        let schema = Schema::new(&Draft(&spec).params(&extra)).unwrap();
+        let has_room = schema
+            .entries()
+            .iter()
+            .all(|entry| entry.amplitude() * 10_000_000 < 1 << 41);
+        assert!(has_room || count <= 250, "a packed entry would overflow");
+        let conditions = extra.conditions;
         let (levels, text) = (
             conditions.families[0].level_count(),
             describe_tested(&conditions).unwrap(),
@@ -155,11 +162,10 @@ fn classes_are_grouped_only_if_their_sums_exceed_a_report() {
     };
     let fixed = SERIES.replace("follow_releases = true", "follow_releases = false");
     // ImageNet's names have 21 bytes on average.
-    for (series, single) in [(SERIES, 250), (fixed.as_str(), 850)] {
-        assert_eq!(family(series, single, 21), single);
-        let groups = family(series, 1_000, 21);
-        assert!(groups >= single, "{groups}");
-        assert_eq!(groups, family(series, 1_000, 3), "long names cost no level");
+    for series in [SERIES, fixed.as_str()] {
+        for count in [250, 251, 320, 1_000] {
+            assert_eq!(family(series, count, 21), count);
+        }
     }
 }
 
