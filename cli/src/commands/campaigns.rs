@@ -55,7 +55,11 @@ fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> 
     releases::tell_withdrawn(global, &verified.release.to_string(), out);
     // The node has checked that a head's manifest differs in nothing else.
     let changed = match verified.file.as_str() {
-        HEAD_FILE => format!("{MANIFEST_FILE}, only in version and parent"),
+        HEAD_FILE => {
+            let others = verified.changed.iter().filter(|file| *file != MANIFEST_FILE);
+            let others = String::from_iter(others.flat_map(|file| ["; ", file]));
+            format!("{MANIFEST_FILE}, only in version and parent{others}")
+        }
         _ => verified.changed.join(", "),
     };
     out.result(&verified, || {

@@ -71,10 +71,10 @@ pub(crate) fn of_campaign(
 }
 
 /// The campaign whose last round a release names, if both have the same author.
-pub(crate) fn campaign_of(
-    store: &dyn Read,
-    release: &ReleaseView,
-) -> Result<Option<CampaignView>, StoreError> {
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn campaign_of(store: &dyn Read, release: &ReleaseView) -> Result<Option<CampaignView>, StoreError> {
     let Some(last) = &release.release.trained else {
         return Ok(None);
     };

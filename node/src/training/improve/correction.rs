@@ -38,7 +38,7 @@ pub(crate) fn correctable(
         "it does not name its columns; list them as `columns` in [[input]] of its fieldmark.toml, and publish that version"
     } else if facts.columns.is_empty() {
         "it takes no table, and has no head to train; fit a head on public examples with \
-         `fieldmark campaign plan MODEL --dataset FILE --companies N --records N --out FILE`, then \
+         `fieldmark campaign plan MODEL --dataset FILE --companies 3 --records 1000 --out FILE`, then \
          publish the package that it writes, and improve that"
     } else if release.runtime != Runtime::Onnx {
         "a correction can only be added to an ONNX graph; publish it as an ONNX file, or as a saved scikit-learn, XGBoost, \

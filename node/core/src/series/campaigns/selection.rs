@@ -86,14 +86,22 @@ pub(super) fn verdict(
 }
 
 fn metrics(selection: &Selection, loss: Loss) -> Vec<MetricChange> {
+    // In the target's squared unit, a change is unreadable and can exceed the range of fixed-point numbers.
+    let error = selection
+        .headline
+        .map(|headline| headline.parent.value)
+        .filter(|error| loss == Loss::SquaredError && *error > 0.0);
+    let unit = error.map_or(1.0, |error| error * error);
     let name = match loss {
         Loss::CrossEntropy if selection.is_class_weighted => "clipped class-weighted log-loss",
         Loss::CrossEntropy => "clipped log-loss",
+        Loss::SquaredError if error.is_some() => "clipped squared error / parent's MAE²",
         Loss::SquaredError => "clipped squared error",
     };
-    let decisive = selection
-        .loss_change
-        .map(|difference| change(name, difference, false));
+    let decisive = selection.loss_change.map(|Bounded { value, low, high }| {
+        let [value, low, high] = [value, low, high].map(|end| end / unit);
+        change(name, Bounded { value, low, high }, false)
+    });
     let headline = selection.headline.map(|headline| match loss {
         Loss::CrossEntropy => compared("accuracy", headline, true),
         Loss::SquaredError => compared("MAE", headline, false),

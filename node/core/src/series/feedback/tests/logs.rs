@@ -317,9 +317,11 @@ fn a_stored_prediction_has_golden_bytes() {
     label(&mut node, 0..1, "dog");
     let (_, value) = node.store().scan_all(Column::Served, b"h").unwrap().remove(0);
     let rest = "100118c0843d28013a036361744a027230500d580162080000403f0000803e7a03646f6780010d";
+    // Releases up to 0.4.0 do not write this field, and skip it.
+    let sequence = "a80101";
     assert_eq!(
         hex::encode(value),
-        format!("0a20{}{rest}", hex::encode(node.release.as_bytes()))
+        format!("0a20{}{rest}{sequence}", hex::encode(node.release.as_bytes()))
     );
 }
 

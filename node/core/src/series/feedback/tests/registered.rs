@@ -52,7 +52,8 @@ fn register(node: &mut Node, version: &str) {
 
 fn latest(node: &Node) -> TaskView {
     let all = tasks::tasks(node.store()).unwrap().into_iter();
-    all.max_by_key(|view| view.task.opens_at_ms).unwrap()
+    let scheduled = all.filter(|view| !view.task.is_version_window());
+    scheduled.max_by_key(|view| view.task.opens_at_ms).unwrap()
 }
 
 fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {
