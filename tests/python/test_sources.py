@@ -38,7 +38,7 @@ class Sources(unittest.TestCase):
             with self.assertRaisesRegex(fieldmark.FieldmarkError, "states no licence.*pass confirm_redistribution=True$"):
                 node.publish("hf:acme/digits")
             self.assertEqual(node.publish("hf:acme/digits", dry_run=True, confirm_redistribution=True), "digits@1.0.0")
-            self.assertIn("warning: its licence is 'unstated'", printed.getvalue())
+            self.assertIn("is unfinished: its licence is 'unstated'", printed.getvalue())
             self.assertEqual(len(node.search()), 0)
             published = node.publish("hf:acme/digits", name="mine", version="2.0.0", confirm_redistribution=True)
         self.assertEqual(published, "mine@2.0.0")
