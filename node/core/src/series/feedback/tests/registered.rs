@@ -52,12 +52,12 @@ fn register(node: &mut Node, version: &str) {
 
 fn latest(node: &Node) -> TaskView {
     let all = tasks::tasks(node.store()).unwrap().into_iter();
-    let scheduled = all.filter(|view| !view.task.is_version_window());
-    scheduled.max_by_key(|view| view.task.opens_at_ms).unwrap()
+    all.max_by_key(|view| view.task.opens_at_ms).unwrap()
 }
 
 fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {
-    let task = latest(node).id;
+    let scheduled = fieldmark_ledger::series::latest(node.store(), &latest(node).id);
+    let task = scheduled.unwrap().unwrap().task.id;
     let command = |is_dry_run| {
         let join = DatasetJoin {
             dataset: "cats".into(),
