@@ -11,8 +11,8 @@ use crate::{PublicKey, ReportId, SecretKey, wire};
 
 /// Most bytes of one sealed share, except the leader's.
 pub const SEALED_BYTES_MAX: usize = 1024 * 1024;
-/// Most bytes of the leader's sealed share: 10,000 parameters of 30 field elements each, and the proof. Only rounds of
-/// protocol version 8 exceed [`SEALED_BYTES_MAX`], and a leader accepts only the exact lengths of its task.
+/// Most bytes of the leader's sealed share: 10,000 parameters of 30 field elements each, and the proof. Only rounds from version 8
+/// and reports with many classes exceed [`SEALED_BYTES_MAX`], and a leader accepts only the exact lengths of its task.
 pub const LEADER_SEALED_BYTES_MAX: usize = 4_900_000;
 /// Most bytes of a request that uploads a report.
 pub const UPLOAD_BYTES_MAX: usize = LEADER_SEALED_BYTES_MAX + UPLOAD_OVERHEAD_BYTES;
