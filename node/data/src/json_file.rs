@@ -284,13 +284,23 @@ pub(crate) fn cell(value: &Value) -> Cell<'_> {
 /// All keys in the `files` of the table at `path`, in an order that agrees with every object. Some models take columns by position, so in private data one record
 /// must not decide the order for the others: objects that contradict each other, or leave the order open, are refused.
 pub(crate) fn keys(path: &Path, files: &[PathBuf], is_by_name: bool) -> Result<Vec<String>, DataError> {
+    keys_within(path, files, is_by_name, |record| record)
+}
+
+/// As [`keys`], for the object that `select` finds in each record.
+pub(crate) fn keys_within<T: DeserializeOwned>(
+    path: &Path,
+    files: &[PathBuf],
+    is_by_name: bool,
+    select: fn(T) -> Members<IgnoredAny>,
+) -> Result<Vec<String>, DataError> {
     let (mut order, mut sets) = (KeyOrder::default(), KeySets::default());
     for file in files {
-        let mut objects = Objects::<Members<IgnoredAny>>::open(file)?;
+        let mut objects = Objects::<T>::open(file)?;
         let (mut own, mut last, mut count) = (BTreeSet::new(), Vec::new(), 0);
-        while let Some((location, Members(members))) = objects.read()? {
+        while let Some((location, record)) = objects.read()? {
             count += 1;
-            let keys: Vec<String> = members.into_iter().map(|(key, _)| key).collect();
+            let keys: Vec<String> = select(record).0.into_iter().map(|(key, _)| key).collect();
             if keys != last {
                 order.add(path, (file, location), &keys)?;
                 if files.len() > 1 {

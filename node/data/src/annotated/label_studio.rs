@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
 use super::check_count;
@@ -12,7 +14,7 @@ use super::input::start;
 use crate::content::extension;
 use crate::error::{DataError, Location, shortened};
 use crate::format::{self, Purpose};
-use crate::json_file::{self, JsonCell};
+use crate::json_file::{self, JsonCell, Members};
 use crate::roles::{LABEL, alike, position};
 use crate::table::{Cell, Cells, Declared, Table};
 use crate::{Layout, ReadOptions, is_json, path_table};
@@ -99,11 +101,7 @@ pub(crate) fn open(
     let is_registered = purpose == Purpose::Dataset && !options.ignores_copies;
     let names: Vec<String> = match keeps_order(path, &tasks, is_registered)? {
         true => file.names().to_vec(),
-        // They are sorted, so that no task decides their order.
-        false => BTreeSet::from_iter(parts.clone().flat_map(Row::keys))
-            .into_iter()
-            .cloned()
-            .collect(),
+        false => data_first(path, &tasks, is_registered)?,
     };
     if names.len() > KEYS_MAX {
         return Err(DataError::TooMany {
@@ -171,19 +169,60 @@ fn keeps_order(path: &Path, tasks: &[Task], is_registered: bool) -> Result<bool,
     let Err(ambiguous) = json_file::keys(path, &[path.to_owned()], false) else {
         return Ok(true);
     };
+    let has_several = has_several_numbers(tasks.iter().flat_map(|task| &task.annotations));
+    match is_registered && has_several {
+        true => Err(ambiguous),
+        false => Ok(has_several),
+    }
+}
+
+/// The keys of the tasks' `data` in the file's order, under the same rule as JSON-MIN, and then the other columns sorted by name.
+fn data_first(path: &Path, tasks: &[Task], is_registered: bool) -> Result<Vec<String>, DataError> {
+    #[derive(Deserialize)]
+    struct Keys {
+        data: Option<Members<IgnoredAny>>,
+    }
+
+    let data = tasks.iter().flat_map(|task| &task.data);
+    let controls = BTreeSet::from_iter(
+        tasks
+            .iter()
+            .flat_map(|task| &task.annotations)
+            .flat_map(Row::keys),
+    );
+    let mut rest = BTreeSet::from_iter(
+        data.clone()
+            .flat_map(Row::keys)
+            .filter(|key| !controls.contains(key)),
+    );
+    let mut names = Vec::new();
+    if !rest.is_empty() {
+        let keys = |is_by_name| {
+            let select = |task: Keys| task.data.unwrap_or(Members(Vec::new()));
+            json_file::keys_within(path, &[path.to_owned()], is_by_name, select)
+        };
+        names = match has_several_numbers(data) {
+            true => keys(!is_registered)?,
+            false => keys(false).unwrap_or_default(),
+        };
+        names.retain(|name| rest.remove(name));
+    }
+    names.extend(rest.into_iter().chain(controls).cloned());
+    Ok(names)
+}
+
+/// Whether more than one column could be a numeric feature.
+fn has_several_numbers<'a>(rows: impl Iterator<Item = &'a Row>) -> bool {
     let mut numeric = BTreeSet::new();
-    for (name, value) in tasks.iter().flat_map(|task| &task.annotations).flatten() {
+    for (name, value) in rows.flatten() {
         let is_number = value.is_number()
             || value.is_boolean()
             || value.as_str().is_some_and(|text| text.parse::<f64>().is_ok());
-        if is_number && name != "id" && !METADATA.contains(&name.as_str()) {
+        if is_number && name != "id" && !name.starts_with("attr.") && !METADATA.contains(&name.as_str()) {
             numeric.insert(name);
         }
     }
-    match is_registered && numeric.len() > 1 {
-        true => Err(ambiguous),
-        false => Ok(numeric.len() > 1),
-    }
+    numeric.len() > 1
 }
 
 struct Task {

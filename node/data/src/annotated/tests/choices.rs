@@ -173,3 +173,35 @@ fn json_min_keeps_the_order_of_its_features() {
         );
     }
 }
+
+#[test]
+fn the_full_json_keeps_the_order_of_its_data() {
+    let annotation = annotation(&["1"], "a", "");
+    let export = |data: [&str; 2]| {
+        let task = |id: usize| {
+            format!(
+                r#"{{"id": {id}, "annotations": [{annotation}], "data": {{{}}}}}"#,
+                data[id]
+            )
+        };
+        written(&[("a.json", format!("[{}, {}]", task(0), task(1)).as_str())])
+    };
+    for (data, expected) in [
+        ([r#""z": 1, "a": 2"#, r#""z": 3, "a": 4"#], "z,a,id,mood,topic"),
+        (
+            [r#""text": "x", "a": 2"#, r#""a": 4, "text": "y""#],
+            "a,id,text,mood,topic",
+        ),
+    ] {
+        let folder = export(data);
+        let path = folder.path().join("a.json");
+        let table = label_studio::open(&path, &labelled("mood"), crate::format::Purpose::Dataset).unwrap();
+        assert_eq!(table.names().join(","), expected);
+    }
+    let mixed = export([r#""z": 1, "a": 2"#, r#""a": 4, "z": 3"#]);
+    refused(
+        &mixed.path().join("a.json"),
+        &labelled("mood"),
+        "order of the columns is ambiguous",
+    );
+}
