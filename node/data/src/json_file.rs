@@ -292,7 +292,7 @@ pub(crate) fn keys_within<T: DeserializeOwned>(
     path: &Path,
     files: &[PathBuf],
     is_by_name: bool,
-    select: fn(T) -> Members<IgnoredAny>,
+    select: impl Fn(T) -> Members<IgnoredAny>,
 ) -> Result<Vec<String>, DataError> {
     let (mut order, mut sets) = (KeyOrder::default(), KeySets::default());
     for file in files {

@@ -17,6 +17,7 @@ use crate::format::{self, Purpose};
 use crate::json_file::{self, JsonCell, Members};
 use crate::roles::{LABEL, alike, position};
 use crate::table::{Cell, Cells, Declared, Table};
+use crate::value::{Decimal, number};
 use crate::{Layout, ReadOptions, is_json, path_table};
 
 /// Columns that describe an annotation. They are attributes, never features.
@@ -166,17 +167,22 @@ fn keeps_order(path: &Path, tasks: &[Task], is_registered: bool) -> Result<bool,
     if !tasks.iter().any(is_minimal) {
         return Ok(false);
     }
+    if tasks.iter().any(|task| task.data.is_some()) {
+        let detail = "this file mixes Label Studio's JSON and JSON-MIN; export all tasks in one format";
+        return Err(DataError::options(path, detail.to_owned()));
+    }
     let Err(ambiguous) = json_file::keys(path, &[path.to_owned()], false) else {
         return Ok(true);
     };
-    let has_several = has_several_numbers(tasks.iter().flat_map(|task| &task.annotations));
+    let has_several = numeric_columns(tasks.iter().flat_map(|task| &task.annotations)).len() > 1;
     match is_registered && has_several {
         true => Err(ambiguous),
         false => Ok(has_several),
     }
 }
 
-/// The keys of the tasks' `data` in the file's order, under the same rule as JSON-MIN, and then the other columns sorted by name.
+/// The keys of the tasks' `data` in the file's order, and then the other columns sorted by name. In a registered dataset,
+/// the tasks must agree on the order of the numeric keys.
 fn data_first(path: &Path, tasks: &[Task], is_registered: bool) -> Result<Vec<String>, DataError> {
     #[derive(Deserialize)]
     struct Keys {
@@ -184,45 +190,50 @@ fn data_first(path: &Path, tasks: &[Task], is_registered: bool) -> Result<Vec<St
     }
 
     let data = tasks.iter().flat_map(|task| &task.data);
-    let controls = BTreeSet::from_iter(
-        tasks
-            .iter()
-            .flat_map(|task| &task.annotations)
-            .flat_map(Row::keys),
-    );
-    let mut rest = BTreeSet::from_iter(
-        data.clone()
-            .flat_map(Row::keys)
-            .filter(|key| !controls.contains(key)),
-    );
-    let mut names = Vec::new();
-    if !rest.is_empty() {
-        let keys = |is_by_name| {
-            let select = |task: Keys| task.data.unwrap_or(Members(Vec::new()));
-            json_file::keys_within(path, &[path.to_owned()], is_by_name, select)
-        };
-        names = match has_several_numbers(data) {
-            true => keys(!is_registered)?,
-            false => keys(false).unwrap_or_default(),
-        };
-        names.retain(|name| rest.remove(name));
+    let annotations = tasks.iter().flat_map(|task| &task.annotations);
+    let mut rest = BTreeSet::from_iter(data.clone().flat_map(Row::keys));
+    let mut numeric = numeric_columns(data.chain(annotations.clone()));
+    let controls = BTreeSet::from_iter(annotations.flat_map(Row::keys));
+    let (shared, controls): (Vec<_>, Vec<_>) = controls.into_iter().partition(|name| rest.contains(name));
+    if let Some(name) = shared
+        .iter()
+        .find(|name| is_registered && numeric.len() > 1 && numeric.contains(*name))
+    {
+        let detail = format!(
+            "the position of column '{}' is ambiguous, because it is both a control and a key of the tasks' data; rename one of them",
+            shortened(name)
+        );
+        return Err(DataError::options(path, detail));
     }
+    numeric.retain(|name| rest.contains(name));
+    let order = |keys: &BTreeSet<&String>, is_by_name| match keys.len() {
+        0 | 1 => Ok(Vec::new()),
+        _ => json_file::keys_within(path, &[path.to_owned()], is_by_name, |task: Keys| {
+            let members = task.data.into_iter().flat_map(|data| data.0);
+            Members(members.filter(|(key, _)| keys.contains(key)).collect())
+        }),
+    };
+    let mut names = order(&rest, false).or_else(|_| order(&numeric, !is_registered))?;
+    names.retain(|name| rest.remove(name));
     names.extend(rest.into_iter().chain(controls).cloned());
     Ok(names)
 }
 
-/// Whether more than one column could be a numeric feature.
-fn has_several_numbers<'a>(rows: impl Iterator<Item = &'a Row>) -> bool {
+/// The columns that could be numeric features.
+fn numeric_columns<'a>(rows: impl Iterator<Item = &'a Row>) -> BTreeSet<&'a String> {
+    let parses = |text: &str| {
+        [Decimal::Point, Decimal::Comma]
+            .into_iter()
+            .any(|sign| number(text.trim(), sign).is_some())
+    };
     let mut numeric = BTreeSet::new();
     for (name, value) in rows.flatten() {
-        let is_number = value.is_number()
-            || value.is_boolean()
-            || value.as_str().is_some_and(|text| text.parse::<f64>().is_ok());
+        let is_number = value.is_number() || value.is_boolean() || value.as_str().is_some_and(parses);
         if is_number && name != "id" && !name.starts_with("attr.") && !METADATA.contains(&name.as_str()) {
             numeric.insert(name);
         }
     }
-    numeric.len() > 1
+    numeric
 }
 
 struct Task {

@@ -189,6 +189,10 @@ fn the_full_json_keeps_the_order_of_its_data() {
     for (data, expected) in [
         ([r#""z": 1, "a": 2"#, r#""z": 3, "a": 4"#], "z,a,id,mood,topic"),
         (
+            [r#""z": 1, "a": 2, "url": "u""#, r#""z": 3, "a": 4, "note": "n""#],
+            "z,a,id,note,url,mood,topic",
+        ),
+        (
             [r#""text": "x", "a": 2"#, r#""a": 4, "text": "y""#],
             "a,id,text,mood,topic",
         ),
@@ -198,10 +202,27 @@ fn the_full_json_keeps_the_order_of_its_data() {
         let table = label_studio::open(&path, &labelled("mood"), crate::format::Purpose::Dataset).unwrap();
         assert_eq!(table.names().join(","), expected);
     }
-    let mixed = export([r#""z": 1, "a": 2"#, r#""a": 4, "z": 3"#]);
-    refused(
-        &mixed.path().join("a.json"),
-        &labelled("mood"),
-        "order of the columns is ambiguous",
-    );
+}
+
+#[test]
+fn no_task_of_the_full_json_reorders_the_others() {
+    let task = |control: &str, data: &str| {
+        let result = json!([{"from_name": control, "value": {"number": 1}}]);
+        format!(r#"{{"id": 0, "annotations": [{{"result": {result}}}], "data": {{{data}}}}}"#)
+    };
+    let data = r#""z": "1,5", "a": "2,5""#;
+    for (other, expected) in [
+        (
+            task("mood", r#""a": "2,5", "z": "1,5""#),
+            "order of the columns is ambiguous",
+        ),
+        (task("z", data), "both a control and a key"),
+        (
+            r#"{"a": 4, "z": 3, "annotation_id": 1, "id": 9}"#.to_owned(),
+            "mixes",
+        ),
+    ] {
+        let folder = written(&[("a.json", &format!("[{}, {other}]", task("mood", data)))]);
+        refused(&folder.path().join("a.json"), &labelled("mood"), expected);
+    }
 }
