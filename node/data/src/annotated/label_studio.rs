@@ -17,7 +17,7 @@ use crate::format::{self, Purpose};
 use crate::json_file::{self, JsonCell, Members};
 use crate::roles::{LABEL, alike, position};
 use crate::table::{Cell, Cells, Declared, Table};
-use crate::value::{Decimal, number};
+use crate::value::{Decimal, is_no_number, number};
 use crate::{Layout, ReadOptions, is_json, path_table};
 
 /// Columns that describe an annotation. They are attributes, never features.
@@ -213,26 +213,32 @@ fn data_first(path: &Path, tasks: &[Task], is_registered: bool) -> Result<Vec<St
             Members(members.filter(|(key, _)| keys.contains(key)).collect())
         }),
     };
-    let mut names = order(&rest, false).or_else(|_| order(&numeric, !is_registered))?;
+    let numeric_order = order(&numeric, !is_registered)?;
+    let mut names = order(&rest, false).unwrap_or(numeric_order);
     names.retain(|name| rest.remove(name));
     names.extend(rest.into_iter().chain(controls).cloned());
     Ok(names)
 }
 
-/// The columns that could be numeric features.
+/// The columns that could be numeric features: those with a number, or with only missing values.
 fn numeric_columns<'a>(rows: impl Iterator<Item = &'a Row>) -> BTreeSet<&'a String> {
     let parses = |text: &str| {
         [Decimal::Point, Decimal::Comma]
             .into_iter()
             .any(|sign| number(text.trim(), sign).is_some())
     };
-    let mut numeric = BTreeSet::new();
+    let (mut numeric, mut missing, mut other) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (name, value) in rows.flatten() {
-        let is_number = value.is_number() || value.is_boolean() || value.as_str().is_some_and(parses);
-        if is_number && name != "id" && !name.starts_with("attr.") && !METADATA.contains(&name.as_str()) {
-            numeric.insert(name);
-        }
+        match value {
+            Value::Number(_) | Value::Bool(_) => numeric.insert(name),
+            Value::String(text) if parses(text) => numeric.insert(name),
+            Value::String(text) if is_no_number(text.trim()) => missing.insert(name),
+            Value::Null => missing.insert(name),
+            _ => other.insert(name),
+        };
     }
+    numeric.extend(missing.difference(&other).copied());
+    numeric.retain(|name| *name != "id" && !name.starts_with("attr.") && !METADATA.contains(&name.as_str()));
     numeric
 }
 

@@ -189,6 +189,13 @@ fn the_full_json_keeps_the_order_of_its_data() {
     for (data, expected) in [
         ([r#""z": 1, "a": 2"#, r#""z": 3, "a": 4"#], "z,a,id,mood,topic"),
         (
+            [
+                r#""z": null, "a": 2, "text": "x""#,
+                r#""text": "y", "z": null, "a": 4"#,
+            ],
+            "z,a,id,text,mood,topic",
+        ),
+        (
             [r#""z": 1, "a": 2, "url": "u""#, r#""z": 3, "a": 4, "note": "n""#],
             "z,a,id,note,url,mood,topic",
         ),
