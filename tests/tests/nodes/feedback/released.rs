@@ -83,7 +83,12 @@ impl Member {
 }
 
 /// Joins the series, makes predictions with `infer` before its first window opens, and labels them.
-fn predict_and_label(company: &Participant, folder: &Path, opening: SystemTime) -> Result<()> {
+fn predict_and_label(
+    company: &Participant,
+    folder: &Path,
+    opening: SystemTime,
+    can_import: bool,
+) -> Result<()> {
     company.ask_until_found(
         &["feedback", "join", SERIES.name, "--epsilon", EPSILON],
         LIMIT,
@@ -93,9 +98,29 @@ fn predict_and_label(company: &Participant, folder: &Path, opening: SystemTime) 
     fs::write(&file, json!({ "x": vec![[3.0, 7.0]; RECORDS] }).to_string())?;
     let predicted = company.ask(&["infer", "sides", "--input", &file.to_string_lossy()])?;
     ensure_before(opening, "predicting")?;
+    let mut rows = vec!["id,label".to_owned()];
     for (number, id) in list(&predicted, "/request_ids")?.iter().enumerate() {
         let label = if number.is_multiple_of(8) { "left" } else { "right" };
-        company.ask(&["feedback", "give", id.as_str().unwrap_or_default(), label])?;
+        let id = id.as_str().unwrap_or_default();
+        if can_import && number > 0 {
+            rows.push(format!("{id},{label}"));
+        } else {
+            company.ask(&["feedback", "give", id, label])?;
+        }
+    }
+    // With a label delay, the labels are due when the window opens. On a busy machine, a command for each takes longer.
+    if can_import {
+        let file = file.with_extension("csv");
+        fs::write(&file, rows.join("\n"))?;
+        company.ask(&[
+            "feedback",
+            "import",
+            &file.to_string_lossy(),
+            "--id",
+            "id",
+            "--label",
+            "label",
+        ])?;
     }
     Ok(())
 }
@@ -149,7 +174,7 @@ fn report_together(release: &str, operator: Operator, series: &Series<'_>) -> Re
     )?;
     let opening = SystemTime::now() + Duration::from_secs(series.opens_in_seconds);
     together(&[&acme.user, &globex.user], |company| {
-        predict_and_label(company, folder, opening)
+        predict_and_label(company, folder, opening, release != THIRD)
     })?;
     if is_upgrade {
         lab = lab.upgraded(folder, [&two, &globex])?;
