@@ -96,6 +96,7 @@ pub mod views;
 mod weights;
 mod workbook;
 
+pub use annotated::label_studio::applies as is_label_studio;
 pub use annotated::{
     CANDIDATES_MAX, Corpus, Passage, Passages, annotation, detect_kind, has_encoded_audio, has_layout,
 };

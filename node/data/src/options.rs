@@ -220,7 +220,7 @@ impl ReadOptions {
     }
 
     /// The fill value, unless it was inferred.
-    fn stated_fill(&self) -> Option<f64> {
+    pub(crate) fn stated_fill(&self) -> Option<f64> {
         self.fill
             .filter(|fill| !fill.is_nan() || self.incomplete_columns().is_empty())
     }

@@ -446,6 +446,18 @@ fn includes(known: &Value, stated: &Value) -> bool {
     }
 }
 
+/// Under a contract, no record may decide the format, so a Label Studio export is read as a plain table.
+fn with_export_advice(error: anyhow::Error, path: &Path, options: &ReadOptions) -> anyhow::Error {
+    if options.contract.is_none() || !fieldmark_node_data::is_label_studio(path, &ReadOptions::default()) {
+        return error;
+    }
+    error.context(format!(
+        "register this Label Studio export with `fieldmark data add {} --name NAME`, and join with --dataset NAME; \
+         a join reads the file as a plain table, which failed",
+        quoted(&path.to_string_lossy())
+    ))
+}
+
 /// Reads a file that is not registered with the options that the task needs.
 fn read_for<T>(
     path: &Path,
@@ -458,6 +470,7 @@ fn read_for<T>(
             args.models,
             options.clone().inferring(),
         ))
+        .map_err(|error| with_export_advice(error, path, options))
     };
     let mut stated = args.options()?;
     stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();

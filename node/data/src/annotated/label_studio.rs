@@ -36,7 +36,8 @@ const MEDIA: [&str; 12] = [
 type Row = Map<String, Value>;
 
 /// Whether a file is read as an export. A dataset that was added as a plain table, or through paths, stays one.
-pub(crate) fn applies(path: &Path, options: &ReadOptions) -> bool {
+#[must_use]
+pub fn applies(path: &Path, options: &ReadOptions) -> bool {
     let is_allowed = match &options.layout {
         Some(layout) => layout.label_studio,
         None => !path_table::has_paths(options),
@@ -100,9 +101,9 @@ pub(crate) fn open(
         .iter()
         .flat_map(|task| task.data.iter().chain(&task.annotations));
     let is_registered = purpose == Purpose::Dataset && !options.ignores_copies;
-    let names: Vec<String> = match keeps_order(path, &tasks, is_registered)? {
+    let names: Vec<String> = match keeps_order(path, &tasks, options, is_registered)? {
         true => file.names().to_vec(),
-        false => data_first(path, &tasks, is_registered)?,
+        false => data_first(path, &tasks, options, is_registered)?,
     };
     if names.len() > KEYS_MAX {
         return Err(DataError::TooMany {
@@ -153,7 +154,12 @@ pub(crate) fn open(
 
 /// Whether the columns keep the file's order, in which some models take them. JSON-MIN may list controls in any order,
 /// which is an error only if it could change the order of a registered dataset's numeric features.
-fn keeps_order(path: &Path, tasks: &[Task], is_registered: bool) -> Result<bool, DataError> {
+fn keeps_order(
+    path: &Path,
+    tasks: &[Task],
+    options: &ReadOptions,
+    is_registered: bool,
+) -> Result<bool, DataError> {
     if !is_json(path) {
         return Ok(true);
     }
@@ -174,7 +180,7 @@ fn keeps_order(path: &Path, tasks: &[Task], is_registered: bool) -> Result<bool,
     let Err(ambiguous) = json_file::keys(path, &[path.to_owned()], false) else {
         return Ok(true);
     };
-    let has_several = numeric_columns(tasks.iter().flat_map(|task| &task.annotations)).len() > 1;
+    let has_several = numeric_columns(tasks.iter().flat_map(|task| &task.annotations), options).len() > 1;
     match is_registered && has_several {
         true => Err(ambiguous),
         false => Ok(has_several),
@@ -183,7 +189,12 @@ fn keeps_order(path: &Path, tasks: &[Task], is_registered: bool) -> Result<bool,
 
 /// The keys of the tasks' `data` in the file's order, and then the other columns sorted by name. In a registered dataset,
 /// the tasks must agree on the order of the numeric keys.
-fn data_first(path: &Path, tasks: &[Task], is_registered: bool) -> Result<Vec<String>, DataError> {
+fn data_first(
+    path: &Path,
+    tasks: &[Task],
+    options: &ReadOptions,
+    is_registered: bool,
+) -> Result<Vec<String>, DataError> {
     #[derive(Deserialize)]
     struct Keys {
         data: Option<Members<IgnoredAny>>,
@@ -192,7 +203,7 @@ fn data_first(path: &Path, tasks: &[Task], is_registered: bool) -> Result<Vec<St
     let data = tasks.iter().flat_map(|task| &task.data);
     let annotations = tasks.iter().flat_map(|task| &task.annotations);
     let mut rest = BTreeSet::from_iter(data.clone().flat_map(Row::keys));
-    let mut numeric = numeric_columns(data.chain(annotations.clone()));
+    let mut numeric = numeric_columns(data.chain(annotations.clone()), options);
     let controls = BTreeSet::from_iter(annotations.flat_map(Row::keys));
     let (shared, controls): (Vec<_>, Vec<_>) = controls.into_iter().partition(|name| rest.contains(name));
     if let Some(name) = shared
@@ -220,24 +231,21 @@ fn data_first(path: &Path, tasks: &[Task], is_registered: bool) -> Result<Vec<St
     Ok(names)
 }
 
-/// The columns that could be numeric features: those with a number, or with only missing values.
-fn numeric_columns<'a>(rows: impl Iterator<Item = &'a Row>) -> BTreeSet<&'a String> {
+/// The columns that could be numeric features: those with a number, or with a missing value that `--fill` replaces.
+fn numeric_columns<'a>(rows: impl Iterator<Item = &'a Row>, options: &ReadOptions) -> BTreeSet<&'a String> {
     let parses = |text: &str| {
         [Decimal::Point, Decimal::Comma]
             .into_iter()
             .any(|sign| number(text.trim(), sign).is_some())
     };
-    let (mut numeric, mut missing, mut other) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    for (name, value) in rows.flatten() {
-        match value {
-            Value::Number(_) | Value::Bool(_) => numeric.insert(name),
-            Value::String(text) if parses(text) => numeric.insert(name),
-            Value::String(text) if is_no_number(text.trim()) => missing.insert(name),
-            Value::Null => missing.insert(name),
-            _ => other.insert(name),
-        };
-    }
-    numeric.extend(missing.difference(&other).copied());
+    let is_filled = options.stated_fill().is_some();
+    let numbers = rows.flatten().filter(|(_, value)| match value {
+        Value::String(text) => parses(text) || is_filled && is_no_number(text.trim()),
+        Value::Null => is_filled,
+        other => other.is_number() || other.is_boolean(),
+    });
+    let mut numeric = BTreeSet::new();
+    numeric.extend(numbers.map(|(name, _)| name));
     numeric.retain(|name| *name != "id" && !name.starts_with("attr.") && !METADATA.contains(&name.as_str()));
     numeric
 }

@@ -111,9 +111,22 @@ fn two_datasets_and_one_log_give_one_result_whose_interval_has_the_exact_score()
     let windows = ask(&acme, "feedback windows")?;
     ensure!(at(&windows, "/windows/0/labelled")? == ROWS, "{windows}");
     ensure!(enrol(&acme, &first)?.contains("--new-records"));
+    names_an_export(&initech, folder.path())?;
     previews_new_records(&acme, &file(folder.path(), 5, false)?)?;
     refused(&acme, "feedback report sides-in-use", "by itself")?;
     shares_a_budget(&initech, &log)
+}
+
+/// A Label Studio export is refused with the command that registers it.
+fn names_an_export(company: &Participant, folder: &Path) -> Result<()> {
+    let path = folder.join("export.json");
+    let result = r#"[{"from_name": "label", "value": {"choices": ["left"]}}]"#;
+    fs::write(
+        &path,
+        format!(r#"[{{"id": 1, "annotations": [{{"result": {result}}}], "data": {{"a": 1, "b": 2}}}}]"#),
+    )?;
+    let line = format!("feedback join sides-in-use --dataset {}", path.display());
+    refused(company, &line, "register this Label Studio export")
 }
 
 /// The dry run of `--new-records` checks the changed file, and keeps the snapshot.

@@ -206,7 +206,11 @@ fn the_full_json_keeps_the_order_of_its_data() {
     ] {
         let folder = export(data);
         let path = folder.path().join("a.json");
-        let table = label_studio::open(&path, &labelled("mood"), crate::format::Purpose::Dataset).unwrap();
+        let options = ReadOptions {
+            fill: Some(0.0),
+            ..labelled("mood")
+        };
+        let table = label_studio::open(&path, &options, crate::format::Purpose::Dataset).unwrap();
         assert_eq!(table.names().join(","), expected);
     }
 }
