@@ -238,7 +238,7 @@ fn numeric_columns<'a>(rows: impl Iterator<Item = &'a Row>, options: &ReadOption
             .into_iter()
             .any(|sign| number(text.trim(), sign).is_some())
     };
-    let is_filled = options.stated_fill().is_some();
+    let is_filled = options.stated_fill().is_some() && !options.keeps_missing;
     let numbers = rows.flatten().filter(|(_, value)| match value {
         Value::String(text) => parses(text) || is_filled && is_no_number(text.trim()),
         Value::Null => is_filled,

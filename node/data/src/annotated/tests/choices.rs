@@ -213,6 +213,10 @@ fn the_full_json_keeps_the_order_of_its_data() {
         let table = label_studio::open(&path, &options, crate::format::Purpose::Dataset).unwrap();
         assert_eq!(table.names().join(","), expected);
     }
+    // Without `--fill`, an empty text does not make a column numeric.
+    let folder = export([r#""stars": 5, "note": "x""#, r#""note": "", "stars": null"#]);
+    let file = open_with(folder.path().join("a.json"), &labelled("mood").inferring()).unwrap();
+    assert_eq!(file.reading().incomplete_columns(), ["stars"]);
 }
 
 #[test]
