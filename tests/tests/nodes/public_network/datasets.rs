@@ -125,7 +125,10 @@ fn names_an_export(company: &Participant, folder: &Path) -> Result<()> {
         &path,
         format!(r#"[{{"id": 1, "annotations": [{{"result": {result}}}], "data": {{"a": 1, "b": 2}}}}]"#),
     )?;
-    let line = format!("feedback join sides-in-use --dataset {}", path.display());
+    let line = format!(
+        "feedback join sides-in-use --budget 20 --dataset {}",
+        path.display()
+    );
     refused(company, &line, "register this Label Studio export")
 }
 
