@@ -293,7 +293,12 @@ fn add_again(client: &Client, body: &AddDataset, out: &Output) -> anyhow::Result
 pub(in crate::commands) fn findings(check: &Check<'_>, path: &Path, args: &DataChoice<'_>) -> Findings {
     let task = check.task;
     let report = read_for(path, (task, args), |options| {
-        Ok(fieldmark_node_data::check(path, options)?)
+        let mut report = fieldmark_node_data::check(path, options)?;
+        // Such an export's invalid rows have one cause, which `read_for` adds to the error.
+        if !report.errors.is_empty() && is_export_read_as_table(path, options) {
+            return Err(report.errors.remove(0).into());
+        }
+        Ok(report)
     });
     let mismatch = report
         .as_ref()
@@ -447,8 +452,12 @@ fn includes(known: &Value, stated: &Value) -> bool {
 }
 
 /// Under a contract, no record may decide the format, so a Label Studio export is read as a plain table.
+fn is_export_read_as_table(path: &Path, options: &ReadOptions) -> bool {
+    options.contract.is_some() && fieldmark_node_data::is_label_studio(path, &ReadOptions::default())
+}
+
 fn with_export_advice(error: anyhow::Error, path: &Path, options: &ReadOptions) -> anyhow::Error {
-    if options.contract.is_none() || !fieldmark_node_data::is_label_studio(path, &ReadOptions::default()) {
+    if !is_export_read_as_table(path, options) {
         return error;
     }
     error.context(format!(

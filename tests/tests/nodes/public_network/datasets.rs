@@ -119,17 +119,23 @@ fn two_datasets_and_one_log_give_one_result_whose_interval_has_the_exact_score()
 
 /// A Label Studio export is refused with the command that registers it.
 fn names_an_export(company: &Participant, folder: &Path) -> Result<()> {
-    let path = folder.join("export.json");
     let result = r#"[{"from_name": "label", "value": {"choices": ["left"]}}]"#;
-    fs::write(
-        &path,
-        format!(r#"[{{"id": 1, "annotations": [{{"result": {result}}}], "data": {{"a": 1, "b": 2}}}}]"#),
-    )?;
-    let line = format!(
-        "feedback join sides-in-use --budget 20 --dataset {}",
-        path.display()
-    );
-    refused(company, &line, "register this Label Studio export")
+    let full =
+        format!(r#"[{{"id": 1, "annotations": [{{"result": {result}}}], "data": {{"a": 1, "b": 2}}}}]"#);
+    let csv = "a,b,id,label,annotator,annotation_id\n1,2,1,left,1,1\n1,2,1,left,2,2\n";
+    for (name, text, options) in [
+        ("export.json", full.as_str(), ""),
+        ("export.csv", csv, " --attributes annotator,annotation_id"),
+    ] {
+        let path = folder.join(name);
+        fs::write(&path, text)?;
+        let line = format!(
+            "feedback join sides-in-use --budget 20 --dataset {}{options}",
+            path.display()
+        );
+        refused(company, &line, "register this Label Studio export")?;
+    }
+    Ok(())
 }
 
 /// The dry run of `--new-records` checks the changed file, and keeps the snapshot.
