@@ -1,5 +1,7 @@
 //! Populations with known rates: a finite table of record outcomes, drawn from with replacement.
 
+use std::ops::Range;
+
 use crate::rehearsal::below;
 use crate::schema::{MeasureError, Measurement, RecordOutcome, Schema};
 use crate::synthetic::{Blend, Scenario};
@@ -143,16 +145,23 @@ fn balanced() -> Vec<RecordOutcome> {
 /// A table of what each of its records adds to the measured vector.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Population {
-    /// For each record, the entries that it adds to, and how much.
-    records: Vec<Vec<(usize, u64)>>,
+    /// The entries that records add to, and how much. They are contiguous because memory access dominates sampling.
+    terms: Vec<(u32, u32)>,
+    /// Each record's part of `terms`.
+    records: Vec<Range<usize>>,
 }
 
 impl Population {
     pub(super) fn push(&mut self, schema: &Schema, outcome: RecordOutcome) -> Result<(), MeasureError> {
         let measured = schema.measure(&[outcome])?;
-        let entries = measured.values().iter().copied().enumerate();
-        self.records
-            .push(entries.filter(|(_, value)| *value > 0).collect());
+        let start = self.terms.len();
+        for (entry, &value) in (0_u32..).zip(measured.values()) {
+            if value > 0 {
+                // One record adds at most `per_record_max`, which has 32 bits.
+                self.terms.push((entry, u32::try_from(value).unwrap_or(u32::MAX)));
+            }
+        }
+        self.records.push(start..self.terms.len());
         Ok(())
     }
 
@@ -174,9 +183,9 @@ impl Population {
             .zip(&self.records)
             .filter(|(times, _)| *times > 0)
         {
-            for (entry, value) in record {
-                if let Some(sum) = values.get_mut(*entry) {
-                    *sum += u64::from(times) * value;
+            for &(entry, value) in self.terms.get(record.clone()).unwrap_or_default() {
+                if let Some(sum) = values.get_mut(entry as usize) {
+                    *sum += u64::from(times) * u64::from(value);
                 }
             }
         }
