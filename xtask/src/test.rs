@@ -192,7 +192,7 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
     }
     // Fast tests spend about a third of their time waiting for timers, and slow tests half.
     let cores = thread::available_parallelism().map_or(1, usize::from);
-    let threads = if options.slow {
+    let threads = if options.slow || options.all {
         2 * cores
     } else {
         cores + cores / 2
