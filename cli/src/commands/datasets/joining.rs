@@ -292,20 +292,22 @@ fn add_again(client: &Client, body: &AddDataset, out: &Output) -> anyhow::Result
 /// Compares a file with the task, without registering it.
 pub(in crate::commands) fn findings(check: &Check<'_>, path: &Path, args: &DataChoice<'_>) -> Findings {
     let task = check.task;
-    let report = read_for(path, (task, args), |options| {
-        let mut report = fieldmark_node_data::check(path, options)?;
-        // Such an export's invalid rows have one cause, which `read_for` adds to the error.
-        if !report.errors.is_empty() && is_export_read_as_table(path, options) {
-            return Err(report.errors.remove(0).into());
-        }
-        Ok(report)
+    let checked = read_for(path, (task, args), |options| {
+        let report = fieldmark_node_data::check(path, options)?;
+        let advice = report.errors.first().and_then(|_| export_advice(path, options));
+        Ok((report, advice))
     });
+    let (report, advice) = match checked {
+        Ok((report, advice)) => (Ok(report), advice),
+        Err(error) => (Err(error), None),
+    };
     let mismatch = report
         .as_ref()
         .ok()
         .and_then(|report| coded_labels::of_file(task, report));
     let mut found = compare(check, path, report);
     found.errors.extend(mismatch.filter(|_| !args.has_scores));
+    found.errors.extend(advice);
     found
 }
 
@@ -452,15 +454,11 @@ fn includes(known: &Value, stated: &Value) -> bool {
 }
 
 /// Under a contract, no record may decide the format, so a Label Studio export is read as a plain table.
-fn is_export_read_as_table(path: &Path, options: &ReadOptions) -> bool {
-    options.contract.is_some() && fieldmark_node_data::is_label_studio(path, &ReadOptions::default())
-}
-
-fn with_export_advice(error: anyhow::Error, path: &Path, options: &ReadOptions) -> anyhow::Error {
-    if !is_export_read_as_table(path, options) {
-        return error;
+fn export_advice(path: &Path, options: &ReadOptions) -> Option<String> {
+    if options.contract.is_none() || !fieldmark_node_data::is_label_studio(path, &ReadOptions::default()) {
+        return None;
     }
-    error.context(format!(
+    Some(format!(
         "register this Label Studio export with `fieldmark data add {} --name NAME`, and join with --dataset NAME; \
          a join reads the file as a plain table, which failed",
         quoted(&path.to_string_lossy())
@@ -479,7 +477,10 @@ fn read_for<T>(
             args.models,
             options.clone().inferring(),
         ))
-        .map_err(|error| with_export_advice(error, path, options))
+        .map_err(|error| match export_advice(path, options) {
+            Some(advice) => error.context(advice),
+            None => error,
+        })
     };
     let mut stated = args.options()?;
     stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
