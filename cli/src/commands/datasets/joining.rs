@@ -307,7 +307,10 @@ pub(in crate::commands) fn findings(check: &Check<'_>, path: &Path, args: &DataC
         .and_then(|report| coded_labels::of_file(task, report));
     let mut found = compare(check, path, report);
     found.errors.extend(mismatch.filter(|_| !args.has_scores));
-    found.errors.extend(advice);
+    // A dry run's verdict is the first error.
+    if let Some(advice) = advice {
+        found.errors.insert(0, advice);
+    }
     found
 }
 
