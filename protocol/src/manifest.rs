@@ -18,8 +18,8 @@ pub use head::{HEAD_FILE, HeadSection, LAST_LAYER, LAYER_BYTES_MAX};
 pub use language::{ANSWER_TOKENS, Language};
 pub use retrieval::{Retrieval, Similarity};
 pub use tensors::{
-    Colour, DESCRIPTION_VERSION, DescriptionError, Filter, Input, Output, Picture, Resize, Role, Rounding,
-    SIDE_MAX, TEXT_PAIR, Tokenizer,
+    Colour, DESCRIPTION_VERSION, DescriptionError, Filter, Input, Output, PAIR_TRUNCATION_VERSION, Picture,
+    Resize, Role, Rounding, SIDE_MAX, TEXT_PAIR, Tokenizer,
 };
 
 /// Name of the manifest inside a package folder.
@@ -256,6 +256,9 @@ impl Manifest {
 
     /// The least version of tasks that measure what the release's other fields do not tell.
     fn measured_from(&self) -> u32 {
+        if self.tokenizer.is_some() && self.inputs.len() > 1 {
+            return PAIR_TRUNCATION_VERSION;
+        }
         // Earlier versions cannot read such a manifest.
         if self.decision() != Decision::default()
             || self.model.refitted
@@ -277,9 +280,9 @@ impl Manifest {
             return SCORER_VERSION;
         }
         let are_independent = |output: &Output| output.role.is_some_and(Role::is_independent);
-        let is_newer = |tokenizer: &Tokenizer| self.inputs.len() > 1 || !tokenizer.prefix.is_empty();
+        let has_prefix = |tokenizer: &Tokenizer| !tokenizer.prefix.is_empty();
         let mut pictures = self.inputs.iter().filter_map(|input| input.picture.as_ref());
-        let needed = self.tokenizer.as_ref().is_some_and(is_newer)
+        let needed = self.tokenizer.as_ref().is_some_and(has_prefix)
             || self.outputs.iter().any(are_independent)
             || pictures.any(Picture::is_rounded);
         if needed { DESCRIPTION_VERSION } else { 0 }
@@ -448,7 +451,7 @@ shape = [-1, 10]
     }
 
     #[test]
-    fn torchscript_with_a_tokenizer_needs_newer_tasks() {
+    fn a_tokenizer_of_torchscript_or_of_pairs_needs_newer_tasks() {
         let parse = |runtime: &str, keys: &str| {
             Manifest::parse(&format!(
                 "[model]\nname = 'a'\nversion = '1.0.0'\nruntime = '{runtime}'\nartifact = 'm'\n\
@@ -458,6 +461,11 @@ shape = [-1, 10]
         };
         assert_eq!(parse("onnx", "").unwrap().measured_from(), 0);
         assert_eq!(parse("torchscript", "").unwrap().measured_from(), SCORER_VERSION);
+        let second = "[[input]]\nname = 'text_pair'\ndatatype = 'BYTES'\nshape = [-1]";
+        assert_eq!(
+            parse("onnx", second).unwrap().measured_from(),
+            PAIR_TRUNCATION_VERSION
+        );
         assert!(parse("torchscript", "pad_to_max = true\nlength_max = 8").is_ok());
         assert!(parse("torchscript", "pad_to_max = true").is_err());
         assert!(parse("onnx", "pad_to_max = true\nlength_max = 8").is_err());

@@ -217,6 +217,7 @@ mod tests {
             tokens_max: 64,
             prefix: String::new(),
             pads_to_max: false,
+            truncates_pairs_early: false,
         };
         for tokenizer in [None, Some(file)] {
             spec.tokenizer = tokenizer;

@@ -85,12 +85,13 @@ pub fn published(store: &dyn Read, author: &PublicKey, release: &Release) -> Che
     let mine = catalogue::by_author(store, author)?;
     let same =
         |r: &&catalogue::ReleaseView| r.release.name == release.name && r.release.version == release.version;
-    // Earlier versions did not copy the card's languages into the record.
+    // Earlier versions did not copy the card's languages into the record, and derived a lower task version from some manifests.
     let differs = |before: &Release| {
         let languages = before.languages.clone();
         *before
             != Release {
                 languages,
+                measured_from: before.measured_from,
                 ..release.clone()
             }
     };

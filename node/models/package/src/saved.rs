@@ -28,8 +28,11 @@ use crate::transformers::Installation;
 use crate::{PackageError, RunnerBuilder, files, folder};
 
 const COMPARISON: (&str, &str) = ("comparison.py", include_str!("saved/comparison.py"));
-const SCRIPTS: [(&str, &str); 11] = [
+/// The texts on which every text model is compared with its original.
+const TEXTS: (&str, &str) = ("texts.py", include_str!("../../../../python/fieldmark/texts.py"));
+const SCRIPTS: [(&str, &str); 14] = [
     COMPARISON,
+    TEXTS,
     ("versions.py", include_str!("saved/versions.py")),
     ("convert.py", include_str!("saved/convert.py")),
     ("exported.py", include_str!("saved/exported.py")),
@@ -58,6 +61,14 @@ const SCRIPTS: [(&str, &str); 11] = [
         include_str!("../../../../python/fieldmark/targets.py"),
     ),
     ("trees.py", include_str!("../../../../python/fieldmark/trees.py")),
+    (
+        "patterns.py",
+        include_str!("../../../../python/fieldmark/patterns.py"),
+    ),
+    (
+        "vectorizers.py",
+        include_str!("../../../../python/fieldmark/vectorizers.py"),
+    ),
 ];
 const RESULT_FILE: &str = "model.onnx";
 /// Most conversions in the cache. The least recently used ones are removed.

@@ -242,6 +242,8 @@ pub struct TokenizerFile {
     pub prefix: String,
     /// Whether every text is padded to `tokens_max`.
     pub pads_to_max: bool,
+    /// Whether each text of a pair is truncated before their lengths are compared, as for releases before task version 13.
+    pub truncates_pairs_early: bool,
 }
 
 /// The last input of a request to a [tokenizer](RunnerSpec::tokenizer_only): the length to which its outputs are truncated and

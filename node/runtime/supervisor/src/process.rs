@@ -223,6 +223,10 @@ impl Process {
             tokenizer,
             tokens_max: spec.tokenizer.as_ref().map_or(0, |file| file.tokens_max),
             pads_to_max: spec.tokenizer.as_ref().is_some_and(|file| file.pads_to_max),
+            truncates_pairs_early: spec
+                .tokenizer
+                .as_ref()
+                .is_some_and(|file| file.truncates_pairs_early),
             text_prefix: spec
                 .tokenizer
                 .as_ref()

@@ -1,7 +1,8 @@
 """Exports a text encoder or image classifier in the sandbox. The last line of standard error is the cause of a failure.
 
-It writes `model.onnx`, a text model's `tokenizer.json`, and `expected.npz` with the outputs of the runtime `transformers` for
-the requests in `order.json`. That runtime's adapter loads the model, with all its restrictions.
+It writes `model.onnx`, and `expected.npz` with the outputs of the runtime `transformers` for some requests. Those of images are
+in `order.json`. For texts it writes them to `requests.json`, next to `tokenizer.json`, and their tokens precede the outputs.
+That runtime's adapter loads the model, with all its restrictions.
 """
 
 import json
@@ -14,6 +15,8 @@ from typing import Any
 
 import adapter
 import numpy
+import texts
+import tokenizers
 import torch
 from comparison import array, difference
 
@@ -22,6 +25,10 @@ FOLDER = Path(__file__).parent
 OPSET = 17
 # Pillow, torchvision and Fieldmark round differently when they resize, by up to so many of a pixel's 255 levels.
 PIXEL_LEVELS_MAX = 2.5
+# These versions of tokenizers truncate each text of a pair before they compare the two lengths.
+EARLY_TRUNCATION = ("0.23.1", "0.23.2")
+# The tokens whose words are used, the texts that are made of them, and the texts of one request.
+WORDS_MAX, VOCABULARY_TEXTS, BATCH_TEXTS = 2000, 12, 4
 
 
 class ExportError(Exception):
@@ -66,12 +73,18 @@ def export_text(task: Any, order: dict[str, Any]) -> list[Any]:
         raise ExportError(f"it reads texts of more than {order['tokens_max']} tokens")
     if not hasattr(tokenizer, "backend_tokenizer"):
         raise ExportError("its tokenizer runs only in Python")
+    if len(order["inputs"]) > 1 and tokenizers.__version__ in EARLY_TRUNCATION:
+        raise ExportError(f"tokenizers {tokenizers.__version__} truncates long pairs incorrectly; install 0.23.3")
+    requests = text_requests(tokenizer, order["inputs"])
+    Path("requests.json").write_text(json.dumps(requests))
     expected = []
-    for request in order["requests"]:
+    for request in requests:
         # Each record runs alone, so the reference has no padding.
-        records = [{one["name"]: [one["data"][row]] for one in request} for row in range(len(request[0]["data"]))]
+        records = [{name: [text] for name, text in zip(request, row)} for row in zip(*request.values())]
         expected.append(numpy.concatenate([task.run(record)[output] for record in records]))
-    example = tokenizer(*(one["data"] for one in order["requests"][0]), padding=True, truncation=True, return_tensors="pt")
+    settings = {"padding": True, "truncation": True, "return_tensors": "pt"}
+    tokens = [tokenizer(*request.values(), padding_side="right", **settings)["input_ids"].numpy() for request in requests]
+    example = tokenizer(*requests[0].values(), **settings)
     # That call has stored the length limit and the padding token in it.
     tokenizer.backend_tokenizer.save("tokenizer.json", pretty=False)
     task.model.set_attn_implementation("eager")
@@ -82,7 +95,21 @@ def export_text(task: Any, order: dict[str, Any]) -> list[Any]:
         if not difference(output, expected[0], plainer(*example.values()).numpy()):
             graph = plainer
     save(graph, tuple(example.values()), {name: {0: "batch", 1: "length"} for name in example}, output)
-    return expected
+    return tokens + expected
+
+
+def text_requests(tokenizer: Any, names: list[str]) -> list[dict[str, list[str]]]:
+    """Padded batches, of which the first is traced; one text alone; and truncated texts, also beside a padded one."""
+    ids = range(0, len(tokenizer), -(-len(tokenizer) // WORDS_MAX))
+    decoded = (tokenizer.decode([one], skip_special_tokens=True).strip() for one in ids)
+    words = [word for word in decoded if word.isalnum()] or texts.NATURAL[0].split()
+    short = [*texts.NATURAL, *texts.from_vocabulary(words, [], VOCABULARY_TEXTS)]
+    long, less_long = texts.overlong(words, tokenizer.model_max_length)
+    batches = [short[at : at + BATCH_TEXTS] for at in range(0, len(short), BATCH_TEXTS)] + [short[:1], [long, short[1]]]
+    if len(names) > 1:
+        batches.append([long, less_long])
+    # The second text of a pair is the next one.
+    return [{name: batch[at:] + batch[:at] for at, name in enumerate(names)} for batch in batches]
 
 
 def export_image(task: Any, order: dict[str, Any]) -> list[Any]:

@@ -1,8 +1,8 @@
 //! Exports a Hugging Face text encoder or image classifier to ONNX, with the user's installation of transformers.
 //!
 //! `encoder.py` writes the graph and the original's outputs in the sandbox. The graph has to pass the stateless check, and to give
-//! those outputs in the ONNX runner, with Fieldmark's own tokenizer and image preprocessing. Companies repeat the stateless check,
-//! so they need not trust any of this.
+//! those outputs in the ONNX runner, with Fieldmark's own tokenizer and image preprocessing. The script chooses the texts, because it
+//! knows the vocabulary, and their tokens are compared too. Companies repeat the stateless check, so they need not trust any of this.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -11,19 +11,20 @@ use fieldmark_images::sample::photo;
 use fieldmark_prediction::preprocess_images;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::{Input, Output, Role};
-use fieldmark_supervisor::{InferError, Runner, RunnerSpec, StartError, TokenizerFile};
-use fieldmark_tensors::{Datatype, Elements, Tensor, size_class, zeros};
+use fieldmark_supervisor::{InferError, Runner, RunnerSpec, StartError, TokenizerFile, token_length};
+use fieldmark_tensors::{Datatype, Elements, Tensor, size_class, values, zeros};
 use serde_json::{Value, json};
 
-use super::{COMPARISON, RESULT_FILE, script};
+use super::{COMPARISON, RESULT_FILE, TEXTS, script};
 use crate::head::onnx_hidden_layer;
 use crate::inspect::{Graph, NotStateless};
 use crate::job::{Job, JobError, option};
 use crate::transformers::{Installation, Task, is_loaded};
-use crate::{PackageError, RunnerBuilder};
+use crate::{PackageError, RunnerBuilder, files};
 
-const SCRIPTS: [(&str, &str); 3] = [
+const SCRIPTS: [(&str, &str); 4] = [
     COMPARISON,
+    TEXTS,
     ("encoder.py", include_str!("encoder.py")),
     (
         "adapter.py",
@@ -31,17 +32,11 @@ const SCRIPTS: [(&str, &str); 3] = [
     ),
 ];
 const TOKENIZER_FILE: &str = "tokenizer.json";
+const REQUESTS_FILE: &str = "requests.json";
 /// The highest length limit of a model. The graph stores all attention scores, which grow with the square of the length.
 const TOKENS_MAX: u32 = 1024;
 /// The most that one ONNX file holds.
 const WEIGHT_BYTES_MAX: u64 = 2 << 30;
-/// Texts of different lengths, with what tokenizers treat differently.
-const TEXTS: [&str; 4] = [
-    "The film was GOOD, and it isn't a bore!",
-    "bad",
-    "  Naïve café in 東京:\t4,711.50 € 🙂\nПривет [SEP] </s> ",
-    "",
-];
 /// The number, height and width of the images of each request. They are shrunk, enlarged and cropped.
 const IMAGES: [[u16; 3]; 2] = [[2, 301, 402], [1, 75, 50]];
 
@@ -90,17 +85,15 @@ impl Encoder<'_> {
             })?;
         let is_text = self.task != Task::ImageClassification;
         let images = Vec::from_iter(IMAGES.into_iter().filter(|_| !is_text).map(photos));
-        let requests = match is_text {
-            true => self.text_requests(),
-            false => self.image_requests(&images)?,
-        };
+        let preprocessed = self.image_requests(&images)?;
         let order = json!({
             "task": self.task.name(),
             "import_paths": layout.import_paths,
+            "inputs": Vec::from_iter(self.inputs.iter().map(|input| &input.name)),
             "output": self.output.name,
             "tokens_max": TOKENS_MAX,
             "images": to_json(&images),
-            "requests": Vec::from_iter(requests.iter().map(|request| to_json(request))),
+            "requests": Vec::from_iter(preprocessed.iter().map(|request| to_json(request))),
         });
         let job = self.job(&order, builder)?;
         let imports = layout.import_paths.iter().map(|path| option("import-path", path));
@@ -115,6 +108,10 @@ impl Encoder<'_> {
         let graph = given.join(RESULT_FILE);
         job.take(RESULT_FILE, &graph)?;
         let tokenizer = is_text.then(|| tokenizer(&job)).transpose()?;
+        let requests = match is_text {
+            true => self.text_requests(&job)?,
+            false => preprocessed,
+        };
         let exported = Exported {
             job,
             graph,
@@ -151,27 +148,15 @@ impl Encoder<'_> {
         Ok(job)
     }
 
-    /// A padded batch, which is traced; one text alone; and a truncated text beside one that is padded to the limit.
-    fn text_requests(&self) -> Vec<Vec<Tensor>> {
-        let [sentence, word, ..] = TEXTS;
-        let long = format!("{sentence}{}", " a film".repeat(TOKENS_MAX as usize));
-        let request = |texts: &[&str]| {
-            let rows = i64::try_from(texts.len()).unwrap_or_default();
-            // The second text of a pair is the next one.
-            let column = |(at, input): (usize, &Input)| {
-                Tensor::texts(
-                    &input.name,
-                    [rows],
-                    texts.iter().cycle().skip(at).take(texts.len()),
-                )
-            };
-            Vec::from_iter(self.inputs.iter().enumerate().map(column))
-        };
-        vec![
-            request(&TEXTS),
-            request(&[sentence]),
-            request(&[long.as_str(), word]),
-        ]
+    /// Takes the requests that the script chose.
+    fn text_requests(&self, job: &Job<'_>) -> Result<Vec<Vec<Tensor>>, ExportError> {
+        let path = job.given().join(REQUESTS_FILE);
+        job.take(REQUESTS_FILE, &path)?;
+        let specs = Vec::from_iter(self.inputs.iter().map(Input::spec));
+        let listed: Option<Vec<Value>> = serde_json::from_str(&files::read_text(&path)?).ok();
+        let read = |request: &Value| values::read(request, &specs).ok();
+        let requests: Option<Vec<_>> = listed.and_then(|listed| listed.iter().map(read).collect());
+        requests.ok_or(ExportError::Unsupported("the exporter wrote invalid requests"))
     }
 
     fn image_requests(&self, images: &[Tensor]) -> Result<Vec<Vec<Tensor>>, ExportError> {
@@ -204,7 +189,8 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// The output for each request, under the default limits, which are those of whoever pulls the release.
+    /// The tokens of each request, if it has texts, and then the output of each. The limits are the defaults, as for whoever pulls the
+    /// release.
     async fn run(
         &self,
         exported: &Exported<'_>,
@@ -214,14 +200,33 @@ impl Encoder<'_> {
             .inputs(self.inputs.iter().map(|input| input.name.clone()))
             .outputs([self.output.name.clone()]);
         spec.tokenizer.clone_from(&exported.tokenizer);
-        let runner = Runner::start(&exported.job.builder.config, spec).await?;
+        let builder = exported.job.builder;
         let mut outputs = Vec::new();
-        for request in requests {
-            outputs.extend(runner.infer(request).await?.into_iter().map(Tensor::unshare));
+        if exported.tokenizer.is_some() {
+            let tokenizer = spec.tokenizer_only(["input_ids", "attention_mask"].map(str::to_owned).into());
+            let with_length = |texts: &Vec<Tensor>| [texts.clone(), vec![token_length(0)]].concat();
+            let requests = requests.iter().map(with_length).collect();
+            outputs = Box::pin(first_outputs(builder, tokenizer, requests)).await?;
         }
-        runner.shutdown().await;
+        outputs.extend(Box::pin(first_outputs(builder, spec, requests)).await?);
         Ok(outputs)
     }
+}
+
+/// Starts a runner, and returns its first output for each request.
+async fn first_outputs(
+    builder: &RunnerBuilder,
+    spec: RunnerSpec,
+    requests: Vec<Vec<Tensor>>,
+) -> Result<Vec<Tensor>, ExportError> {
+    let runner = Runner::start(&builder.config, spec).await?;
+    let mut outputs = Vec::new();
+    for request in requests {
+        let returned = runner.infer(request).await?;
+        outputs.extend(returned.into_iter().next().map(Tensor::unshare));
+    }
+    runner.shutdown().await;
+    Ok(outputs)
 }
 
 /// Takes the tokenizer that the script saved, with its length limit.
@@ -237,6 +242,7 @@ fn tokenizer(job: &Job<'_>) -> Result<TokenizerFile, ExportError> {
         tokens_max: limit.ok_or(ExportError::Unsupported("its tokenizer has no length limit"))?,
         prefix: String::new(),
         pads_to_max: false,
+        truncates_pairs_early: false,
     })
 }
 
@@ -251,12 +257,7 @@ fn photos([count, height, width]: [u16; 3]) -> Tensor {
 }
 
 fn to_json(tensors: &[Tensor]) -> Value {
-    let one = |tensor: &Tensor| {
-        let data = match tensor.text_elements() {
-            [] => Value::from(tensor.numbers()),
-            texts => texts.iter().map(|text| String::from_utf8_lossy(text)).collect(),
-        };
-        json!({ "name": tensor.name, "shape": tensor.shape, "data": data })
-    };
+    let one =
+        |tensor: &Tensor| json!({ "name": tensor.name, "shape": tensor.shape, "data": tensor.numbers() });
     tensors.iter().map(one).collect()
 }

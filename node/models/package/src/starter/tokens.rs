@@ -49,6 +49,7 @@ pub(super) async fn draft(
             tokens_max: fixed.or(beside.length_max).unwrap_or(0),
             prefix: beside.prefix.clone(),
             pads_to_max: fixed.is_some(),
+            truncates_pairs_early: false,
         }),
         ..spec(&found, artifact).inputs(["text"])
     };

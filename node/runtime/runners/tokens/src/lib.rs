@@ -7,6 +7,7 @@
 //! isolated mode it sees a private text only in that record's fork.
 
 mod batches;
+mod pairs;
 mod standalone;
 #[doc(hidden)]
 pub mod testing;
@@ -16,7 +17,7 @@ mod tests;
 use bytes::Bytes;
 use fieldmark_sandbox::{Content, Failure, FailureCode, Input, RunnerLoad, in_order};
 use tokenizers::utils::parallelism::set_parallelism;
-use tokenizers::{EncodeInput, Encoding, Tokenizer, TruncationParams};
+use tokenizers::{Encoding, Tokenizer, TruncationParams};
 
 pub use batches::{Batch, Encoded, Matrix};
 pub use standalone::TokenizerRuntime;
@@ -58,6 +59,7 @@ pub struct Tokens {
     names: Vec<String>,
     /// Precedes every text, or the first of a pair.
     prefix: String,
+    truncates_pairs_early: bool,
     padding: i64,
     /// The model's inputs, each with its length if that is fixed.
     inputs: Vec<(TokenInput, Option<usize>)>,
@@ -117,6 +119,7 @@ impl Tokens {
             tokenizer,
             names: request.input_names.clone(),
             prefix: request.text_prefix.clone(),
+            truncates_pairs_early: request.truncates_pairs_early,
             padding: i64::from(own.or(known).unwrap_or(0)),
             inputs: inputs.iter().map(input).collect::<Result<_, _>>()?,
         })
@@ -161,10 +164,10 @@ impl Tokens {
                 input.name
             ))),
         };
-        let inputs: Vec<EncodeInput<'_>> = match given.as_slice() {
+        let rows: Vec<(String, Option<String>)> = match given.as_slice() {
             [only] => texts(only, &self.prefix)?
                 .into_iter()
-                .map(EncodeInput::from)
+                .map(|text| (text, None))
                 .collect(),
             [first, second] => {
                 let (first, second) = (texts(first, &self.prefix)?, texts(second, "")?);
@@ -172,7 +175,7 @@ impl Tokens {
                     let counts = format!("cannot pair {} texts with {} texts", first.len(), second.len());
                     return Err(Failure::input(counts));
                 }
-                first.into_iter().zip(second).map(EncodeInput::from).collect()
+                first.into_iter().zip(second.into_iter().map(Some)).collect()
             }
             _ => {
                 return Err(Failure::input(
@@ -180,11 +183,17 @@ impl Tokens {
                 ));
             }
         };
-        let encode = |(at, input)| {
-            let encoding = self.tokenizer.encode_fast(input, true);
+        let encode = |(at, (first, second)): (usize, (String, Option<String>))| {
+            let encoding = match second {
+                None => self.tokenizer.encode_fast(first, true),
+                Some(second) if self.truncates_pairs_early => {
+                    self.tokenizer.encode_fast((first, second), true)
+                }
+                Some(second) => pairs::encode(&self.tokenizer, &first, &second),
+            };
             encoding.map_err(|error| Failure::input(format!("cannot tokenize text {at}: {error}")))
         };
-        inputs.into_iter().enumerate().map(encode).collect()
+        rows.into_iter().enumerate().map(encode).collect()
     }
 }
 

@@ -69,6 +69,38 @@ fn two_texts_are_one_row_with_types_of_their_own() {
     assert!(values(&tokens, &given[..1]).is_err());
 }
 
+/// The tokens that each text keeps when a pair has room for three.
+fn kept_of_pair(texts: [&'static str; 2], truncates_pairs_early: bool) -> [usize; 2] {
+    let request = RunnerLoad {
+        tokens_max: 6,
+        input_names: vec!["text".into(), "text_pair".into()],
+        truncates_pairs_early,
+        ..request()
+    };
+    let tokens = Tokens::new(&request, &BERT).unwrap();
+    let inputs = values(&tokens, &[("text", &texts[..1]), ("text_pair", &texts[1..])]).unwrap();
+    [4, 5].map(|word| inputs[0].iter().filter(|id| **id == word).count())
+}
+
+const NINE_WORDS: &str = "good good good good good good good good good";
+const SEVEN_WORDS: &str = "soup soup soup soup soup soup soup";
+
+#[test]
+fn the_longer_of_two_overlong_texts_keeps_the_odd_token() {
+    assert_eq!(kept_of_pair([NINE_WORDS, SEVEN_WORDS], false), [2, 1]);
+    assert_eq!(kept_of_pair([SEVEN_WORDS, NINE_WORDS], false), [2, 1]);
+    let as_long = "good good good good good good good";
+    assert_eq!(kept_of_pair([as_long, SEVEN_WORDS], false), [1, 2]);
+    assert_eq!(kept_of_pair([NINE_WORDS, ""], false), [3, 0]);
+}
+
+/// Their reports must not change, so this also fails if an update of `tokenizers` would change them.
+#[test]
+fn earlier_releases_give_the_odd_token_to_the_second_overlong_text() {
+    assert_eq!(kept_of_pair([NINE_WORDS, SEVEN_WORDS], true), [1, 2]);
+    assert_eq!(kept_of_pair([NINE_WORDS, "soup soup soup"], true), [2, 1]);
+}
+
 #[test]
 fn texts_of_different_lengths_need_a_mask() {
     let tokens = Tokens::new(&request(), &BERT[..1]).unwrap();

@@ -140,6 +140,7 @@ async fn a_tokenizer_without_weights_truncates_and_pads_to_the_requested_length(
         tokens_max: 5,
         prefix: String::new(),
         pads_to_max: false,
+        truncates_pairs_early: false,
     });
     let request = |length| {
         vec![

@@ -106,6 +106,7 @@ async fn counter(
         tokens_max: 0,
         prefix: String::new(),
         pads_to_max: false,
+        truncates_pairs_early: false,
     });
     spec.record_room = Duration::from_secs(1);
     change(&mut spec);
