@@ -86,7 +86,7 @@ __all__ = [
     "verify_campaign",
     "withdraw",
 ]
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 _here = Node()
 add_dataset = _here.add_dataset
