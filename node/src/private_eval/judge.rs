@@ -155,7 +155,7 @@ impl<'a> Question<'a> {
     }
 
     /// The outcome of a prediction, with the record's label in the model's spelling. A label that the model does not know makes
-    /// the prediction incorrect.
+    /// the prediction incorrect, unless [`Self::outcome`] leaves the record out.
     pub(super) fn read(
         &self,
         decoder: &Decoder,
@@ -167,6 +167,7 @@ impl<'a> Question<'a> {
         }
         Ok(ViewOutcome {
             observation: self.observe(decoder, target, Some(said)),
+            is_unmatched: self.is_unmatched(decoder, target),
             ..self.scored(decoder, target, said)?
         })
     }
@@ -239,7 +240,11 @@ impl<'a> Question<'a> {
         let (own, answer) = match (said, self.extra.target_range) {
             (Prediction::Value(prediction), Some(range)) => {
                 let target = target.value().ok_or("the dataset's labels are not numbers")?;
-                return ViewOutcome::of_value(*prediction, target, range.ends()).ok_or_else(nan);
+                let view = match self.extra.counts_omissions {
+                    true => ViewOutcome::of_residual(*prediction, target, range.ends()),
+                    false => ViewOutcome::of_value(*prediction, target, range.ends()),
+                };
+                return view.ok_or_else(nan);
             }
             (Prediction::Text(_), None) => {
                 let truth = target.class().ok_or("the dataset's labels are not strings")?;
@@ -284,7 +289,11 @@ impl<'a> Question<'a> {
     /// What counts for a model that did not answer about a record: wrong, whatever the reason.
     pub(super) fn unanswered(&self, source: &Source) -> ViewOutcome {
         let range = self.extra.target_range.map(|range| range.ends());
-        ViewOutcome::unanswered(source.target.value().zip(range))
+        let target = source.target.value().zip(range);
+        match self.extra.error_cap() {
+            Some(_) => ViewOutcome::unanswered_residual(target),
+            None => ViewOutcome::unanswered(target),
+        }
     }
 
     /// The outcome of a record from its views: those of each model in turn, by slice. Nothing if it has no view in any
@@ -297,17 +306,14 @@ impl<'a> Question<'a> {
         titles: &[String],
     ) -> Option<RecordOutcome> {
         let by_model = || views.chunks(self.slices.len().max(1));
+        if let Some(details) = self.left_out(&source.target, views) {
+            return Some(RecordOutcome::detailed(details));
+        }
         if self.plain() {
             return Some(plain(by_model()));
         }
         if self.needs_models() && views.iter().all(Option::is_none) {
             return None;
-        }
-        if self.is_unlabelled(&source.target) {
-            return Some(RecordOutcome::detailed(Details::unlabelled(
-                by_model().len(),
-                self.slices.len(),
-            )));
         }
         let extra = self.extra;
         let truth = source.target.class();
@@ -331,11 +337,27 @@ impl<'a> Question<'a> {
                 .map(|(model, views)| self.binned(model, views))
                 .collect(),
             is_unlabelled: false,
+            is_unmatched: false,
             is_logged: false,
             other_rows: RankedRows::default(),
             conditions: self.class_levels(source.target.class(), truth),
             preferred: self.preferred(source, titles),
         }))
+    }
+
+    /// What counts for a record that is not scored. One whose label any model can predict is scored for all of them, so that none
+    /// gains by knowing fewer classes.
+    fn left_out(&self, target: &Target, views: &[Option<ViewOutcome>]) -> Option<Details> {
+        let (slices, mut present) = (self.slices.len(), views.iter().flatten().peekable());
+        let models = views.len().div_ceil(slices.max(1));
+        let has_views = present.peek().is_some();
+        let is_unmatched = has_views && present.all(|view| view.is_unmatched);
+        let is_left_out = is_unmatched || self.is_unlabelled(target) && (has_views || !self.needs_models());
+        let is_missing = target.class() == Some("") && self.extra.missing_views;
+        is_left_out.then(|| match self.extra.counts_omissions && !is_missing {
+            true => Details::unmatched(models, slices),
+            false => Details::unlabelled(models, slices),
+        })
     }
 
     /// The preference of a record, where the task asks for it: its attributes `a` and `b` name the models

@@ -79,6 +79,7 @@ impl Round<'_> {
         let range = self.base.statistics.extra.target_range.map(|range| range.ends());
         let mut selector = Selector::new(self.base.labels.len(), range);
         selector.threshold = self.threshold;
+        selector.counts_omissions = self.base.statistics.extra.counts_omissions;
         let gains = self.gains(|fraction, scores| {
             for outcome in persons.iter().flatten() {
                 let pairs = outcome.parent.iter().zip(&outcome.corrected);

@@ -47,6 +47,20 @@ impl<'a> Question<'a> {
         decoder
     }
 
+    /// Whether a label is none that a model can predict. Tasks before version 13 count that as an incorrect prediction.
+    pub(super) fn is_unmatched(&self, decoder: &Decoder, target: &Target) -> bool {
+        self.extra.counts_omissions
+            && match (decoder, target.class()) {
+                (Decoder::Class(_), Some(label)) => {
+                    let classes = self.label_classes(decoder.classes());
+                    self.rules.class(label, classes).is_none()
+                }
+                (Decoder::Labels(independent), Some(labels)) => independent.canonical(labels).is_err(),
+                (Decoder::Value(_), _) => target.value().is_none(),
+                _ => false,
+            }
+    }
+
     /// Whether a label is outside the task's contract.
     pub(in crate::private_eval) fn is_unlabelled(&self, target: &Target) -> bool {
         let Some(contract) = &self.extra.contract else {

@@ -94,6 +94,7 @@ impl Question<'_> {
     pub(in crate::private_eval) fn failed(&self, decoder: &Decoder, source: &Source) -> ViewOutcome {
         ViewOutcome {
             observation: self.observe(decoder, &source.target, None),
+            is_unmatched: self.is_unmatched(decoder, &source.target),
             ..self.unanswered(source)
         }
     }
