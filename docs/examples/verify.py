@@ -430,6 +430,9 @@ class Layout:
         self.length = self.class_counts.stop + checks_labels * 9 * label_groups
         loss = Message(statistics.data(42)).data(1)
         self.length += m * sum(condition_cells(Message(family), loss) for family in families)
+        if statistics.integer(46):
+            has_r2 = 5 in collected or self.ranking is not None and self.ranking.metric == "r2"
+            self.length += 1 + (m + has_r2 if statistics.repeated(12) else 0)
 
     def sums(self, shares: list[bytes], groups: int) -> list[list[int]]:
         """Adds the shares of all aggregators, and returns the vector of each replicate group or site."""
@@ -511,7 +514,7 @@ def verify(data: bytes) -> dict[str, Any]:
     operator_records = proof.check_chain(challenge.log)
     task_id = challenge.body().data(3)
     task = proof.get(task_id, TASK).body()
-    require(1 <= task.integer(2) <= 12, "unknown task version")
+    require(1 <= task.integer(2) <= 13, "unknown task version")
     seats, statistics, groups = [Message(seat) for seat in task.repeated(3)], Message(task.data(4)), max(1, task.integer(22))
     require(2 <= len(seats) == len({seat.data(1) for seat in seats}) <= 5, "a committee has 2 to 5 different aggregators")
 

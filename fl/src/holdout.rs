@@ -3,11 +3,15 @@
 //! A report has a block for the loss, one for the headline metric, and one for each class. A block holds the parent's score s as
 //! (s, 1 − s), and each candidate's change d as (d, 1 − d²), which gives its variance.
 //!
+//! The loss has no score, so its first pair is (1, 0). From task version 13 it is (0, 1) for a record on which the parent's error is clipped,
+//! and a record without a usable label, which has no other pair, adds a whole unit to that second entry.
+//!
 //! **Sensitivity.** No such pair is longer than 1, a record has one class, and the squared weights of its pairs add up to 1.
 //! [`GradientSum::add`] also clips each person's mean, so the bound holds whatever a model returns.
 
 use crate::gradient::{GradientSum, Mean, Shape};
 use crate::head::Label;
+use crate::table::VALUE_MAX;
 use crate::training::narrow;
 
 mod reading;
@@ -75,6 +79,8 @@ pub struct Selector {
     pub class_weights: Vec<f64>,
     /// A class, and the probability from which the model predicts it. Only reports depend on it.
     pub threshold: Option<(usize, f64)>,
+    /// Whether reports count the records that have no class, or a clipped error. Labels and predictions are then not clamped.
+    pub counts_omissions: bool,
     classes: usize,
     target_range: Option<(f64, f64)>,
     /// The largest change that the whole correction counts in a record's loss.
@@ -98,6 +104,7 @@ impl Selector {
         Self {
             class_weights: Vec::new(),
             threshold: None,
+            counts_omissions: false,
             classes: target_range.map_or(classes, |_| 0),
             target_range,
             loss_clip: target_range.map_or(3.0, |_| error_clip * error_clip),
@@ -114,7 +121,7 @@ impl Selector {
         }
     }
 
-    /// The report of held-out persons, each with their records. A record without a valid label or finite outputs adds nothing.
+    /// The report of held-out persons, each with their records. A record without a valid label or finite outputs is not scored.
     #[must_use]
     pub fn report(&self, shape: Shape, persons: impl IntoIterator<Item = Vec<Outcome>>) -> Vec<i64> {
         let mut sum = GradientSum::new(shape);
@@ -137,6 +144,9 @@ impl Selector {
     }
 
     fn measure(&self, outcome: &Outcome, vector: &mut [f32]) -> Option<()> {
+        if self.counts_omissions && self.target_range.is_none() && outcome.label.is_none() {
+            return vector.get_mut(1).map(|unmatched| *unmatched = 1.0);
+        }
         let parent = self.score(outcome, 0.0)?;
         let (mut losses, mut headlines) = (Vec::new(), Vec::new());
         for fraction in FRACTIONS {
@@ -154,8 +164,8 @@ impl Selector {
             }
         };
         let [unit, _] = self.headline_units(1.0);
-        write(0, 1.0, &losses);
-        write(1, parent.headline / unit, &headlines);
+        write(0, f64::from(parent.headline <= unit), &losses);
+        write(1, (parent.headline / unit).min(1.0), &headlines);
         if let Some(Label::Class(class)) = outcome.label {
             write(2 + class, parent.headline, &headlines);
         }
@@ -170,6 +180,11 @@ impl Selector {
         }
         match (outcome.label?, self.target_range) {
             (Label::Value(value), Some((low, high))) if !value.is_nan() => {
+                let (low, high) = if self.counts_omissions {
+                    (-VALUE_MAX, VALUE_MAX)
+                } else {
+                    (low, high)
+                };
                 let error = outputs.first()?.max(low).min(high) - value.max(low).min(high);
                 Some(Scored {
                     loss: error * error,

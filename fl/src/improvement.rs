@@ -36,10 +36,9 @@ fn read(campaign: &Campaign, selector: Option<Selector>, sum: &[i128]) -> Option
     let (task, classes) = (&campaign.round, campaign.improvement.as_ref()?.classes.len());
     let range = task.statistics.extra.target_range.map(|range| range.ends());
     let variance = campaign.comparison.sigma_squared as f64 * task.committee.len() as f64;
-    let (selector, steps) = (
-        selector.unwrap_or_else(|| Selector::new(classes, range)),
-        task.round()?.steps,
-    );
+    let mut selector = selector.unwrap_or_else(|| Selector::new(classes, range));
+    selector.counts_omissions = task.statistics.extra.counts_omissions;
+    let steps = task.round()?.steps;
     Some(selector.read(sum, steps, variance.sqrt() / f64::from(steps)))
 }
 

@@ -33,6 +33,7 @@ pub mod jobs;
 pub mod metrics;
 pub mod noise;
 pub mod normal;
+pub mod omissions;
 pub mod paired;
 pub mod privacy;
 pub mod rank;

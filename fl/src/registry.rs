@@ -236,6 +236,9 @@ pub struct Ranked {
     /// Whether the first model gives every record the same score.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     has_constant_base: bool,
+    /// Whether a regressor's error is clipped, instead of its target and its prediction.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    clips_errors: bool,
     /// Present if reports also hold how the models differ on each record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pairing: Option<Pairing>,
@@ -248,6 +251,7 @@ impl Ranked {
             index: ALL.iter().position(|metric| metric.name == name),
             setting,
             has_constant_base: false,
+            clips_errors: false,
             pairing: None,
         }
     }
@@ -308,7 +312,10 @@ impl Ranked {
                 .target_range
                 .map(|range| (range.low_micro, range.high_micro)),
         };
-        Some(Self::stated(ranking, setting))
+        Some(Self {
+            clips_errors: extra.error_cap().is_some(),
+            ..Self::stated(ranking, setting)
+        })
     }
 
     /// The metric, if the task states everything that it needs.
@@ -351,6 +358,7 @@ impl Ranked {
     pub(crate) fn layout(&self) -> Option<Layout> {
         Some(Layout {
             pairing: self.pairing,
+            clips_errors: self.clips_errors,
             ..Layout::new(self.metric().ok()?, self.setting)
         })
     }

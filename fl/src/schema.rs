@@ -37,7 +37,7 @@ mod outcome;
 mod tests;
 
 pub use block::{Block, ExtraTable, Family, LOG_LOSS_MAX, SQUARE_STEPS, STEPS, SUM_STEPS};
-pub use choice::{BINS_MAX, CLASSES_MAX, Collected, Extra, GROUPS_MAX, ScoreKind, Statistic};
+pub use choice::{BINS_MAX, CLASSES_MAX, Collected, Extra, GROUPS_MAX, Omitted, ScoreKind, Statistic};
 pub use conditions::ConditionShape;
 pub(crate) use conditions::{OPPOSITE_STEPS, OWN_STEPS};
 pub use labelling::{LABEL_GROUPS_MAX, LABEL_LEVELS, LabelTable};
@@ -140,6 +140,10 @@ pub enum EntryKind {
     Labelling { table: LabelTable, cell: u16 },
     /// A cell of a family of conditions. Each level has one for the model's score, in steps of 1/[`STEPS`], and one or two for its loss.
     Condition { family: u8, model: u16, cell: u16 },
+    /// 1 per record whose label no model can predict.
+    Unmatched,
+    /// 1 per record on which this regressor's error exceeds the cap. After the last model: whose target is outside the range.
+    Clipped { model: u16 },
     /// A sum of the ranking metric.
     Ranked { model: u16, slice: u16, cell: u16 },
     /// A sum of how the models differ, in a paired task.
@@ -248,7 +252,7 @@ impl Schema {
     /// `wins[a][b]` and `wins[b][a]` for a < b, then the tables of [`ExtraTable::ALL`] that are
     /// collected, each model by model, slice by slice, cell by cell, and likewise the sums of the ranking metric. A paired task ends with
     /// its contrasts, products and overflows, each slice by slice and stratum by stratum. The records of each class,
-    /// the label check and the conditions come last.
+    /// the label check, the conditions, and the counts of unmatched and clipped records come last.
     ///
     /// # Errors
     /// A parameter outside its limits is named with its limits; statistics that do not fit
@@ -367,6 +371,8 @@ impl Schema {
                 )
             }
             EntryKind::Class { class } => (Family::Classes, 0, usize::from(class)),
+            EntryKind::Unmatched => (Family::Unmatched, 0, 0),
+            EntryKind::Clipped { model } => (Family::Clipped, usize::from(model), 0),
             EntryKind::Labelling { table, cell } => (Family::Labelling, table as usize, usize::from(cell)),
             EntryKind::Condition { family, model, cell } => {
                 (Family::Conditions(family), inside(model, models)?, cell.into())
@@ -392,7 +398,7 @@ impl Schema {
             }
         };
         let block = self.block(family)?;
-        (cell < block.cells).then_some(block.start + copy * block.cells + cell)
+        (cell < block.cells && copy < block.copies).then_some(block.start + copy * block.cells + cell)
     }
 
     /// The exact squared L2 sensitivity of the released vector under "add or remove one record":
@@ -523,6 +529,8 @@ fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
             cell: narrow(cell),
         },
         Family::Classes => EntryKind::Class { class: narrow(cell) },
+        Family::Unmatched => EntryKind::Unmatched,
+        Family::Clipped => EntryKind::Clipped { model: narrow(copy) },
         Family::Labelling => EntryKind::Labelling {
             table: LabelTable::ALL.get(copy).copied().unwrap_or(LabelTable::Labels),
             cell: narrow(cell),

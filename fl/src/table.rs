@@ -21,6 +21,7 @@ mod rounds;
 pub use correction::{Correction, PROBABILITY_MIN};
 pub use forecast::{Forecast, Range, forecast};
 pub use histograms::Histograms;
+pub(crate) use layout::VALUE_MAX;
 pub use layout::{Cells, Column, Layout};
 pub use local::{Scenario, fit, fit_constant, rehearse};
 pub use rounds::{Setup, TableTraining};

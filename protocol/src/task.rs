@@ -47,7 +47,9 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// Newest version of tasks. Those of version 2 are of models that programs of version 1 would measure differently; see
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
-pub const TASK_VERSION_MAX: u32 = 12;
+pub const TASK_VERSION_MAX: u32 = 13;
+/// Version of tasks with [`Extra::counts_omissions`], in which no label is matched with a class by a guess.
+pub const LABEL_VERSION: u32 = 13;
 /// Version of tasks with [`Extra::plans_by_size`].
 pub const SIZE_VERSION: u32 = 12;
 /// Version of tasks whose conditions have another loss than [`LossEncoding::Released`], which a family for each column needs.

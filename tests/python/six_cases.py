@@ -1,7 +1,8 @@
 """Writes six ordinary models, and for each the rows that it was not trained on, with its predictions.
 
 Usage: six_cases.py DATA GROUP, in the directory that gets the files. Nothing is planted in the tables.
-GROUP is `six`, or `held-out` for four models of the tables that no threshold was chosen on, or `further` for four other kinds.
+GROUP is `six`, or `held-out` for four models of the tables that no threshold was chosen on, or `further` for four other kinds,
+or `regressors` for one that meets larger labels than it knows and one that does not.
 """
 
 import sys
@@ -83,5 +84,14 @@ def further(data: Path) -> None:
     write("heart-rate", rows[:150], rows[150:], GradientBoostingRegressor(random_state=0), unused=0)
 
 
+def regressors(data: Path) -> None:
+    """Bike rentals, learnt on 2011 and reported on 2012, and house values."""
+    rows = read(data, "bikes", "cnt").drop(columns=["instant", "dteday", "casual", "registered"])
+    is_own = rows.pop("yr") == 0
+    write("bikes", rows[is_own], rows[~is_own], GradientBoostingRegressor(random_state=0), unused=0)
+    rows = read(data, "housing", "median_house_value")
+    write("housing", rows[:8000], rows[8000:], GradientBoostingRegressor(random_state=0))
+
+
 if __name__ == "__main__":
-    {"six": six, "held-out": held_out, "further": further}[sys.argv[2]](Path(sys.argv[1]))
+    {"six": six, "held-out": held_out, "further": further, "regressors": regressors}[sys.argv[2]](Path(sys.argv[1]))

@@ -363,6 +363,9 @@ pub(crate) struct RequestSeries {
     #[arg(long, value_name = "LOW,HIGH", value_parser = range, allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["ratings", "classes", "positive", "threshold"])]
     pub(crate) target_range: Option<[f64; 2]>,
+    /// 12 keeps the series open to nodes of 0.5.0, which score unknown labels as errors and clamp a regressor's labels [default: 13]
+    #[arg(long, value_name = "VERSION", hide_short_help = true)]
+    pub(crate) task_version: Option<u32>,
     /// Score only requests that are replayed, never logged predictions
     #[arg(long, conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) no_logs: bool,

@@ -3,6 +3,7 @@
 use super::{BLOCK, FRACTIONS, Selector, weights};
 use crate::interval::Estimate;
 use crate::normal::{Z95, upper_quantile};
+use crate::omissions::Share;
 
 /// The chance of keeping any candidate if none is better than the parent: one tail of a 95% interval.
 const FALSE_GAIN_RATE: f64 = 0.025;
@@ -76,6 +77,8 @@ pub struct Selection {
     pub headline: Option<Compared>,
     /// The recall of each class.
     pub recalls: Vec<Option<Compared>>,
+    /// From task version 13, the held-out records that have none of the classes, or else those on which the parent's error is clipped.
+    pub omitted: Option<Share>,
 }
 
 impl Selection {
@@ -93,6 +96,14 @@ fn threshold() -> f64 {
 
 fn bound(estimate: Estimate, deviations: f64) -> f64 {
     estimate.value + deviations * estimate.variance.sqrt()
+}
+
+/// An entry of the sum, in records that each added this weight.
+fn weighted(sums: &[f64], noise: f64, at: usize, weight: f64) -> Estimate {
+    Estimate {
+        value: sums.get(at).map_or(0.0, |sum| sum / weight),
+        variance: noise * noise / (weight * weight),
+    }
 }
 
 /// One block, for one candidate.
@@ -184,6 +195,7 @@ impl Selector {
                     loss_change: loss.is_shown().then(loss_change),
                     headline: headline.compared(self.headline_units(fraction)),
                     recalls: classes.iter().map(|class| class.compared([1.0; 2])).collect(),
+                    omitted: self.omitted(&sums, noise),
                 };
                 (fraction * loss.change.value, selection)
             }));
@@ -193,14 +205,21 @@ impl Selector {
         candidates.swap_remove(0).1
     }
 
+    fn omitted(&self, sums: &[f64], noise: f64) -> Option<Share> {
+        let [first, _] = weights(0, self.classes);
+        let entry = |at: usize, weight: f64| weighted(sums, noise, at, weight);
+        self.counts_omissions.then(|| match self.target_range {
+            Some(_) => Share::of_clipped(entry(1, first), entry(0, first)),
+            None => Share::of_unscored(entry(1, 1.0), entry(0, first)),
+        })
+    }
+
     fn block(&self, sums: &[f64], noise: f64, block: usize, candidate: usize) -> Block {
         let [first, later] = weights(block, self.classes);
-        let entry = |at: usize, weight: f64| Estimate {
-            value: sums.get(block * BLOCK + at).map_or(0.0, |sum| sum / weight),
-            variance: noise * noise / (weight * weight),
-        };
-        // The loss has no score, so its first entry counts the records.
-        let records: Estimate = (0..=block.min(1)).map(|at| entry(at, first)).sum();
+        let entry = |at: usize, weight: f64| weighted(sums, noise, block * BLOCK + at, weight);
+        // The loss has no score, so its first entry counts the records, unless some are clipped.
+        let has_second = block > 0 || self.counts_omissions && self.target_range.is_some();
+        let records: Estimate = (0..=usize::from(has_second)).map(|at| entry(at, first)).sum();
         let [mut change, unchanged] = [2, 3].map(|at| entry(at + 2 * candidate, later));
         // The sum of squares is not centred: that is the variance if nothing is gained, and it allows for the noise in the count.
         change.variance +=

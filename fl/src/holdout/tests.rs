@@ -102,3 +102,37 @@ fn a_record_is_correct_by_the_threshold_of_its_model() {
     }
     assert_eq!(predicted(&[0.1, 0.6, 0.3], Some((1, 0.7))), Some(2));
 }
+
+#[test]
+fn a_selection_counts_unmatched_labels_and_clipped_errors() {
+    let read = |classes: usize, range, outcomes: [(usize, Outcome); 2]| {
+        let mut selector = Selector::new(classes, range);
+        selector.counts_omissions = true;
+        let shape = Shape::new(length(classes), NORM_MAX, STEPS).unwrap();
+        let persons = outcomes
+            .into_iter()
+            .flat_map(|(count, outcome)| vec![vec![outcome]; count]);
+        let sum = Vec::from_iter(selector.report(shape, persons).into_iter().map(i128::from));
+        selector.read(&sum, STEPS, 0.01)
+    };
+    let matched = persons(1, 1, [1.0, 2.0]).concat().remove(0);
+    let unmatched = Outcome {
+        label: None,
+        ..matched.clone()
+    };
+    let classes = read(2, None, [(700, matched), (300, unmatched)]);
+    assert!((classes.omitted.unwrap().value - 0.3).abs() < 0.005 && (classes.records - 700.0).abs() < 5.0);
+
+    // Labels and predictions are above the range. The errors are 3, and 20 for a cap of 10.
+    let value = |label| Outcome {
+        label: Some(Label::Value(label)),
+        parent: vec![12.0],
+        corrected: vec![13.0],
+    };
+    let values = read(0, Some((0.0, 10.0)), [(800, value(15.0)), (200, value(32.0))]);
+    assert!((values.omitted.unwrap().value - 0.2).abs() < 0.005 && (values.records - 1_000.0).abs() < 5.0);
+    assert!(
+        (values.headline.unwrap().parent.value - 4.4).abs() < 0.05,
+        "{values:?}"
+    );
+}

@@ -39,6 +39,8 @@ pub(crate) struct Layout {
     pub(super) setting: Setting,
     pub(super) shape: Shape,
     pub(crate) pairing: Option<Pairing>,
+    /// See [`super::Ranked`].
+    pub(super) clips_errors: bool,
     /// In a paired histogram, no precision rests on fewer records.
     pub(super) rows_min: f64,
 }
@@ -59,6 +61,7 @@ impl Layout {
             setting,
             shape,
             pairing: None,
+            clips_errors: false,
             rows_min: 1e-9,
         }
     }
@@ -257,6 +260,8 @@ impl Layout {
     fn knots(&self, term: &Term, seen: &Observation) -> Option<(usize, [f64; 3])> {
         let (low, high) = self.range();
         let seen = match *seen {
+            // Its term is clipped below.
+            Observation::Value { .. } if self.clips_errors && matches!(term, Term::Mean { .. }) => *seen,
             Observation::Value { target, predicted } => Observation::Value {
                 target: target.clamp(low, high),
                 predicted: predicted.clamp(low, high),

@@ -202,6 +202,8 @@ impl Rates<'_> {
                 f64::from(CONFIDENCE_MAX) * row.iter().sum::<f64>() / row.len().max(1) as f64
             }
             EntryKind::Wins { .. }
+            | EntryKind::Unmatched
+            | EntryKind::Clipped { .. }
             | EntryKind::Labelling { .. }
             | EntryKind::Condition { .. }
             | EntryKind::Class { .. }

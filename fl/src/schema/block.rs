@@ -16,6 +16,7 @@ use super::choice::{ScoreKind, Statistic};
 use super::{CONFIDENCE_MAX, LABEL_LEVELS, LabelTable, SchemaParams, pairs};
 use crate::registry::PairedSum;
 
+mod omitted;
 mod ranking;
 
 use ranking::ranked;
@@ -270,6 +271,10 @@ pub enum Family {
     Labelling,
     /// The table of one family of conditions, by model.
     Conditions(u8),
+    /// Records whose label no model can predict.
+    Unmatched,
+    /// Records with a clipped error by model, and then those with a target outside the range.
+    Clipped,
 }
 
 impl Family {
@@ -353,7 +358,7 @@ impl Block {
         }
         let factor = match self.family {
             Family::Records => 0,
-            Family::Views => 1,
+            Family::Views | Family::Clipped => 1,
             _ if self.centred => 4,
             _ => 2,
         };
@@ -432,6 +437,8 @@ pub(super) fn blocks(params: &SchemaParams) -> Vec<Block> {
     let conditions = conditions(params, &blocks);
     blocks.extend(labelling(params, weights.counts).map(Shape::into_block));
     blocks.extend(conditions.into_iter().map(Shape::into_block));
+    let omitted = omitted::shapes(params, &blocks, weights.counts);
+    blocks.extend(omitted.into_iter().map(Shape::into_block));
     let mut start = 0;
     for block in &mut blocks {
         block.start = start;
@@ -634,7 +641,11 @@ impl Weights {
 
 /// A power of two by which all weights are multiplied; 1 for plain statistics.
 fn scale(params: &SchemaParams, counts: u64) -> u64 {
-    if params.statistics.extra == super::Extra::PLAIN {
+    let extra = super::Extra {
+        omitted: None,
+        ..params.statistics.extra
+    };
+    if extra == super::Extra::PLAIN {
         return 1;
     }
     let mut scale = 1;

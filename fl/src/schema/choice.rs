@@ -78,6 +78,21 @@ pub struct Extra {
     /// Most positive records in a report. It needs `proves_totals`, and a ranking metric of one class against the rest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub positives_max: Option<u32>,
+    /// What it counts of the records that the scores leave out or clip.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omitted: Option<Omitted>,
+}
+
+/// The counts that say what a task's scores leave out. Each kind includes those before it. [`crate::omissions`] reads them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Omitted {
+    /// Records whose label no model can predict.
+    Labels,
+    /// For each regressor, the records on which its error exceeds the cap.
+    Errors,
+    /// Records whose target is outside the range in which R² measures its variance.
+    Targets,
 }
 
 impl Extra {
@@ -103,6 +118,7 @@ impl Extra {
         proves_totals: false,
         compares_versions: false,
         positives_max: None,
+        omitted: None,
     };
 }
 

@@ -60,6 +60,15 @@ impl Schema {
 
     /// Bounds each table of a copy by the record count.
     fn totals(&self, block: &Block, copy: usize) -> Vec<Limit> {
+        if block.family == Family::Unmatched {
+            // The record count may not include these.
+            return vec![Limit {
+                entries: vec![block.start],
+                per_record: 0,
+                constant: self.cap().into(),
+                slack_max: self.cap().into(),
+            }];
+        }
         let (proves_totals, layout) = (self.params().statistics.extra.proves_totals, self.layout());
         let table_of = |cell: usize| match (block.family, &layout) {
             _ if block.centred || !proves_totals => cell,

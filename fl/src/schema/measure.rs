@@ -5,10 +5,11 @@
 //!
 //! A record whose truth is not known is a record like others. It adds nothing to the statistics that
 //! need the truth: no cell of a table, and to a centred sum its middle, which is released as zero.
+//! Where every record needs its views, one with an unmatched label adds only to the count of those.
 
 use super::block::Family;
 use super::outcome::{Details, RecordOutcome};
-use super::{Schema, ScoreKind};
+use super::{EntryKind, Schema, ScoreKind};
 use crate::registry::Layout;
 use thiserror::Error;
 
@@ -136,7 +137,10 @@ impl Measurement {
             });
         }
         for (index, (entry, &found)) in schema.entries().iter().zip(&values).enumerate() {
-            let limit = u64::from(entry.per_record_max) * records;
+            let limit = match entry.kind {
+                EntryKind::Unmatched => schema.cap().into(),
+                _ => u64::from(entry.per_record_max) * records,
+            };
             if found > limit {
                 return Err(MeasureError::OutOfRange {
                     entry: index,
@@ -203,7 +207,9 @@ impl Schema {
 
     /// Adds a record that [`Schema::add_unranked`] has counted to the sums of the ranking metric.
     pub fn add_ranking(&self, details: &Details, sums: &mut [u64]) {
-        let Some(layout) = self.layout() else { return };
+        let Some(layout) = self.layout().filter(|_| !self.leaves_out(details)) else {
+            return;
+        };
         if layout.person_rows().is_some() {
             let mut rows = RankedRows::default();
             rows.push(self.params().statistics.extra.ranked, details);
@@ -213,6 +219,11 @@ impl Schema {
             self.add_ranked(&layout, details, sums);
             self.add_paired(&layout, details, sums);
         }
+    }
+
+    /// Whether a record is in no sum but that of the unmatched ones, not even in the record count.
+    pub fn leaves_out(&self, details: &Details) -> bool {
+        details.is_unmatched && !self.has_missing_views()
     }
 
     /// The sums of the ranking metric, if there is one.
@@ -230,6 +241,17 @@ impl Schema {
         outcome: &RecordOutcome,
         sums: &mut [u64],
     ) -> Result<(), MeasureError> {
+        if outcome
+            .details
+            .as_ref()
+            .is_some_and(|details| self.leaves_out(details))
+        {
+            let count = self
+                .position(EntryKind::Unmatched)
+                .and_then(|at| sums.get_mut(at));
+            count.into_iter().for_each(|count| *count += 1);
+            return Ok(());
+        }
         let summary = Summary::of(self, record, outcome)?;
         if let Some(details) = &outcome.details {
             self.check_details(record, details)?;

@@ -64,6 +64,8 @@ pub struct Details {
     pub preferred: Option<Preferred>,
     /// Whether its label is missing or outside the data contract.
     pub is_unlabelled: bool,
+    /// Whether that is because no model can predict its label.
+    pub is_unmatched: bool,
     /// Whether a view comes from a prediction log instead of a run of the model.
     pub is_logged: bool,
     /// The person's other rows, in a task that takes several.
@@ -100,6 +102,12 @@ pub struct ViewOutcome {
     pub outlying: Option<u16>,
     /// Whether the model timed out or failed.
     pub failed: bool,
+    /// Whether the record's label is none that this model can predict.
+    pub is_unmatched: bool,
+    /// Whether the error is larger than the width of the range, and counts as that.
+    pub is_clipped: bool,
+    /// Whether the target is outside the range.
+    pub is_out_of_range: bool,
     /// What the ranking metric reads, if the task has one.
     pub observation: Observation,
 }
@@ -219,6 +227,32 @@ impl ViewOutcome {
             ..Self::default()
         })
     }
+
+    /// As [`Self::of_value`] from task version 13: only the error is clipped, at the width of the range.
+    pub fn of_residual(prediction: f64, target: f64, range: (f64, f64)) -> Option<Self> {
+        let (clamped, (low, high)) = (Self::of_value(prediction, target, range)?, range);
+        let error = (prediction - target) / (high - low);
+        Some(Self {
+            correct: error == 0.0,
+            error: error.clamp(-1.0, 1.0),
+            quality: -fabs(error),
+            is_clipped: fabs(error) > 1.0,
+            is_out_of_range: !(low..=high).contains(&target),
+            ..clamped
+        })
+    }
+
+    /// As [`Self::unanswered`] in such a task: the error is the largest, and every prediction beats it.
+    #[must_use]
+    pub fn unanswered_residual(target: Option<(f64, (f64, f64))>) -> Self {
+        let view = Self::unanswered(target);
+        Self {
+            error: libm::copysign(1.0, view.error),
+            quality: f64::MIN,
+            is_out_of_range: target.is_some_and(|(target, (low, high))| !(low..=high).contains(&target)),
+            ..view
+        }
+    }
 }
 
 /// The place of a value in a range, clamped to 0..1.
@@ -234,6 +268,27 @@ impl Details {
             views: vec![vec![None; slices]; models],
             is_unlabelled: true,
             ..Self::default()
+        }
+    }
+
+    /// A record whose label no model can predict.
+    pub fn unmatched(models: usize, slices: usize) -> Self {
+        Self {
+            is_unmatched: true,
+            ..Self::unlabelled(models, slices)
+        }
+    }
+
+    /// Whether a model's error is clipped in any view; after the last model, whether the target is outside the range.
+    pub(super) fn is_clipped(&self, model: usize) -> bool {
+        match self.views.get(model) {
+            Some(views) => views.iter().flatten().any(|view| view.is_clipped),
+            None => self
+                .views
+                .iter()
+                .flatten()
+                .flatten()
+                .any(|view| view.is_out_of_range),
         }
     }
 

@@ -38,7 +38,7 @@ impl Correction {
         })
     }
 
-    /// The probability of each class, or one value within the target range.
+    /// The probability of each class, or one value.
     #[must_use]
     pub fn predict(&self, layout: &Layout, cells: &[u16], offsets: &[f32]) -> Vec<f32> {
         layout.prediction(self.scores(cells, offsets))
@@ -51,9 +51,9 @@ impl Layout {
     pub fn offsets(&self, prediction: &[f32]) -> Vec<f32> {
         let number = |at: usize| prediction.get(at).copied().filter(|value| !value.is_nan());
         let logit = |class: usize| libm::logf(number(class).unwrap_or(0.0).clamp(PROBABILITY_MIN, 1.0));
-        match (self.target_range(), self.outputs()) {
-            (Some((low, high)), _) => vec![narrow(
-                number(0).map_or((low + high) / 2.0, f64::from).clamp(low, high),
+        match (self.target_range().zip(self.value_bounds()), self.outputs()) {
+            (Some(((low, high), (least, most))), _) => vec![narrow(
+                number(0).map_or((low + high) / 2.0, f64::from).clamp(least, most),
             )],
             (None, 1) => vec![logit(1) - logit(0)],
             (None, classes) => (0..classes).map(logit).collect(),
@@ -68,9 +68,9 @@ impl Layout {
     /// What the first round measures of the parent on one row, with a norm of at most 1: for each class the probability that it
     /// misses and the one that it falsely gets, or the square root of the error's fraction of the target range.
     pub(super) fn parent_errors(&self, offsets: &[f32], label: Option<Label>) -> Vec<f64> {
-        match (label, self.target_range(), offsets) {
-            (Some(Label::Value(value)), Some((low, high)), [offset]) if !value.is_nan() => {
-                let error = (f64::from(*offset) - value.clamp(low, high)) / (high - low);
+        match (label, self.target_range().zip(self.value_bounds()), offsets) {
+            (Some(Label::Value(value)), Some(((low, high), (least, most))), [offset]) if !value.is_nan() => {
+                let error = (f64::from(*offset) - value.clamp(least, most)) / (high - low);
                 vec![error.abs().min(1.0).sqrt()]
             }
             (Some(Label::Class(class)), None, [_, ..]) if class < self.classes().len() => {

@@ -198,12 +198,17 @@ fn edges(min: f64, inner: Vec<f64>, max: f64) -> Cells {
     Cells::Edges(edges)
 }
 
+/// The largest label or prediction of an unbounded layout. Times any slope, it is finite in single precision.
+pub(crate) const VALUE_MAX: f64 = 1e30;
+
 /// The cells of all columns and of the label.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Layout {
     columns: Vec<Column>,
     label: Column,
     target_range: Option<(f64, f64)>,
+    /// Whether labels and predictions may lie outside that range.
+    is_unbounded: bool,
 }
 
 impl Layout {
@@ -233,6 +238,7 @@ impl Layout {
                 .map(column)
                 .collect::<Result<_, _>>()?,
             target_range,
+            is_unbounded: false,
         })
     }
 
@@ -260,7 +266,29 @@ impl Layout {
             columns,
             label: Self::label_column("label", classes.to_vec(), target_range)?,
             target_range,
+            is_unbounded: false,
         })
+    }
+
+    /// The same for a correction from task version 13, whose target range is a guess that only scales its first round.
+    #[must_use]
+    pub fn unbounded(self, is_unbounded: bool) -> Self {
+        Self { is_unbounded, ..self }
+    }
+
+    /// The bounds to which a regressor's labels and predictions are clamped. Those of an unbounded layout only keep sums finite.
+    #[must_use]
+    pub fn value_bounds(&self) -> Option<(f64, f64)> {
+        let range = self.target_range?;
+        Some(if self.is_unbounded {
+            (-VALUE_MAX, VALUE_MAX)
+        } else {
+            range
+        })
+    }
+
+    pub(super) fn is_unbounded(&self) -> bool {
+        self.is_unbounded
     }
 
     fn label_column(
@@ -300,7 +328,7 @@ impl Layout {
     /// The probabilities or the value that a row's scores stand for.
     pub(super) fn prediction(&self, scores: impl Iterator<Item = f32>) -> Vec<f32> {
         let mut values = Vec::new();
-        match self.target_range {
+        match self.value_bounds() {
             Some((low, high)) => values.extend(scores.map(|score| f64::from(score).clamp(low, high))),
             None => softmax(scores, &mut values),
         }

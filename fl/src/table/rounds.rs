@@ -76,7 +76,8 @@ impl Setup {
             extra.target_range.map(|range| range.ends()),
         );
         let layout = match &campaign.improvement {
-            Some(improvement) => Layout::of_levels(&improvement.columns, &improvement.classes, range)?,
+            Some(improvement) => Layout::of_levels(&improvement.columns, &improvement.classes, range)?
+                .unbounded(extra.counts_omissions),
             None => Layout::new(extra.contract.as_ref().ok_or_else(unfit)?, range)?,
         };
         let expected = (
@@ -187,6 +188,7 @@ impl TableTraining {
             Selector::new(layout.classes().len(), layout.target_range()).with_clips(shift, slope);
         selector.class_weights.clone_from(&parent.class_weights);
         selector.threshold = self.threshold;
+        selector.counts_omissions = layout.is_unbounded();
         Some(selector)
     }
 
@@ -435,7 +437,7 @@ impl Descent {
         residuals: &mut Vec<f64>,
     ) {
         residuals.clear();
-        match (label, layout.target_range()) {
+        match (label, layout.value_bounds()) {
             (Some(Label::Value(value)), Some((low, high))) if !value.is_nan() => {
                 let residual = |score: f32| (f64::from(score) - value.clamp(low, high)) / self.unit;
                 residuals.extend(scores.map(residual));

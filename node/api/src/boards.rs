@@ -15,6 +15,7 @@ mod differences;
 mod disclosures;
 mod findings;
 mod fixed;
+mod omissions;
 mod provenance;
 mod ranking;
 mod shares;
@@ -27,6 +28,7 @@ pub use differences::PairDifference;
 pub use disclosures::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, Witness, WorseResult};
 pub use findings::{WeaknessChanges, Weaknesses};
 pub use fixed::Fixed;
+pub use omissions::{ModelOmissions, Omissions, RecordShare};
 pub use provenance::{CellOf, EntryOf, GroupOf, Noise, Provenance};
 pub use ranking::{RankingMetric, SliceCurves};
 pub use shares::ClassShare;
@@ -153,6 +155,9 @@ pub struct Board {
     /// Each class's share of all labelled records, if the data contract states expected shares.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub class_shares: Vec<ClassShare>,
+    /// What the scores leave out or clip, from task version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omissions: Option<Omissions>,
     /// The signed `task.toml` with which language models were prompted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,

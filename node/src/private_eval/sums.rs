@@ -1,6 +1,6 @@
 //! Adds up the outcomes of records to the values of a report. Both modes end here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::{LocalCounts, ModelFailures};
 use fieldmark_fl::schema::{
@@ -18,8 +18,10 @@ use super::invalid;
 use super::judge::Question;
 
 mod reservoir;
+mod unclipped;
 
 use reservoir::Reservoir;
+use unclipped::Unclipped;
 
 /// What a positive record, or a person's positive rows, would add to the ranking metric.
 #[derive(Debug)]
@@ -36,6 +38,10 @@ pub(super) struct Sums {
     values: Vec<u64>,
     /// Present if the task takes several rows of a person: whether each was counted, and their rows so far.
     persons: Option<BTreeMap<PersonId, (bool, RankedRows)>>,
+    /// The persons whose first record is outside the record count, which their other rows must then be too.
+    left_out: BTreeSet<PersonId>,
+    /// Present if a metric in the target's unit ranks regressors.
+    unclipped: Option<Unclipped>,
     /// Present if the task limits the positives. They count like all records, but only this sample enters the ranking metric.
     positives: Option<Reservoir<Positive>>,
     /// The records that were drawn. A person's first one stands for them in all but the ranking metric.
@@ -56,6 +62,8 @@ impl Sums {
         Ok(Self {
             positives: positives_max.map(Reservoir::new).transpose()?,
             values: vec![0; schema.len()],
+            left_out: BTreeSet::new(),
+            unclipped: Unclipped::new(&schema),
             schema,
             persons: statistics.extra.person_rows().map(|_| BTreeMap::new()),
             drawn: None,
@@ -98,6 +106,10 @@ impl Sums {
                 .is_none_or(|drawn| drawn.is_first(&source.record_id))
         {
             is_counted = self.count(&outcome, by_model, Schema::add_unranked);
+            let is_left_out = |details: &Details| self.schema.leaves_out(details);
+            if outcome.details.as_deref().is_some_and(is_left_out) {
+                self.left_out.insert(person);
+            }
         }
         if let Some(details) = &outcome.details {
             rows.push(self.schema.params().statistics.extra.ranked, details);
@@ -144,6 +156,9 @@ impl Sums {
         let is_added = has_room && add(&self.schema, 0, outcome, &mut self.values).is_ok();
         if is_added {
             self.counts.records += 1;
+            if let Some((unclipped, details)) = self.unclipped.as_mut().zip(outcome.details.as_deref()) {
+                unclipped.add(details);
+            }
             let mut views = outcome
                 .details
                 .iter()
@@ -193,7 +208,9 @@ impl Sums {
             is_unlabelled: false,
             ..Details::unlabelled(self.schema.models(), self.schema.slices())
         });
-        for (is_counted, mut rows) in self.persons.take().into_iter().flat_map(BTreeMap::into_values) {
+        let mut persons = self.persons.take().unwrap_or_default();
+        persons.retain(|person, _| !self.left_out.contains(person));
+        for (is_counted, mut rows) in persons.into_values() {
             if is_counted || self.count(&absent, std::iter::empty(), Schema::add_unranked) {
                 // Their negative rows always count. They often score high, so leaving them out would flatter the models.
                 if let Some(positives) = self
@@ -214,6 +231,7 @@ impl Sums {
                 Positive::Person(rows) => self.schema.add_rows(&rows, &mut self.values),
             }
         }
+        self.counts.unclipped = self.unclipped.map(Unclipped::finish).unwrap_or_default();
         let measurement = Measurement::new(&self.schema, self.values).map_err(invalid)?;
         Ok((measurement.values().to_vec(), self.counts))
     }

@@ -278,7 +278,7 @@ impl Extra {
         self.prompt.is_none() && !matches!(self.score, ScoreKind::Supplied | ScoreKind::Preference)
     }
 
-    /// Whether a numeric label counts. Without a contract, one outside the target range is clamped instead.
+    /// Whether a numeric label counts. Without a contract, every number does.
     #[must_use]
     pub fn admits_value(&self, value: f64) -> bool {
         let range = self

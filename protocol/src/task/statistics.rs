@@ -11,8 +11,8 @@ use super::kinds::{ScoreKind, Statistic};
 use super::ranking::{Pairing, PersonRows, Ranking};
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
 use super::{
-    COLUMNS_VERSION, METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX, RELEASES_MAX,
-    SCORER_VERSION, SIZE_VERSION, SLICES_MAX, TaskError, WINDOWS_MAX, range,
+    COLUMNS_VERSION, LABEL_VERSION, METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX,
+    RELEASES_MAX, SCORER_VERSION, SIZE_VERSION, SLICES_MAX, TaskError, WINDOWS_MAX, range,
 };
 use crate::text;
 use crate::{RecordId, wire};
@@ -113,6 +113,8 @@ pub struct Extra {
     pub starts_with_history: bool,
     /// The conditions under which the score is also measured.
     pub conditions: Conditions,
+    /// Whether a record whose label is no model's class is counted instead of scored, and a regressor has an [`Self::error_cap`].
+    pub counts_omissions: bool,
 }
 
 /// What is measured.
@@ -264,6 +266,7 @@ impl Statistics {
             default_label: extra.default_label.clone().unwrap_or_default(),
             conditions: extra.conditions.to_wire(),
             condition_options: extra.conditions.options_to_wire(),
+            counts_omissions: extra.counts_omissions,
         }
     }
 }
@@ -309,9 +312,26 @@ impl Extra {
             || !self.conditions.is_empty()
     }
 
+    /// Whether it compares predictions with a class or a number, so that it can have [`Self::counts_omissions`].
+    #[must_use]
+    pub fn can_count_omissions(&self) -> bool {
+        self.compares_labels() && self.structure().is_none()
+    }
+
+    /// The most that a regressor's absolute error counts: the width of the target range. `None` in a task before version 13, which
+    /// clamps the label and the prediction to that range instead.
+    #[must_use]
+    pub fn error_cap(&self) -> Option<f64> {
+        let (low, high) = self.target_range.filter(|_| self.counts_omissions)?.ends();
+        Some(high - low)
+    }
+
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
+        if self.counts_omissions {
+            return LABEL_VERSION;
+        }
         if self.version_window != 0 {
             return super::IMPROVEMENT_VERSION;
         }
@@ -475,6 +495,11 @@ impl Extra {
             "a target range",
             "an empty class list: a target is either a class or a number",
         )?;
+        need(
+            !self.counts_omissions || self.can_count_omissions(),
+            "what its scores leave out",
+            "classes or numbers as labels",
+        )?;
         let is_multi_label = self.ranking.as_ref().is_some_and(|ranking| ranking.multi_label);
         need(
             self.threshold_micro == 0 || positive || is_multi_label || self.structure().is_some(),
@@ -583,6 +608,7 @@ impl Extra {
             starts_with_history: wire.starts_with_history,
             default_label: Some(wire.default_label.clone()).filter(|label| !label.is_empty()),
             conditions: Conditions::from_wire(&wire.conditions, wire.condition_options.as_ref())?,
+            counts_omissions: wire.counts_omissions,
         })
     }
 }

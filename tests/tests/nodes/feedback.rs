@@ -19,6 +19,7 @@ mod banks;
 mod chats;
 mod companies;
 mod corrections;
+mod errors;
 mod findings;
 mod identifiers;
 mod joining;

@@ -81,6 +81,7 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("positive", json!(args.positive)),
         ("classes", json!(classes(args))),
         ("target_range", json!(args.target_range)),
+        ("task_version", json!(args.task_version)),
         ("public_rows", json!(public_rows)),
         (
             "allow_private_data",

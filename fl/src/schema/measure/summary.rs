@@ -89,6 +89,18 @@ impl Summary {
                     .and_then(|d| d.wins(self.score, winner, loser))
                     .unwrap_or(0)
             }
+            EntryKind::Unmatched => {
+                // A record with views has used the sensitivity of this count.
+                let is_unmatched = outcome
+                    .details
+                    .as_ref()
+                    .is_some_and(|details| details.is_unmatched);
+                u64::from(is_unmatched && !self.present.contains(&true))
+            }
+            EntryKind::Clipped { model } => {
+                let details = outcome.details.as_ref();
+                u64::from(details.is_some_and(|details| details.is_clipped(model.into())))
+            }
             EntryKind::Class { .. }
             | EntryKind::Labelling { .. }
             | EntryKind::Condition { .. }

@@ -61,6 +61,7 @@ fn details(views: Vec<Vec<Option<ViewOutcome>>>, code: usize) -> RecordOutcome {
         views,
         preferred: None,
         is_unlabelled: false,
+        is_unmatched: false,
         is_logged: code & 2 == 2,
     })
 }

@@ -160,3 +160,28 @@ proptest! {
         prop_assert!(predicted.iter().all(|value| value.is_finite()));
     }
 }
+
+#[test]
+fn an_unbounded_correction_learns_labels_beyond_the_range() {
+    let (layout, mut draws) = (levels(0).unbounded(true), Draws::seeded(1));
+    let setup = scenario(1, 10_000).setup(&layout, ROUNDS).unwrap();
+    let mut rows = Rows::new(&layout);
+    for row in 0..8_000 {
+        let prediction = 18.0 + draws.normal();
+        rows.push(
+            &[1, 0],
+            Some(Label::Value(prediction + 8.0 + draws.normal())),
+            false,
+        );
+        rows.set_parent(&layout, row, &[narrow(prediction)]);
+    }
+    let mut training = TableTraining::new(&setup, &[]);
+    for _ in 0..ROUNDS {
+        let report = training.report(shape(&setup, 1.0), &rows);
+        training.step(&Vec::from_iter(report.into_iter().map(i128::from)));
+    }
+    let corrected = training
+        .correction(1.0)
+        .predict(&layout, &[1, 0], &layout.offsets(&[18.0]));
+    assert!((corrected[0] - 26.0).abs() < 1.0, "{corrected:?}");
+}

@@ -70,7 +70,8 @@ impl Board {
             self.rests_on_honesty(),
         ];
         let of_sites = self.sites.iter().flat_map(|sites| sites.warnings());
-        warnings.into_iter().flatten().chain(of_sites).collect()
+        let warnings = warnings.into_iter().flatten().chain(self.omission_warnings());
+        warnings.chain(of_sites).collect()
     }
 
     /// The model with the best field score.
@@ -154,15 +155,27 @@ impl Board {
         let Some(first) = self.first() else {
             let cause = match self.label_bias() {
                 Some(_) => " from these labels",
+                None if self.score_scope().is_some() => ": too few records have a label that is a class",
                 None => ": there are too few records relative to the privacy noise",
             };
             return (self.phase == "released").then(|| format!("No scores can be estimated{cause}."));
         };
-        let score = first.field.estimate()?;
-        let within = if self.per_site { " within sites" } else { "" };
+        let score = self
+            .bound_text(first)
+            .unwrap_or(first.field.estimate()?.to_string());
+        let sites = if self.per_site { " within sites" } else { "" };
+        let scope = self.score_scope().unwrap_or_default();
         Some(match self.lead() {
-            Some(_) => format!("{} has the {}{within}, {score}.", first.name, self.superlative()),
-            None => format!("{} has a {} of {score}{within}.", first.name, self.score_noun()),
+            Some(_) => format!(
+                "{} has the {}{sites}, {score}{scope}.",
+                first.name,
+                self.superlative()
+            ),
+            None => format!(
+                "{} has a {} of {score}{sites}{scope}.",
+                first.name,
+                self.score_noun()
+            ),
         })
     }
 

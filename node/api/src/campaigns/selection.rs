@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{NamedRelease, Outcome};
-use crate::boards::Estimate;
+use crate::boards::{Estimate, RecordShare};
 
 /// The kept candidate, or else the best one, compared with its parent on held-out records. The 95% confidence intervals are
 /// corrected for the choice of candidate.
@@ -21,6 +21,12 @@ pub struct SelectionVerdict {
     pub metrics: Vec<MetricChange>,
     /// The recall of each class that has enough records for an estimate.
     pub recalls: Vec<MetricChange>,
+    /// The held-out records that are not scored, because they have none of the classes; from task version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unmatched: Option<RecordShare>,
+    /// Those on which the parent's error exceeds the width of the target range, and counts as that; from task version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clipped: Option<RecordShare>,
     /// The release that the campaign started from.
     pub parent: NamedRelease,
     /// ID of the selection's Task record.
@@ -129,6 +135,13 @@ impl SelectionVerdict {
             format!(": {} {:+} (95% confidence interval)", loss.name, loss.difference)
         });
         let caveat = if self.trusted { "" } else { "; untrusted committee" };
-        format!("{decision}{kept}{loss}{caveat}")
+        let significant = |share: Option<RecordShare>| share.and_then(|share| share.significant());
+        let unmatched = significant(self.unmatched)
+            .map(|share| format!("; {share} of the held-out records have another label, and are not scored"));
+        let clipped = significant(self.clipped).map(|share| {
+            format!("; {share} of the parent's errors are clipped, so each MAE is at least the one shown")
+        });
+        let omitted = unmatched.or(clipped).unwrap_or_default();
+        format!("{decision}{kept}{loss}{omitted}{caveat}")
     }
 }

@@ -52,6 +52,9 @@ pub struct LocalCounts {
     /// Number of labelled requests that count as unlabelled, because a model could be neither replayed nor read from a log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unscored: Option<u64>,
+    /// A regressor's scores without clipping, by slice and then by model. They move to the report's own scores when it is sealed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unclipped: Vec<Vec<Option<crate::boards::Estimate>>>,
     /// Failures by model, in the task's order.
     pub models: Vec<ModelFailures>,
 }

@@ -122,6 +122,10 @@ section! {
         /// more, except with `paired = false` or in a series below version 11.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub plans_by_size: Option<bool>,
+        /// `12` keeps the task open to nodes of 0.5.0, and measures it by their rules: a label that is no class counts as an error, and
+        /// a regressor's labels are clamped to the target range, both without a warning. Default: the rules of version 13.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub task_version: Option<u32>,
         /// Queries with more passages are left out. Default: 32.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub passages_max: Option<u32>,

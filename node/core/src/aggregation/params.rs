@@ -3,7 +3,7 @@
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::gradient;
 use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Relation, Rho};
-use fieldmark_fl::registry::Ranked;
+use fieldmark_fl::registry::{R2, Ranked};
 use fieldmark_fl::schema::{self, Schema, SchemaError, SchemaParams, Statistics};
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::task::{self, Privacy, Task};
@@ -120,6 +120,16 @@ pub fn extra_params(extra: &task::Extra) -> schema::Extra {
         proves_totals: extra.proves_totals(),
         compares_versions: extra.version_window != 0,
         positives_max: Some(extra.positives_max).filter(|most| *most != 0),
+        omitted: extra.counts_omissions.then(|| omitted(extra)),
+    }
+}
+
+fn omitted(extra: &task::Extra) -> schema::Omitted {
+    let has_r2 = extra.metric() == R2.name || extra.collected.contains(&task::Statistic::Regression);
+    match extra.target_range {
+        None => schema::Omitted::Labels,
+        Some(_) if has_r2 => schema::Omitted::Targets,
+        Some(_) => schema::Omitted::Errors,
     }
 }
 

@@ -3,6 +3,7 @@
 //! Layout in `Column::Served`, whose files an erasure rewrites: `S` ‖ batch → their origin, `V` ‖ batch → the sums. Earlier releases
 //! read neither.
 
+use fieldmark_api::boards::Estimate;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
@@ -14,7 +15,7 @@ use crate::kernel::table::Table;
 const ORIGINS: Table<Origin> = Table::new(Column::Served, b"S");
 const SUMS: Table<Vec<u64>> = Table::new(Column::Served, b"V");
 
-/// What decides when the sums of a report are deleted.
+/// What decides when the sums of a report are deleted, and the scores that are deleted with them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Origin {
     pub(crate) task: RecordId,
@@ -23,6 +24,9 @@ pub(crate) struct Origin {
     pub(crate) dataset: Option<String>,
     /// The retention period starts here, because the result may not exist sooner.
     pub(crate) closes_at_ms: u64,
+    /// A regressor's scores without clipping, by slice and then by model.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unclipped: Vec<Vec<Option<Estimate>>>,
 }
 
 impl Origin {
@@ -41,6 +45,10 @@ pub(crate) fn put(writes: &mut Batch, origin: &Origin, sums: &[u64]) {
 
 pub(crate) fn origins(store: &dyn Read) -> Result<Vec<Origin>, StoreError> {
     ORIGINS.all(store)
+}
+
+pub(crate) fn origin(store: &dyn Read, batch: BatchId) -> Result<Option<Origin>, StoreError> {
+    ORIGINS.get(store, &batch.key())
 }
 
 pub(crate) fn sums(store: &dyn Read, batch: BatchId) -> Result<Option<Vec<u64>>, StoreError> {

@@ -236,7 +236,16 @@ impl Contribution {
     }
 
     pub(super) fn put(&self, writes: &mut Batch) {
-        CONTRIBUTIONS.put(writes, &self.batch().key(), self);
+        let mut stored = self.clone();
+        // From the outbox on, `own_sums` has the scores, where an erasure finds them.
+        let is_pending = matches!(
+            self.state,
+            State::Joined | State::Reserved | State::Charged { .. }
+        );
+        if let Some(counts) = stored.counts.as_mut().filter(|_| !is_pending) {
+            counts.unclipped.clear();
+        }
+        CONTRIBUTIONS.put(writes, &self.batch().key(), &stored);
         index::put(writes, self);
         if self.state.ended() && self.state != State::Counted {
             own_sums::delete(writes, self.batch());

@@ -36,6 +36,7 @@ mod feedback;
 pub(crate) mod golden;
 mod measures;
 mod next;
+pub(crate) mod omissions;
 mod persons;
 mod plan;
 pub mod ranking;

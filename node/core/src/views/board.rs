@@ -26,6 +26,7 @@ mod groups;
 mod in_use;
 mod labelling;
 mod metrics;
+mod omissions;
 mod origin;
 pub(crate) mod own;
 mod provenance;
@@ -46,6 +47,7 @@ pub use fieldmark_api::boards::{
     Publication, Range, Seat, Strength, Strengths, Trend, TrendWindow, Verification, Without, WithoutGroups,
 };
 pub(crate) use metrics::context;
+pub(crate) use omissions::{covering_slices, record_share};
 pub use origin::scoring;
 pub use provenance::provenance;
 pub use sampling::sampled_epsilon;
@@ -240,6 +242,7 @@ fn of_inputs(
         per_site: task.is_per_site(),
         sites: None,
         class_shares: Vec::new(),
+        omissions: None,
         records: records.map(|count| estimate(count.value, count.interval)),
         notices: notices(inputs, policy, &seats),
         committee: seats,
@@ -287,6 +290,7 @@ fn complete(
     findings::complete(board, inputs, &release);
     let release = release.weighted(weights);
     ranked::complete(board, inputs, &release);
+    omissions::complete(board, inputs, &release);
     sites::complete(board, inputs, &release);
     labelling::complete(board, &release);
 }

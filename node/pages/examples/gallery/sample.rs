@@ -229,6 +229,7 @@ pub(crate) fn board() -> Board {
         metric: "accuracy".to_owned(),
         ranking: None,
         majority_share: None,
+        omissions: None,
         weights: None,
         separable: true,
         strengths: None,

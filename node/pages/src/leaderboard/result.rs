@@ -25,11 +25,13 @@ fn lead(board: &Board, first: &ModelRow) -> Markup {
     };
     html! {
         strong { (first.name) } " " (words) " "
-        @match (first.field.score, first.field.lo, first.field.hi) {
-            (Some(score), Some(lo), Some(hi)) => span.score {
+        @match (board.bound_text(first), first.field.score, first.field.lo, first.field.hi) {
+            (Some(bound), ..) => span.score { (bound) },
+            (None, Some(score), Some(lo), Some(hi)) => span.score {
                 (score) " " span.interval { (text::interval(lo, hi)) }
             },
             _ => span.score { (text::cell(&first.field)) },
         }
+        (board.score_scope().unwrap_or_default())
     }
 }

@@ -35,6 +35,40 @@ warnings! {
             format!("Unexpected labels: {share} of the records are '{class}', but the data contract expects {expected}.");
         LabelsNotRandom { sentences: String = "The labels are not a random sample: only alarms have one.".into() }
             => "labels-not-random", Serious, "labels not random", sentences;
+        UnmatchedLabels { share: String = "27%".into(), classes: Option<usize> = Some(2) }
+            => "unmatched-labels", Caution, "other labels not scored",
+            format!(
+                "The scores are those on {} classes; {share} of the records have another label, and are not scored. If such a label \
+                 means one of the classes, its company needs a label map.",
+                classes.map_or_else(|| "the known".to_owned(), |count| count.to_string())
+            );
+        UnusableTargets { share: String = "12%".into() }
+            => "unusable-targets", Serious, "targets not scored",
+            format!("{share} of the records are not scored, because their label is not a number within the data contract's range.");
+        ClippedErrors { model: String = "a@1.0.0".into(), bound: String = "at least 65.8".into(), share: String = "16%".into(), cap: f64 = 400.0 }
+            => "clipped-errors", Serious, "error is at least this",
+            format!(
+                "The true score of {model} is {bound}: {share} of its errors are above the cap of {cap}, and count as {cap}. The next \
+                 window raises the cap, unless a data contract fixes it."
+            );
+        TargetsOutOfRange { share: String = "16%".into() }
+            => "targets-out-of-range", Serious, "R² is biased",
+            format!("R² is biased, because {share} of the labels are outside the range in which their variance is measured. The next window widens it.");
+        LowConditionCap { model: String = "a@1.0.0".into(), cap: f64 = 0.416 }
+            => "low-condition-cap", Caution, "findings are capped",
+            format!(
+                "Findings count an error only up to {cap}, which is less than twice the mean error of {model}. Its errors by condition \
+                 are at least those shown, weaknesses may be missed, and none is called fixed. The next window raises this cap."
+            );
+        FailedRecords { model: String = "a@1.0.0".into(), share: String = "12%".into() }
+            => "failed-records", Caution, "failed on some records",
+            format!("{model} gave no prediction for {share} of the records, which count as its worst result.");
+        BestBelowChance { model: String = "a@1.0.0".into() }
+            => "best-below-chance", Serious, "below chance",
+            format!("{model} scores significantly below chance, which usually means that the companies' labels are inverted or coded differently.");
+        ModelBelowChance { model: String = "b@1.0.0".into() }
+            => "model-below-chance", Caution, "a model is below chance",
+            format!("{model} scores significantly below chance, which usually means that its class names are in the wrong order.");
         SitesDisagree { sites: String = "site 6".into() }
             => "sites-disagree", Serious, "sites disagree",
             format!("The results of {sites} contradict those of the other sites, which often means inverted labels or other units.");

@@ -296,7 +296,8 @@ fn meets_goals(name: &str, task: &Task, rows: &[Value]) -> Result<bool> {
     );
     classes.sort();
     classes.dedup();
-    let layout = Layout::of_levels(&columns, &classes, extra.target_range.map(|range| range.ends()))?;
+    let layout = Layout::of_levels(&columns, &classes, extra.target_range.map(|range| range.ends()))?
+        .unbounded(extra.counts_omissions);
     let rows: Option<Vec<Row>> = rows.iter().map(|row| Row::read(row, &layout)).collect();
     let mut rows = rows.context("a row lacks a column")?;
     Ok(study(name, &layout, &mut rows, 2)? & study(name, &layout, &mut rows, 4)?)

@@ -73,7 +73,7 @@ impl Row {
             Some(range) => {
                 let (label, prediction) = (label.as_f64()?, prediction.as_f64()?);
                 (
-                    ViewOutcome::of_value(prediction, label, range.ends())?,
+                    ViewOutcome::of_residual(prediction, label, range.ends())?,
                     (prediction - label).abs(),
                 )
             }

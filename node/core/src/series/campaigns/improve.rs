@@ -148,6 +148,7 @@ impl Improvable {
         let stated = stated.unwrap_or_else(|| Extra {
             text_bytes_max: text_limit(release).unwrap_or(0),
             plans_by_size: is_slow(release),
+            counts_omissions: true,
             ..Extra::default()
         });
         let extra = Extra {
@@ -163,6 +164,8 @@ impl Improvable {
                 pixels => pixels,
             },
             plans_by_size: stated.plans_by_size && self.head.is_some(),
+            // The companies of an earlier series may run a release that refuses the new version.
+            counts_omissions: stated.counts_omissions,
             ..Extra::default()
         };
         extra.with_contract(stated.contract.map(|contract| *contract))

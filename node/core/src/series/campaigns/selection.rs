@@ -62,6 +62,7 @@ pub(super) fn verdict(
         && let Some(finished) = course::finished(store, view, step.id)?
         && let Some(selection) = finished.selection
     {
+        let omitted = selection.omitted.map(board::record_share);
         let recalls = improvement.classes.iter().zip(&selection.recalls);
         return Ok(Some(SelectionVerdict {
             kept: selection.kept(),
@@ -77,6 +78,8 @@ pub(super) fn verdict(
             recalls: recalls
                 .filter_map(|(class, recall)| recall.map(|recall| compared(class, recall, true)))
                 .collect(),
+            unmatched: omitted.filter(|_| view.campaign.loss == Loss::CrossEntropy),
+            clipped: omitted.filter(|_| view.campaign.loss == Loss::SquaredError),
             parent: named(store, finished.lesson.base)?,
             task: step.id,
             trusted: board::ranks(store, trust, step, &ledger_batch::batch(store, step.batch())?)?,
@@ -104,6 +107,9 @@ fn metrics(selection: &Selection, loss: Loss) -> Vec<MetricChange> {
     });
     let headline = selection.headline.map(|headline| match loss {
         Loss::CrossEntropy => compared("accuracy", headline, true),
+        Loss::SquaredError if selection.omitted.is_some_and(|share| share.is_significant) => {
+            compared("MAE (at least)", headline, false)
+        }
         Loss::SquaredError => compared("MAE", headline, false),
     });
     decisive.into_iter().chain(headline).collect()

@@ -42,7 +42,7 @@ impl Consent {
     }
 }
 
-/// Which term differs between two windows. Names, times and bin edges may change. So may the models and their noise, in a
+/// Which term differs between two windows. Names, times, bin edges and error caps may change. So may the models and their noise, in a
 /// challenge and in a feedback series that follows releases (`feedback::agreed` checks those).
 pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
     // Only the first window of a series with history closes early.

@@ -32,7 +32,9 @@ pub fn of_window(
         return Ok(None);
     };
     let warnings = board::warnings(store, &inputs, policy)?;
-    Ok(board::own::scores(&inputs, sums, &included, warnings))
+    let origin = own_sums::origin(store, inputs.task.batch())?;
+    let unclipped = origin.map(|origin| origin.unclipped).unwrap_or_default();
+    Ok(board::own::scores(&inputs, sums, &unclipped, &included, warnings))
 }
 
 /// This node's latest scores in each series, newest first.
@@ -70,6 +72,11 @@ pub(super) fn keep_sums(store: &dyn Read, writes: &mut Batch, own: &Contribution
             window: own.window,
             dataset: (!feedback::is_served(&view.task, &own.dataset)).then(|| own.dataset.clone()),
             closes_at_ms: view.task.closes_at_ms,
+            unclipped: own
+                .counts
+                .iter()
+                .flat_map(|counts| counts.unclipped.clone())
+                .collect(),
         };
         if origin.dataset.is_none() || datasets::dataset(store, &own.dataset)?.is_some() {
             own_sums::put(writes, &origin, values);

@@ -11,7 +11,7 @@ use super::Step;
 use crate::series::feedback::{version_window, with_new_releases};
 use crate::specs::challenges::{Next, NextError, amend, edges};
 
-/// How many windows are searched for a result that refines the bin edges. Older results have refined an earlier window.
+/// How many windows are searched for a result that refines the bin edges or error caps. Older results have refined an earlier window.
 const REFINING_WINDOWS_MAX: usize = 16;
 
 /// Each window is signed when it opens. A scheduled one comes first, so that no version window can hold it up.
@@ -64,7 +64,9 @@ fn upcoming(
     let Some(Window { task: first, .. }) = series::window(store, series)? else {
         return Ok(None);
     };
-    let count = edges::bins(&first.task.statistics.extra).map_or(1, |_| REFINING_WINDOWS_MAX);
+    let extra = &first.task.statistics.extra;
+    let is_refined = edges::bins(extra).is_some() || extra.error_cap().is_some();
+    let count = if is_refined { REFINING_WINDOWS_MAX } else { 1 };
     let windows = series::last_signed(store, &first, count)?;
     let Some(Window { challenge, task }) = windows.last() else {
         return Ok(None);

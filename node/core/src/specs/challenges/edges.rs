@@ -29,8 +29,9 @@ pub fn has_default(statistics: &Statistics) -> bool {
     binned.is_some_and(|(ranking, _)| ranking.edges.contains(&assumed_edges(ranking)))
 }
 
-/// Gives `now` the edges and cell scores of `agreed`, so that the two can be compared. They change neither the sensitivity nor the cost.
+/// Gives `now` the edges, cell scores and error caps of `agreed`, so that the two can be compared. They change neither the sensitivity nor the cost.
 pub(crate) fn disregard(now: &mut Extra, agreed: &Extra) {
+    super::omissions::disregard(now, agreed);
     if let (true, Some(now), Some(agreed)) = (bins(now) == bins(agreed), &mut now.ranking, &agreed.ranking) {
         now.edges.clone_from(&agreed.edges);
         if let (Some(now), Some(agreed)) = (&mut now.pairing, &agreed.pairing) {
@@ -82,6 +83,7 @@ pub(crate) fn inherit(
 
 /// Moves default edges, and those that proved too coarse, to the quantiles of the latest released window.
 pub(crate) fn refine(store: &dyn Read, windows: &[Window], next: &mut Statistics) -> Result<(), StoreError> {
+    super::omissions::widen(store, windows, &mut next.extra)?;
     let models = next.models();
     let (Some(bins), Some(ranking)) = (bins(&next.extra), &mut next.extra.ranking) else {
         return Ok(());

@@ -92,6 +92,7 @@ impl Draft<'_> {
         extra.windows_per_person = self.windows_per_person.unwrap_or(0);
         super::conditions::choose(*self, &mut extra)?;
         super::send_time::choose(*self, &mut extra)?;
+        super::omissions::choose(self.task_version, &mut extra)?;
         extra.check().map_err(SpecError::Measures)?;
         self.comparing(&extra)?;
         Ok(extra)

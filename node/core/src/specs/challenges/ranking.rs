@@ -272,6 +272,15 @@ impl Draft<'_> {
 /// A task's metric for readers; `None` for a mean score without a threshold.
 #[must_use]
 pub fn describe(extra: &Extra) -> Option<RankingMetric> {
+    described(extra, false)
+}
+
+/// The same for scores that are only bounds, because errors were clipped.
+pub(crate) fn describe_bound(extra: &Extra) -> Option<RankingMetric> {
+    described(extra, true)
+}
+
+fn described(extra: &Extra, is_bound: bool) -> Option<RankingMetric> {
     let metric = extra
         .ranking
         .as_ref()
@@ -289,7 +298,12 @@ pub fn describe(extra: &Extra) -> Option<RankingMetric> {
     let applied = threshold.filter(|_| metric.is_none_or(|metric| metric.needs == Needs::Prediction));
     label.extend(applied.map(|threshold| format!(" at threshold {}", threshold.to_f64())));
     label.extend(Ranked::of(extra).map(|ranked| ranked.caps().qualifier()));
-    label.extend(lower_is_better.then_some(" (lower is better)"));
+    label += match (lower_is_better, is_bound) {
+        (true, true) => " (at least; lower is better)",
+        (true, false) => " (lower is better)",
+        (false, true) => " (at most)",
+        (false, false) => "",
+    };
     let (min, max) = metric.map_or((0.0, 1.0), |metric| metric.range);
     let [min, max] = [min, max].map(|end| end.is_finite().then(|| Fixed::from_f64(end)));
     Some(RankingMetric {
@@ -422,6 +436,19 @@ pub(crate) fn has_probabilities(release: &Release) -> bool {
             classes > 1 && floats.any(|output| fits(output) || is_binary(output))
         }
     }
+}
+
+/// The number of classes of which a release predicts one, if its record shows that.
+pub(crate) fn class_count(release: &Release) -> Option<usize> {
+    let scores = release
+        .outputs
+        .iter()
+        .filter(|output| output.datatype.contains("FP"));
+    let count = match release.labels.len() {
+        0 => scores.filter_map(values_per_record).max()?,
+        count => count,
+    };
+    (count > 1 && !super::scoring::has_open_classes(release)).then_some(count)
 }
 
 /// Whether the only output that can name a class is a string.

@@ -17,7 +17,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Extra, LossEncoding, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 
-use super::{Board, Fixed, model_name, noisy_sum, ranks};
+use super::{Board, Fixed, covering_slices, model_name, noisy_sum, ranks};
 use crate::aggregation::params::{noises, schema_params};
 use crate::aggregation::reveal;
 
@@ -33,6 +33,8 @@ pub(crate) struct Pool {
     metric: String,
     release: Release,
     windows: usize,
+    /// See [`covering_slices`].
+    covering: Vec<u16>,
 }
 
 impl Pool {
@@ -45,6 +47,7 @@ impl Pool {
             metric: record_score(extra).to_owned(),
             release: release.clone(),
             windows: 1,
+            covering: covering_slices(task),
         })
     }
 

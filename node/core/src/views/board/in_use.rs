@@ -3,9 +3,10 @@
 
 use fieldmark_fl::board::count;
 use fieldmark_fl::interval::Release;
-use fieldmark_protocol::task::{FIELD_SLICE, Task};
+use fieldmark_fl::schema::EntryKind;
+use fieldmark_protocol::task::Task;
 
-use super::{Board, Fixed, InUse, estimate};
+use super::{Board, Fixed, InUse, covering_slices, estimate};
 
 /// How many standard deviations of its noise the count of logged predictions must reach before rows are marked.
 const MARK_DEVIATIONS: f64 = 3.0;
@@ -13,11 +14,15 @@ const MARK_DEVIATIONS: f64 = 3.0;
 /// Nothing for a task that does not recur.
 pub(super) fn of_task(task: &Task, sum: Option<&Release>) -> Option<InUse> {
     let recurrence = task.recurrence?;
-    let slices = || task.statistics.slices.iter().zip(0u16..);
-    // Every request is in `field`. Without that slice, each is in one of the others.
-    let field = slices().find(|(name, _)| *name == FIELD_SLICE);
-    let covering: Vec<u16> = field.map_or_else(|| slices().map(|(_, at)| at).collect(), |(_, at)| vec![at]);
-    let lacking = sum.and_then(|sum| Some(count(&sum.lacking(&covering)?)));
+    let lacking = sum.and_then(|sum| {
+        let mut lacking = sum.lacking(&covering_slices(task))?;
+        // These have a label, although they have no view.
+        if let Some(unmatched) = sum.count(EntryKind::Unmatched) {
+            lacking.value -= unmatched.value;
+            lacking.variance += unmatched.variance;
+        }
+        Some(count(&lacking))
+    });
     let logged = sum.and_then(|sum| Some(count(&sum.logged()?)));
     Some(InUse {
         window: task.window,

@@ -2,7 +2,7 @@
 //!
 //! The two have no record in common, so their confidence intervals combine as independent ones (Newcombe 1998).
 
-use fieldmark_api::boards::score_label;
+use fieldmark_api::boards::{Estimate, score_label};
 use fieldmark_api::challenges::{Included, OwnScore, OwnScores, ScoreScope};
 use fieldmark_eval::{conditions_tested, named_score};
 use fieldmark_fl::board::{ModelScores, is_lower_better};
@@ -22,10 +22,12 @@ use crate::aggregation::params::schema_params;
 use crate::aggregation::reveal;
 use crate::specs::challenges::ranking;
 
-/// `None` unless the window has a result, and `sums` is a measurement of its task.
+/// `None` unless the window has a result, and `sums` is a measurement of its task. A regressor's own scores are the `unclipped` ones,
+/// by slice and then by model.
 pub(crate) fn scores(
     inputs: &BoardInputs,
     sums: Vec<u64>,
+    unclipped: &[Vec<Option<Estimate>>],
     included: &Included,
     warnings: Vec<Warning>,
 ) -> Option<OwnScores> {
@@ -53,7 +55,10 @@ pub(crate) fn scores(
         let name = model_name(inputs, &id);
         let mut rows = sides.by_slice(model, &name);
         rows.extend(sides.by_condition(model, &name).unwrap_or_default());
+        // The others' errors are clipped, so only the report's sums can be tested against them.
         mark_worse(&mut rows);
+        let of_model = unclipped.iter().map(|slice| *slice.get(usize::from(model))?);
+        unclip(&mut rows, &Vec::from_iter(of_model));
         scores.append(&mut rows);
     }
     Some(OwnScores {
@@ -164,6 +169,24 @@ fn estimate(score: Score) -> Option<MetricValue> {
         lo: interval.low.to_f64(),
         hi: interval.high.to_f64(),
     })
+}
+
+/// Replaces the overall score, which is the mean over slices, and those of the slices.
+fn unclip(rows: &mut [OwnScore], slices: &[Option<Estimate>]) {
+    let mean = |slices: &[Option<Estimate>]| {
+        let found = slices.iter().copied().collect::<Option<Vec<_>>>();
+        let found = found.filter(|found| !found.is_empty())?;
+        let of = |end: fn(&Estimate) -> f64| found.iter().map(end).sum::<f64>() / found.len() as f64;
+        Some(MetricValue {
+            value: of(|one| one.value.to_f64()),
+            lo: of(|one| one.lo.to_f64()),
+            hi: of(|one| one.hi.to_f64()),
+        })
+    };
+    let rows = rows.iter_mut().filter(|row| row.scope != ScoreScope::Condition);
+    for (row, slices) in rows.zip(std::iter::once(slices).chain(slices.chunks(1))) {
+        row.own = mean(slices).or(row.own);
+    }
 }
 
 /// Tests the rows of one model, one-sided. The overall score has half of the error rate, and the other rows share the rest.

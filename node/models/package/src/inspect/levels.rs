@@ -110,12 +110,12 @@ impl TableFacts {
         // A mean and a deviation describe the records, while split points crowd where the target changes.
         let is_preferred =
             |scaler: &Scaling| evidence.splits.is_empty() || !scaler.is_min_max && scaler.offset != 0.0;
-        levels.edges_micro = rounded(match evidence.scaler.filter(is_preferred) {
-            Some(scaler) => scaler_quartiles(scaler).to_vec(),
-            None => split_quartiles(evidence.splits),
-        });
+        levels.edges_micro = match evidence.scaler.filter(is_preferred) {
+            Some(scaler) => rounded(scaler_quartiles(scaler).to_vec(), Rounding::Nearest),
+            None => rounded(split_quartiles(evidence.splits), Rounding::Up),
+        };
         if levels.edges_micro.is_empty() {
-            levels.edges_micro = rounded(MAGNITUDES.to_vec());
+            levels.edges_micro = rounded(MAGNITUDES.to_vec(), Rounding::Nearest);
             self.guessed.push(levels.name.clone());
         }
         levels
@@ -190,23 +190,35 @@ fn split_quartiles(mut splits: Vec<(f64, f64)>) -> Vec<f64> {
         .collect()
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Rounding {
+    Nearest,
+    /// For split points. A level includes its lower edge, so a round value such as 0 then stays on the side where the model has it.
+    Up,
+}
+
 /// Ascending edges in millionths, each with no more digits than the distance to its neighbours calls for.
 #[expect(clippy::cast_possible_truncation, reason = "edges are below 10^12")]
-fn rounded(mut edges: Vec<f64>) -> Vec<i64> {
+fn rounded(mut edges: Vec<f64>, rounding: Rounding) -> Vec<i64> {
     edges.retain(|edge| edge.abs() < 1e12);
     let micro = |edge: &f64| {
-        // LightGBM separates 0 from positive values at 1e-35.
-        if *edge > 0.0 && *edge < 1e-30 {
-            return 1;
-        }
         let gaps = edges
             .iter()
             .map(|other| (other - edge).abs())
             .filter(|gap| *gap > 0.0);
         let gap = gaps.reduce(f64::min).unwrap_or(edge.abs() / 10.0);
-        // A small edge beside large ones still has to separate 0 from 1.
-        let step = power_of_ten((gap / 3.0).min(edge.abs().max(0.1)) * 1e6).max(1.0);
-        ((edge * 1e6 / step).round() * step) as i64
+        // A small edge beside large ones still has to separate 0 from 1, and a split 0 from the smallest amount.
+        let size = if rounding == Rounding::Up {
+            edge.abs()
+        } else {
+            edge.abs().max(0.1)
+        };
+        let step = power_of_ten((gap / 3.0).min(size) * 1e6).max(1.0);
+        let steps = match rounding {
+            Rounding::Nearest => (edge * 1e6 / step).round(),
+            Rounding::Up => (edge * 1e6 / step).ceil(),
+        };
+        (steps * step) as i64
     };
     let mut rounded = Vec::from_iter(edges.iter().map(micro));
     rounded.sort_unstable();

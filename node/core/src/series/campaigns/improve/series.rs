@@ -16,6 +16,7 @@ use super::{COMPANIES_DEFAULT, Improvable};
 use crate::registry::participation::eligible;
 use crate::replication::membership::invites;
 use crate::series::feedback::RECORDS_DEFAULT;
+use crate::specs::challenges::omissions;
 use crate::views::board::findings::Pool;
 use crate::views::board::noisy_sum;
 
@@ -42,6 +43,8 @@ impl ModelSeries {
             return Ok(None);
         };
         let mut task = newest.task.task.clone();
+        let windows = series::windows(store, &newest.challenge.id)?;
+        omissions::widen(store, &windows, &mut task.statistics.extra)?;
         if let Eligibility::Invited(listed) = &mut task.eligibility {
             // An invite admits to one series only.
             for invitee in invites::issued(store)?
@@ -67,7 +70,7 @@ impl ModelSeries {
             findings: None,
         };
         let mut largest = 0.0;
-        for window in series::windows(store, &newest.challenge.id)?.iter().rev() {
+        for window in windows.iter().rev() {
             let batch = batch::batch(store, window.task.batch())?;
             let Some((sum, transcript)) = noisy_sum(&window.task.task, &batch).zip(batch.transcript()) else {
                 continue;

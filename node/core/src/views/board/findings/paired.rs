@@ -5,6 +5,7 @@
 use fieldmark_api::boards::WeaknessChanges;
 use fieldmark_eval::{PairedCondition, verdicts};
 use fieldmark_fl::findings::{ConditionScore, ConditionScores, Paired};
+use fieldmark_fl::omissions::Omissions;
 use fieldmark_protocol::RecordId;
 use fieldmark_results::{ConditionVerdict, ConditionsTested, Verdicts};
 
@@ -66,7 +67,17 @@ impl Pool {
                 }));
             }
         }
-        verdicts(&parent.name, tested, conditions)
+        let mut found = verdicts(&parent.name, tested, conditions)?;
+        let model = self.position(release)?;
+        // Under a cap that is too low, a large gap that remains looks small.
+        if Omissions::of(&self.release, &self.covering).is_some_and(|all| all.understates_conditions(model)) {
+            let fixed = found
+                .conditions
+                .iter_mut()
+                .filter(|one| one.verdict == ConditionVerdict::Fixed);
+            fixed.for_each(|one| one.verdict = ConditionVerdict::Remaining);
+        }
+        Some(found)
     }
 
     /// The findings of a parent's own result, as conditions of this pool.

@@ -316,7 +316,7 @@ impl<'g> Tracer<'g> {
             ("Div", _) => self.scaled(cell, value.recip(), 0.0),
             ("And", _) if *value != 0.0 => cell.clone(),
             ("GreaterOrEqual", Form::Value(_)) => {
-                self.split(cell, *value, 1.0);
+                self.split(cell, *value, false, 1.0);
                 cell.derived(Form::Other)
             }
             _ => cell.derived(Form::Other),
@@ -344,9 +344,20 @@ impl<'g> Tracer<'g> {
         cell
     }
 
-    fn split(&mut self, cell: &Cell, threshold: f64, share: f64) {
+    /// Notes the point from which values are on the upper side of a split. `is_inclusive` if the threshold itself is on the lower one.
+    fn split(&mut self, cell: &Cell, threshold: f64, is_inclusive: bool, share: f64) {
         if let (Form::Value(scaling), Some(evidence)) = (&cell.form, self.evidence(cell)) {
-            evidence.splits.push((scaling.invert(threshold), share));
+            // The graph has single precision.
+            let margin = (threshold.abs() + scaling.offset.abs()) * f64::from(2.0 * f32::EPSILON) + 1e-40;
+            let [below, above] = [-margin, margin].map(|margin| scaling.invert(threshold + margin));
+            // No record has the midpoint of two whole numbers, and it makes a better name than the number after it.
+            let is_midpoint = (below - 0.5).ceil() <= above - 0.5;
+            let point = if is_inclusive && !is_midpoint {
+                above
+            } else {
+                below
+            };
+            evidence.splits.push((point, share));
         }
     }
 

@@ -99,13 +99,13 @@ impl<'a> Correctable<'a> {
         let parent = inspect::parent_output(self.file, &self.outputs.scores.name);
         let parent = graph.node("Reshape", &[&parent, &shape], &[]);
         let narrowed = graph.cast(&parent, FLOAT);
-        let offset = match layout.target_range() {
+        let offset = match layout.value_bounds() {
             Some(range) => graph.clip(&narrowed, range),
             None => self.log_odds(graph, narrowed),
         };
         let scaled = graph.with_floats("Mul", &offset, &[correction.slope]);
         let score = graph.node("Add", &[&scaled, &sum], &[]);
-        if let Some(range) = layout.target_range() {
+        if let Some(range) = layout.value_bounds() {
             // Adding only the change keeps the parent's precision, and its predictions beyond the range.
             let score = graph.clip(&score, range);
             let change = graph.node("Sub", &[&score, &offset], &[]);

@@ -18,6 +18,8 @@ struct TreeNode {
     feature: usize,
     threshold: f64,
     is_equality: bool,
+    /// Whether a value that equals the threshold goes to the first child.
+    is_inclusive: bool,
     /// For values below (or equal to) the threshold, and for the others; `None` in a leaf.
     children: Option<[usize; 2]>,
     /// Of a leaf, or else the mean of its children.
@@ -95,7 +97,7 @@ impl Tracer<'_> {
             // A graph does not count the records in a leaf, and the most extreme leaves have few, so differences are damped.
             let gain = share * share * (nodes.get(low)?.value - nodes.get(high)?.value).abs().sqrt();
             self.credit(cell, gain, split.is_equality.then_some(split.threshold));
-            self.split(cell, split.threshold, share);
+            self.split(cell, split.threshold, split.is_inclusive, share);
             thresholds.get_mut(split.feature)?.push(split.threshold);
         }
         let is_plain =
@@ -203,6 +205,7 @@ fn tree_nodes(node: &Node) -> Option<Vec<TreeNode>> {
         own.feature = usize::try_from(*feature).ok()?;
         own.threshold = threshold;
         own.is_equality = matches!(mode, b"BRANCH_EQ" | b"BRANCH_NEQ");
+        own.is_inclusive = matches!(mode, b"BRANCH_LEQ" | b"BRANCH_GT");
         own.children = Some([low?, high?]);
         let depth = own.depth + 1;
         nodes.get_mut(low?)?.depth = depth;

@@ -182,3 +182,24 @@ fn doubling_tensors_and_cyclic_trees_end() {
         None
     );
 }
+
+#[test]
+fn a_value_on_a_split_point_is_in_the_level_of_the_model_s_side() {
+    for (mode, threshold, edge) in [
+        ("BRANCH_LEQ", "0.0", "0.000001"),
+        ("BRANCH_LEQ", "1.0e-35", "0.000001"),
+        ("BRANCH_LEQ", "-1.0e-35", "0"),
+        ("BRANCH_LEQ", "0.005", "0.0051"),
+        ("BRANCH_LEQ", "3.0", "3.1"),
+        ("BRANCH_LEQ", "2.5", "2.5"),
+        ("BRANCH_LEQ", "1000.4", "1010"),
+        ("BRANCH_GT", "3.0", "3.1"),
+        ("BRANCH_LT", "3.0", "3"),
+        ("BRANCH_LT", "0.3", "0.3"),
+        ("BRANCH_GTE", "0.0", "0"),
+    ] {
+        let stump = STUMP.replace("BRANCH_LEQ", mode).replace("1.5", threshold);
+        let facts = facts(traced(&["Concat x a b", &stump], &[]).unwrap());
+        assert_eq!(levels(&facts)[0], format!("b: {edge}"), "{mode} {threshold}");
+    }
+}
