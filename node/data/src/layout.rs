@@ -115,6 +115,13 @@ impl Layout {
         known.or((self.wide || self.released).then_some(Kind::Numbers))
     }
 
+    /// Whether an attribute was found to hold numbers, and not strings of which some look like numbers.
+    #[must_use]
+    pub fn has_numbers(&self, attribute: &str) -> bool {
+        let prefixed = self.kinds.get(&format!("attr.{attribute}")).copied();
+        prefixed.or_else(|| self.kind(attribute)) == Some(Kind::Numbers)
+    }
+
     pub(crate) fn keep(&mut self, kinds: Vec<(String, Kind)>) {
         self.wide = kinds.len() > COLUMNS_MAX;
         let kept = kinds

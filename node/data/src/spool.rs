@@ -333,16 +333,12 @@ pub(crate) struct Head<'b> {
     pub(crate) id: &'b [u8],
     pub(crate) class: Option<&'b [u8]>,
     pub(crate) value: f64,
-    pub(crate) person: Option<&'b str>,
+    pub(crate) attributes: Vec<Option<&'b str>>,
 }
 
-/// As [`decode`] for a row of numbers with a class or a value, without copying any text. `person` is the index of an attribute.
+/// As [`decode`] for a row of numbers with a class or a value, without copying any text.
 #[inline]
-pub(crate) fn decode_numeric<'b>(
-    bytes: &'b [u8],
-    person: Option<usize>,
-    numbers: &mut Vec<f64>,
-) -> io::Result<Head<'b>> {
+pub(crate) fn decode_numeric<'b>(bytes: &'b [u8], numbers: &mut Vec<f64>) -> io::Result<Head<'b>> {
     let mut left = Left(bytes);
     let _location = left.take::<9>()?;
     let mut head = Head {
@@ -355,8 +351,8 @@ pub(crate) fn decode_numeric<'b>(
         _ => head.value = f64::from_le_bytes(left.take()?),
     }
     let _group = left.bytes()?;
-    for at in 0..left.length()?.ok_or_else(broken)? {
-        head.person = left.text()?.filter(|_| Some(at) == person).or(head.person);
+    for _ in 0..left.length()?.ok_or_else(broken)? {
+        head.attributes.push(left.text()?);
     }
     for _ in 0..left.length()?.ok_or_else(broken)? {
         let _spelling = [left.bytes()?, left.bytes()?];

@@ -24,6 +24,8 @@ pub struct NumericRow<'r> {
     pub person: Option<fieldmark_protocol::PersonId>,
     /// Its features, in the order of [`crate::Summary::columns`].
     pub numbers: &'r [f64],
+    /// In the order of [`crate::Profile::attributes`]; `None` for a missing value.
+    pub attributes: &'r [Option<&'r str>],
 }
 
 impl DatasetFile {
@@ -63,14 +65,15 @@ impl DatasetFile {
                     path: self.path.clone(),
                 })?,
                 value: head.value,
-                person: head.person.and_then(|identifier| key.person(identifier)),
+                person: person.and_then(|at| key.person((*head.attributes.get(at)?)?)),
+                attributes: &head.attributes,
                 numbers,
             }))
         };
         // A snapshot or a copy ends in the first loop; any other reader starts in the second.
         let mut numbers = Vec::new();
         while let Some(bytes) = rows.next_encoded()? {
-            let head = spool::decode_numeric(bytes, person, &mut numbers);
+            let head = spool::decode_numeric(bytes, &mut numbers);
             if !pass(
                 head.map_err(|error| spool::unreadable(&self.path, error))?,
                 &numbers,
@@ -79,7 +82,7 @@ impl DatasetFile {
             }
         }
         while let Some(row) = rows.next_row().transpose()? {
-            if !pass(head(&row, person), row.view.numbers().unwrap_or_default())? {
+            if !pass(head(&row), row.view.numbers().unwrap_or_default())? {
                 return Ok(());
             }
             rows.recycle(Buffers::new(row.record_id, row.target, Some(row.view)));
@@ -91,11 +94,11 @@ impl DatasetFile {
     }
 }
 
-fn head(row: &Row, person: Option<usize>) -> Head<'_> {
+fn head(row: &Row) -> Head<'_> {
     Head {
         id: row.record_id.as_bytes(),
         class: row.target.class().map(str::as_bytes),
         value: row.target.value().unwrap_or_default(),
-        person: person.and_then(|at| row.attributes.get(at)?.as_deref()),
+        attributes: row.attributes.iter().map(Option::as_deref).collect(),
     }
 }
