@@ -75,7 +75,7 @@ pub struct ConditionsTested {
     pub overall: f64,
     /// The families of conditions, such as `true class` and `column age`.
     pub families: Vec<String>,
-    /// Input columns whose values were not tested. A task names only the first of them.
+    /// Columns whose values were not tested. A task names only the first of them.
     pub untested_columns: Vec<String>,
     /// Number of all such columns.
     pub untested_count: usize,
@@ -133,9 +133,16 @@ impl Finding {
             }
             _ => format!("a drop of {:.0} points", 100.0 * drop),
         });
+        // A single error can raise an uncapped mean by any amount.
+        let outliers = match tested {
+            Some(tested) if tested.in_target_units && tested.error_cap.is_none() => {
+                " and did not come from a few outliers"
+            }
+            _ => "",
+        };
         let power = match change {
             Some(change) => format!(
-                "{change} on a tenth of the {whole} would probably have been found if it matched a tested condition"
+                "{change} on a tenth of the {whole} would probably have been found if it matched a tested condition{outliers}"
             ),
             None => format!("there are too few records to find a drop on a tenth of the {whole}"),
         };
