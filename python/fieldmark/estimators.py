@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 import numpy
 import onnx
 
-from fieldmark import multilabel, parity, targets, trees
+from fieldmark import multilabel, parity, targets, trees, vectorizers
 from fieldmark.graphs import OPSETS, Column, ConversionError, Feature, Graph, MissingSchemaError, group_inputs, spelled
 from fieldmark.preprocessing import NESTED, delegate, mark_inputs, transform
 
@@ -133,6 +133,8 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
             scores = model.predict_proba if classifier.is_probability else model.decision_function
     else:
         outputs, description = _other_outputs(graph, model, columns)
+    for vectorizer in graph.vectorizers:
+        vectorizers.check(vectorizer, run)
     parts = model.get_params().values() if hasattr(model, "get_params") else []
     inputs = group_inputs(features, any(type(part).__name__ == "ColumnTransformer" for part in [model, *parts]), set(outputs))
     generated = parity.generate(model, features, scores)

@@ -45,7 +45,9 @@ class Feature:
     is_coded: bool = False
     # How the original spells a missing value.
     missing: Any = numpy.nan
+    # The terms and stop words of the vectorizers that read it.
     vocabulary: list[str] = field(default_factory=list)
+    stop_words: list[str] = field(default_factory=list)
     # Values around which predictions change, such as split thresholds.
     landmarks: list[float] = field(default_factory=list)
 
@@ -95,6 +97,8 @@ class Graph:
         self.constants: list[onnx.TensorProto] = []
         self.opsets = dict(OPSETS)
         self.notes: list[str] = []
+        # The text vectorizers that were converted, which are also compared on their own.
+        self.vectorizers: list[Any] = []
         self._names = (f"{prefix}/{number}" for number in itertools.count())
         self._widths: dict[str, int] = {}
         self._reads: dict[str, list[Feature]] = {}
@@ -107,9 +111,10 @@ class Graph:
         self.nodes.append(helper.make_node(operator, names, [output], **attributes))
         return output
 
-    def smallest(self, tensor: str, count: int) -> tuple[str, str]:
-        """Returns the smallest values of each row, and their indices."""
-        values, indices = self.add("TopK", tensor, [count], largest=0), next(self._names)
+    def smallest(self, tensor: str, count: int | str) -> tuple[str, str]:
+        """Returns the smallest values of each row, and their indices. `count` is a number or a tensor with one."""
+        values = self.add("TopK", tensor, count if isinstance(count, str) else [count], largest=0)
+        indices = next(self._names)
         self.nodes[-1].output.append(indices)
         return values, indices
 
@@ -184,7 +189,8 @@ class Graph:
             returned.append(helper.make_tensor_value_info(name, _element_type(dtype), [None, *shape]))
         graph = helper.make_graph(self.nodes + body, "estimator", declared, returned, self.constants)
         opsets = [helper.make_opsetid(domain, version) for domain, version in sorted(self.opsets.items())]
-        return helper.make_model(graph, opset_imports=opsets, ir_version=8, producer_name="fieldmark")
+        ir_version = helper.find_min_ir_version_for(opsets, ignore_unknown=True)
+        return helper.make_model(graph, opset_imports=opsets, ir_version=ir_version, producer_name="fieldmark")
 
     def _constant(self, values: Any) -> str:
         self.constants.append(numpy_helper.from_array(numpy.asarray(values), next(self._names)))

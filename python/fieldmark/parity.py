@@ -11,6 +11,7 @@ from typing import Any
 
 import numpy
 
+from fieldmark import texts
 from fieldmark.graphs import ConversionError, Feature, is_missing, spelled
 from fieldmark.preprocessing import UNKNOWN_NUMBER, UNKNOWN_STRING
 
@@ -22,12 +23,15 @@ _VALUE_SPREAD = 1e-4
 _VALUE_RELATIVE = 2e-6
 _ROWS = (200, 2000)
 _CELLS = 100_000
+# The conversion holds a text as a dense row with one cell for each term.
+_TERM_CELLS = 20_000_000
 
 
 def generate(model: Any, features: list[Feature], scores: Callable[[Any], Any] | None) -> Any:
     """Returns rows that the original accepts. With the `scores` of a classifier, they also seek out its rare classes."""
     random = numpy.random.default_rng(0)
-    count = int(numpy.clip(_CELLS // len(features), *_ROWS))
+    terms = sum(len(feature.vocabulary) for feature in features)
+    count = int(numpy.clip(min(_CELLS // len(features), _TERM_CELLS // max(terms, 1)), *_ROWS))
     rows = numpy.column_stack([_values(feature, count, random) for feature in features])
     if not _accepts(model, features, rows):
         # Logarithms and counts need positive numbers.
@@ -140,8 +144,8 @@ def _accepts(model: Any, features: list[Feature], rows: Any) -> bool:
 
 def _values(feature: Feature, count: int, random: numpy.random.Generator) -> Any:
     if feature.vocabulary:
-        words = random.choice(numpy.array(feature.vocabulary, object), (count, 4))
-        return numpy.array([f"{a.capitalize()} {b}, a {c}; {d} {b}." for a, b, c, d in words], object)
+        written = texts.from_vocabulary(feature.vocabulary, feature.stop_words, count - len(texts.NATURAL))
+        return numpy.array([*texts.NATURAL, *written], object)
     if feature.categories:
         return random.permutation(numpy.resize(random.permutation(numpy.array(feature.categories, object)), count))
     if not feature.landmarks:

@@ -62,12 +62,14 @@ class TokenPattern:
         # A greedy run of word characters starts and ends at a boundary anyway.
         run = re.fullmatch(r"(?:\(\?u\))?\\b((?:\\w)+\+)\\b", pattern)
         parsed = _parser.parse(run[1] if run else pattern)
-        self._state = parsed.state
+        # With the flags, and without the groups.
+        self._state = _parser.State()
+        self._state.flags = parsed.state.flags
         if parsed.getwidth()[0] == 0:
             raise self._unsupported("can match an empty string")
         # The token is the group, if there is one.
-        consuming = [(str(kind), value) for kind, value in parsed if str(kind) != "AT"]
-        if self._state.groups > 1 and [(kind, kind == "SUBPATTERN" and value[0]) for kind, value in consuming] != [("SUBPATTERN", 1)]:
+        groups = [value[0] if str(kind) == "SUBPATTERN" else None for kind, value in parsed if str(kind) != "AT"]
+        if parsed.state.groups > 1 and groups != [1]:
             raise self._unsupported("captures only a part of its match")
         self.is_wrapped = not run and r"\b" in pattern
         self.matches_space = False

@@ -1,7 +1,7 @@
 """Converts the transformers of a pipeline.
 
 Column selection, imputers, scalers and encoders are converted here, with scikit-learn's operations in scikit-learn's order: a
-difference in the last bit sends a row down the other branch of a tree. All other steps go to skl2onnx.
+difference in the last bit sends a row down the other branch of a tree. Text goes to `vectorizers`, and the rest to skl2onnx.
 """
 
 import copy
@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Any
 
 import numpy
-from sklearn.feature_extraction.text import CountVectorizer
 
+from fieldmark import vectorizers
 from fieldmark.graphs import OPSETS, Column, ConversionError, Graph, is_missing, spelled
 
 UNKNOWN_STRING = "(an unknown category)"
@@ -68,9 +68,7 @@ def delegate(graph: Graph, step: Any, columns: list[Column], **options: Any) -> 
     from skl2onnx import convert_sklearn
     from skl2onnx.common import data_types, exceptions
 
-    if hasattr(step, "vocabulary_"):
-        tensor, kind = graph.read(columns, is_string=True), data_types.StringTensorType
-    elif graph.precision == "double":
+    if graph.precision == "double":
         tensor, kind = graph.matrix(columns), data_types.DoubleTensorType
     else:
         tensor, kind = graph.cast(graph.matrix(columns), "float32"), data_types.FloatTensorType
@@ -114,26 +112,6 @@ def _other(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
     *_, (tensor, _, shape) = delegate(graph, step, columns).values()
     width = shape[0] if shape and shape[0] else len(step.get_feature_names_out())
     return graph.columns(graph.cast(tensor), width)
-
-
-def _text(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
-    if columns[0].feature is not None:
-        columns[0].feature.vocabulary = sorted(step.vocabulary_)
-    # By default, skl2onnx also takes single letters for words, and splits at letters outside ASCII.
-    is_default = step.analyzer == "word" and step.token_pattern == r"(?u)\b\w\w+\b"
-    options = {"tokenexp": r"[\pL\pN_][\pL\pN_]+"} if is_default else {}
-    # Only the counting is left to skl2onnx, whose sublinear term frequency is not scikit-learn's.
-    counter = CountVectorizer()
-    vars(counter).update(vars(step))
-    [(tensor, _, _)] = delegate(graph, counter, columns, locale="C.UTF-8", **options).values()
-    tensor = graph.cast(tensor)
-    if getattr(step, "sublinear_tf", False):
-        tensor = graph.add("Add", graph.add("Log", graph.add("Max", tensor, graph.real(1))), graph.add("Sign", tensor))
-    if getattr(step, "use_idf", False):
-        tensor = graph.add("Mul", tensor, graph.real(step.idf_))
-    if getattr(step, "norm", None):
-        tensor = graph.add("LpNormalization", tensor, p=int(step.norm[1]))
-    return graph.columns(tensor, len(step.vocabulary_), is_sparse=True)
 
 
 def _pipeline(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
@@ -247,8 +225,9 @@ _TRANSFORMERS = {
     "Pipeline": _pipeline,
     "SimpleImputer": _imputer,
     "FunctionTransformer": _function,
+    "TfidfTransformer": vectorizers.weigh,
     **dict.fromkeys(("ColumnTransformer", "FeatureUnion"), _union),
-    **dict.fromkeys(("CountVectorizer", "TfidfVectorizer"), _text),
+    **dict.fromkeys(("CountVectorizer", "TfidfVectorizer"), vectorizers.convert),
     **dict.fromkeys(("OneHotEncoder", "OrdinalEncoder", "TargetEncoder"), _encoder),
     **dict.fromkeys(("StandardScaler", "RobustScaler", "MinMaxScaler", "MaxAbsScaler"), _scaler),
 }

@@ -42,20 +42,23 @@ def weigh(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
 
 def check(step: Any, run: Callable[[bytes, dict[str, Any]], list[Any]]) -> None:
     """Raises an error unless the conversion finds the original's tokens and counts, even those that no later step uses."""
-    graph, feature = Graph("single"), Feature(None)
+    graph, feature = Graph("double"), Feature(None)
     analyzer = _Analyzer(graph, step)
     tokens, counts = analyzer.apply(graph.read([Column(feature)], is_string=True))
-    model = graph.finish({"X": [feature]}, {"tokens": (tokens, "object", [None]), "counts": (counts, "float32", [None])})
+    # A checksum stands for the counts, because a vocabulary may be very large.
+    weights = numpy.random.default_rng(0).integers(1, 1 << 30, (len(step.vocabulary_), 1))
+    checksum = graph.add("MatMul", graph.cast(counts), graph.real(weights))
+    model = graph.finish({"X": [feature]}, {"tokens": (tokens, "object", [None]), "checksum": (checksum, graph.dtype, [1])})
     samples = [*texts.NATURAL, *texts.from_vocabulary(sorted(step.vocabulary_), _stop_words(step), _CHECKED_TEXTS)]
     found = run(model.SerializeToString(), {"X": numpy.array(samples, object).reshape(-1, 1)})
-    name, expected = type(step).__name__, CountVectorizer.transform(step, samples)
-    for text, own_tokens, own_counts, original_counts in zip(samples, *found, expected, strict=True):
+    name, expected = type(step).__name__, CountVectorizer.transform(step, samples) @ weights
+    for text, own_tokens, own_checksum, original_checksum in zip(samples, *found, expected, strict=True):
         if step.analyzer == "word":
             words = step.build_tokenizer()(step.build_preprocessor()(text))
             if [analyzer.spelling(word) for word in words] != [token for token in own_tokens if token]:
                 cause = "ONNX takes the longest match of a token_pattern, and Python the first"
                 raise ConversionError(f"its {name} splits {text!r} into other tokens than ONNX does; {cause}")
-        if (original_counts.toarray() != own_counts).any():
+        if own_checksum != original_checksum:
             raise ConversionError(f"its {name} counts other terms in {text!r} than ONNX does")
 
 
@@ -134,10 +137,10 @@ class _Analyzer:
 
     def _counts(self, tokens: str) -> str:
         graph, step = self.graph, self.step
-        # No text has a token without an id, so an empty term is never counted, but keeps its column.
         terms = {index: self._tokens_of(term) for term, index in step.vocabulary_.items()}
         ids = {token: number for number, token in enumerate(sorted({token for term in terms.values() for token in term}), 1)}
         order = sorted(terms, key=lambda index: (len(terms[index]), index))
+        # A term without tokens keeps its column through an id that no token has.
         grams = [[ids[token] for token in terms[index]] or [len(ids) + 1 + index] for index in order]
         stop_words = {self.spelling(word): _STOP_WORD_ID for word in _stop_words(step)}
         table = ids | stop_words | {"": _UNKNOWN_ID}
@@ -160,7 +163,8 @@ class _Analyzer:
         tokens = list(term) if self.pattern is None else term.split(" ") if most > 1 else [term]
         # `char_wb` also counts a whole word that is too short.
         is_whole_word = self.step.analyzer == "char_wb" and len(term) > 2 and term[0] == term[-1] == " "
-        return [self.spelling(token) for token in tokens] if (is_whole_word or least <= len(tokens)) and len(tokens) <= most else []
+        is_produced = (is_whole_word or least <= len(tokens)) and len(tokens) <= most
+        return [self.spelling(token) for token in tokens] if is_produced else []
 
     def _split(self, text: str, expression: str) -> str:
         """Returns the matches of an RE2 expression. The blank column keeps the tensor from being empty."""
@@ -179,7 +183,8 @@ class _Analyzer:
         inputs = [value(step, TensorProto.INT64, []), value(condition, TensorProto.BOOL, [])]
         inputs.append(value(state, TensorProto.STRING, [None, None]))
         outputs = [value(continues, TensorProto.BOOL, []), value(halved, TensorProto.STRING, [None, None])]
-        return self.graph.add("Loop", "", True, pieces, body=helper.make_graph(body.nodes, "join", inputs, outputs, body.constants))
+        loop = helper.make_graph(body.nodes, "join", inputs, outputs, body.constants)
+        return self.graph.add("Loop", "", True, pieces, body=loop)
 
     def _matches(self, strings: str, expression: str) -> str:
         return self.graph.add("RegexFullMatch", strings, pattern=expression)

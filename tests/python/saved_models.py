@@ -61,6 +61,13 @@ class SavedModels(unittest.TestCase):
         ask(["import", "--from", "tone.joblib"])
         self.assertIn("\npipeline_tag: text-classification\n", Path("tone/README.md").read_text())
 
+    def test_turkish_and_greek_capitals_keep_their_class(self) -> None:
+        texts = ["İade talebi", "İptal talebi", "Kargo talebi", "ΛΟΓΑΡΙΑΣΜΟΣ", "ΚΩΔΙΚΟΣ"]
+        rows = pandas.DataFrame({"text": texts * 8, "label": ["return", "cancel", "delivery", "account", "password"] * 8})
+        joblib.dump(make_pipeline(TfidfVectorizer(), LogisticRegression()).fit(rows.text, rows.label), "tickets.joblib")
+        [found] = fieldmark.evaluate(rows, "./tickets.joblib", label="label")
+        self.assertEqual(found["overall"], 1)
+
     def test_a_pipeline_keeps_its_threshold_and_is_converted_once(self) -> None:
         model = FixedThresholdClassifier(pipeline(LogisticRegression()), threshold=0.9).fit(self.rows, self.truth)
         joblib.dump(model, "my model.joblib", compress=3)

@@ -24,6 +24,15 @@ fn intent(name: &str) -> Intent {
 }
 
 #[test]
+fn the_same_files_are_already_published_although_their_task_version_has_risen() {
+    let (store, ada, id) = published();
+    let mut again = release("1.0.0").with_access(Access::Feedback, vec![MIRROR]);
+    again.measured_from = fieldmark_protocol::manifest::PAIR_TRUNCATION_VERSION;
+    let found = crate::registry::announce::published(&store, &ada.author, &again);
+    assert_eq!(found.unwrap().unwrap(), Some(id));
+}
+
+#[test]
 fn new_versions_and_children_inherit_access_and_mirrors() {
     let (store, ada, id) = published();
     let of = |intent| terms(&store, &ada.author, &intent).unwrap().unwrap();

@@ -80,7 +80,7 @@ def export_text(task: Any, order: dict[str, Any]) -> list[Any]:
     expected = []
     for request in requests:
         # Each record runs alone, so the reference has no padding.
-        records = [{name: [text] for name, text in zip(request, row)} for row in zip(*request.values())]
+        records = [{name: [column[row]] for name, column in request.items()} for row in range(len(request["text"]))]
         expected.append(numpy.concatenate([task.run(record)[output] for record in records]))
     settings = {"padding": True, "truncation": True, "return_tensors": "pt"}
     tokens = [tokenizer(*request.values(), padding_side="right", **settings)["input_ids"].numpy() for request in requests]

@@ -9,8 +9,8 @@
 use std::path::{Path, PathBuf};
 
 use fieldmark_package::starter::{self, Start, Started};
-use fieldmark_package::{RunnerBuilder, Source, pack};
-use fieldmark_protocol::manifest::{Manifest, Role};
+use fieldmark_package::{Package, RunnerBuilder, Source, pack};
+use fieldmark_protocol::manifest::{DESCRIPTION_VERSION, Manifest, Role};
 use fieldmark_supervisor::{Runner, SupervisorConfig};
 use fieldmark_tensors::values;
 use serde_json::Value;
@@ -153,6 +153,23 @@ async fn a_download_of_a_text_model_takes_texts() {
     );
     assert!(started.folder.join("tokenizer.json").is_file());
     assert_eq!(manifest.model.labels, ["NEGATIVE", "POSITIVE"]);
+}
+
+#[tokio::test]
+async fn only_earlier_releases_truncate_pairs_early() {
+    let home = tempfile::tempdir().unwrap();
+    let folder = started("sentiment", home.path()).await.0.folder;
+    let manifest = folder.join("fieldmark.toml");
+    let second = "\n[[input]]\nname = 'text_pair'\ndatatype = 'BYTES'\nshape = [-1]\n";
+    std::fs::write(&manifest, std::fs::read_to_string(&manifest).unwrap() + second).unwrap();
+    let builder = RunnerBuilder::new(home.path(), SupervisorConfig::beside_current_exe().unwrap());
+    let current = Package::read(&folder).unwrap().hash().unwrap();
+    let mut earlier = current.clone();
+    earlier.measured_from = DESCRIPTION_VERSION;
+    for (release, is_early) in [(current, false), (earlier, true)] {
+        let spec = builder.prepare(&release, Source::Folder(&folder)).await.unwrap();
+        assert_eq!(spec.tokenizer.unwrap().truncates_pairs_early, is_early);
+    }
 }
 
 /// The vectors of some texts, whose tokens a package makes into one as `pooling` says.

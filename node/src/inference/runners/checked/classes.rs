@@ -70,6 +70,9 @@ impl Classes {
         sample: &[Tensor],
         largest: &Largest,
     ) -> Result<Self, String> {
+        if spec.tokenizer.is_none() && sample.iter().any(|input| input.datatype == Datatype::Bytes) {
+            return Err("it reads texts without a separate tokenizer".to_owned());
+        }
         // The runner gets the bytes of this file, which is in the content-addressed store.
         let artifact = spec.artifact.clone();
         let graph = Arc::new(in_background(move || Graph::open(&artifact)).await?);
@@ -80,9 +83,6 @@ impl Classes {
         };
         if let Some(file) = &spec.tokenizer {
             return Box::pin(checker.for_texts(config, file, sample, largest)).await;
-        }
-        if sample.iter().any(|input| input.datatype == Datatype::Bytes) {
-            return Err("it reads texts without a separate tokenizer".to_owned());
         }
         let mut class = checker.class(sample.to_vec()).await?;
         if !class.index_limits.is_empty() {
