@@ -376,6 +376,14 @@ impl Columns {
         !self.spelled.is_empty()
     }
 
+    /// Whether `NA` in the person column is an identifier.
+    pub(crate) fn na_is_person(&self) -> bool {
+        self.options
+            .layout
+            .as_ref()
+            .is_some_and(|layout| layout.na_is_person)
+    }
+
     /// Whether views are texts.
     pub(crate) fn is_text(&self) -> bool {
         self.roles.text.is_some()

@@ -177,6 +177,7 @@ pub(crate) struct Derive {
     secret: [u8; 32],
     /// The index of the person among a row's attributes, and the key of its hash.
     person: Option<(usize, PersonKey)>,
+    na_is_person: bool,
 }
 
 impl Derive {
@@ -212,6 +213,7 @@ impl Derive {
             fill: options.fill.unwrap_or(0.0),
             secret: secret.copied().unwrap_or_default(),
             person: (columns.person).map(|at| (at, PersonKey::new(secret.unwrap_or(&[0; 32])))),
+            na_is_person: columns.na_is_person(),
         })
     }
 
@@ -251,7 +253,10 @@ impl Derive {
         others: Vec<Row>,
         mut views: LiteMap<SliceName, View>,
     ) -> Result<Source, DataError> {
-        let person = self.person.as_ref().and_then(|(at, key)| key.of_row(&first, *at));
+        let person = self
+            .person
+            .as_ref()
+            .and_then(|(at, key)| key.of_row(&first, *at, self.na_is_person));
         let chosen = self.chosen(std::iter::once(&first).chain(&others));
         let mut attributes = BTreeMap::new();
         views.insert(first.slice, first.view);

@@ -48,6 +48,8 @@ pub(crate) struct Folder {
     pub(crate) parts: Vec<PathBuf>,
     /// The columns that a table format declares, in their order. A part may lack any of them.
     pub(crate) schema: Vec<String>,
+    /// Those of them that it declares as numbers.
+    pub(crate) numeric: Vec<String>,
     /// What was decided without being asked.
     pub(crate) notes: Vec<String>,
 }
@@ -62,6 +64,19 @@ pub(crate) fn is_litter(name: &str) -> bool {
 /// Whether a file has the extension of a table shard, compressed or not.
 pub(crate) fn is_table(path: &Path) -> bool {
     TABLES.contains(&content::extension(path).as_str())
+}
+
+/// Whether a path is a JSON file: by its extension or, if its name is only a number, as Label Studio's storage writes it, by its start.
+pub(crate) fn is_json_part(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+    let is_object = || {
+        let start = content::Content::open(path).and_then(|content| content.start(1));
+        start.is_ok_and(|start| start == b"{")
+    };
+    match name.iter().all(u8::is_ascii_digit) {
+        true => path.is_file() && is_object(),
+        false => is_json(path) && path.is_file(),
+    }
 }
 
 /// The names in a folder that may hold data, sorted.
@@ -87,8 +102,7 @@ impl Inside {
             if is_litter(&name) {
                 continue;
             }
-            let is_json_part =
-                is_json(name.as_ref()) && name != "dataset_info.json" && entry.path().is_file();
+            let is_json_part = name != "dataset_info.json" && is_json_part(&entry.path());
             if !partitions::is_companion(&name) {
                 has_other_data |= !is_json_part;
                 json.extend(is_json_part.then(|| name.clone()));
@@ -143,6 +157,7 @@ impl Folder {
             path: folder.to_owned(),
             parts,
             schema: Vec::new(),
+            numeric: Vec::new(),
             notes,
         })
     }
@@ -156,6 +171,7 @@ impl Folder {
             path: folder.to_owned(),
             parts: version.files,
             schema: version.columns,
+            numeric: version.numeric,
             notes,
         }
     }
@@ -168,6 +184,7 @@ impl Folder {
             path: folder.to_owned(),
             parts: Vec::new(),
             schema: Vec::new(),
+            numeric: Vec::new(),
             notes,
         };
         if depth == DEPTH_MAX || METADATA.iter().any(|name| folder.join(name).is_file()) {

@@ -285,12 +285,22 @@ fn find(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, 
     let found = std::fs::metadata(path).map_err(|error| io_error(path, "open", error))?;
     if !found.is_dir() {
         crate::table_formats::check_file(path)?;
-        if label_studio::applies(path, options) {
-            return label_studio::open(path, options, purpose).map(Opened::Table);
-        }
+    }
+    if label_studio::applies(path, options) {
+        return label_studio::open(path, options, purpose).map(Opened::Table);
+    }
+    if !found.is_dir() {
         return file(path, options, purpose, |names| purpose.is_header(names, options)).map(Opened::Table);
     }
-    let folder = Folder::find(path)?;
+    let mut folder = Folder::find(path)?;
+    // Later versions of a dataset keep its features.
+    if options
+        .layout
+        .as_ref()
+        .is_some_and(|layout| layout.partitions.is_empty())
+    {
+        folder.numeric.clear();
+    }
     if folder.parts.is_empty() {
         return Ok(Opened::Pictures(folder));
     }

@@ -312,18 +312,20 @@ pub(crate) fn keys_within<T: DeserializeOwned>(
         sets.add(file, own, count);
     }
     sets.check()?;
-    match topological_order(order.preceding, &order.adjacent, is_by_name) {
-        Some(keys) if keys.is_empty() => Err(DataError::Empty {
-            path: path.to_owned(),
-        }),
-        Some(keys) => Ok(keys),
-        None if is_by_name => Ok(order.by_appearance),
-        None => {
-            let detail = "the order of the columns is ambiguous, because the records have different keys or list them in different orders; \
-                          write all records with the same keys in the same order, with null for missing values";
-            Err(DataError::options(path, detail.to_owned()))
-        }
+    order.finish(path, is_by_name)
+}
+
+/// As [`keys`], given the keys of each record.
+pub(crate) fn common_order(
+    path: &Path,
+    records: impl Iterator<Item = Vec<String>>,
+    is_by_name: bool,
+) -> Result<Vec<String>, DataError> {
+    let mut order = KeyOrder::default();
+    for (keys, at) in records.zip(0..) {
+        order.add(path, (path, Location::Index(at)), &keys)?;
     }
+    order.finish(path, is_by_name)
 }
 
 /// What the objects of a table show about the order of its keys.
@@ -336,6 +338,21 @@ struct KeyOrder {
 }
 
 impl KeyOrder {
+    fn finish(self, path: &Path, is_by_name: bool) -> Result<Vec<String>, DataError> {
+        match topological_order(self.preceding, &self.adjacent, is_by_name) {
+            Some(keys) if keys.is_empty() => Err(DataError::Empty {
+                path: path.to_owned(),
+            }),
+            Some(keys) => Ok(keys),
+            None if is_by_name => Ok(self.by_appearance),
+            None => {
+                let detail = "the order of the columns is ambiguous, because the records have different keys or list them in different orders; \
+                              write all records with the same keys in the same order, with null for missing values";
+                Err(DataError::options(path, detail.to_owned()))
+            }
+        }
+    }
+
     /// Adds the keys of an object in a file of the table at `path`.
     fn add(
         &mut self,

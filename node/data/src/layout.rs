@@ -52,6 +52,12 @@ pub struct Layout {
     /// Whether it is an export of Label Studio, whose annotations are merged by task.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) label_studio: bool,
+    /// The numeric partition columns of a Delta Lake table. A dataset that was added without them keeps them as strings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) partitions: Vec<String>,
+    /// Whether `NA` in the person column is an identifier, as it is in a format that has missing values of its own.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) na_is_person: bool,
     /// The sign before decimals in texts.
     pub(crate) decimal: Option<Decimal>,
     /// The column that names the source record.
@@ -146,6 +152,12 @@ impl Layout {
     #[must_use]
     pub fn has_evident_pair(&self) -> bool {
         self.pair.as_ref().is_some_and(crate::texts::is_evident)
+    }
+
+    /// The partition columns that a table's schema declares as numbers.
+    #[must_use]
+    pub fn partitions(&self) -> &[String] {
+        &self.partitions
     }
 
     /// The class names that the file declares, in the order of their indices.

@@ -10,7 +10,7 @@ use crate::mapping::Mapping;
 use crate::path_table::PathOptions;
 use crate::source::TargetKind;
 use crate::used::UsedColumns;
-use crate::value::Decimal;
+use crate::value::{Decimal, is_gap, is_sql_null};
 
 /// Most slices made by conditions.
 pub const RULES_MAX: usize = 64;
@@ -217,6 +217,18 @@ impl ReadOptions {
     #[must_use]
     pub fn incomplete_columns(&self) -> &[String] {
         self.layout.as_ref().map_or(&[], |layout| &layout.incomplete)
+    }
+
+    /// Whether a string of the opened dataset stands for a missing value. `NA` does in text files, sheets and logs, but not in a
+    /// format that has missing values of its own.
+    #[must_use]
+    pub fn is_missing_word(&self, word: &str) -> bool {
+        let is_typed =
+            |layout: &Layout| !layout.is_released() && layout.separator.is_none() && layout.sheet.is_none();
+        match self.rows.is_none() && self.layout.as_ref().is_some_and(is_typed) {
+            true => word.is_empty() || is_sql_null(word),
+            false => is_gap(word),
+        }
     }
 
     /// The fill value, unless it was inferred.

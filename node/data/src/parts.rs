@@ -17,7 +17,7 @@ pub(crate) struct Parts {
     root: PathBuf,
     files: Vec<PathBuf>,
     open: Open,
-    /// The columns of the files, then the partition keys that are not among them.
+    /// The columns of the files and the numeric partition keys, in the order of the schema, and then the other partition keys.
     names: Vec<String>,
     /// The partition keys and values of the current part.
     partition: Vec<(String, String)>,
@@ -58,6 +58,13 @@ impl Parts {
                 notes.extend(own);
             }
         }
+        let partition = partitions::values(&path, first);
+        for (key, _) in partition.iter().filter(|(key, _)| folder.numeric.contains(key)) {
+            if !columns.names.contains(key) {
+                columns.names.push(key.clone());
+                columns.declared.push(Declared::Partition);
+            }
+        }
         notes.extend(columns.sort_by_schema(&folder.schema));
         let Columns {
             mut names,
@@ -68,7 +75,6 @@ impl Parts {
             true => (0..names.len()).map(Some).collect(),
             false => places(&names, part.names(), &optional, (first, first))?,
         };
-        let partition = partitions::values(&path, first);
         for (key, _) in &partition {
             notes.push(format!(
                 "reading all partitions by '{}' as one table",
@@ -261,10 +267,22 @@ impl Cells for Parts {
             .iter()
             .find(|(key, _)| self.names.get(column) == Some(key))
         {
-            Some((_, value)) if !value.is_empty() => Cell::Text(value),
-            _ => Cell::Missing,
+            Some((_, value)) if value.is_empty() => Cell::Missing,
+            Some((_, value)) if self.declared(column) == Declared::Partition => numeric(value),
+            Some((_, value)) => Cell::Text(value),
+            None => Cell::Missing,
         }
     }
+}
+
+/// A numeric partition value, which has a decimal point whatever `--decimal` says.
+fn numeric(value: &str) -> Cell<'_> {
+    let number = || value.parse().map(Cell::Number);
+    value
+        .parse()
+        .map(Cell::Integer)
+        .or_else(|_| number())
+        .unwrap_or(Cell::Text(value))
 }
 
 impl Table for Parts {

@@ -96,9 +96,17 @@ impl PersonKey {
         )
     }
 
+    /// The person in a dataset's cell; see [`crate::columns::Columns::na_is_person`].
+    pub(crate) fn of_cell(&self, identifier: &str, na_is_person: bool) -> Option<PersonId> {
+        match identifier {
+            "NA" if na_is_person => self.person("na"),
+            _ => self.person(identifier),
+        }
+    }
+
     /// The person in a row's attribute at this index.
-    pub(crate) fn of_row(&self, row: &Row, attribute: usize) -> Option<PersonId> {
-        self.person(row.attributes.get(attribute)?.as_deref()?)
+    pub(crate) fn of_row(&self, row: &Row, attribute: usize, na_is_person: bool) -> Option<PersonId> {
+        self.of_cell(row.attributes.get(attribute)?.as_deref()?, na_is_person)
     }
 
     fn hash(&self, bytes: &[u8]) -> PersonId {
@@ -198,6 +206,7 @@ impl Roster {
             blake3::derive_key("fieldmark person v1 record rank", secret),
         );
         let (column, roles) = (rows.columns().person, &rows.columns().roles);
+        let na_is_person = rows.columns().na_is_person();
         let is_anonymous = column.is_none() && roles.are_by_row();
         let is_ranked_by_content = is_anonymous
             || column.is_some() && roles.file.is_none() && (roles.slice.is_none() || roles.are_by_row());
@@ -205,7 +214,7 @@ impl Roster {
         let (mut entries, mut rows_without_person, mut content) = (Sorter::new(sort_bytes), 0, Vec::new());
         while let Some(mut row) = rows.next_row().transpose()? {
             let own = || Some(key.hash(row.record_id.as_bytes()));
-            let Some(mut person) = column.map_or_else(own, |at| key.of_row(&row, at)) else {
+            let Some(mut person) = column.map_or_else(own, |at| key.of_row(&row, at, na_is_person)) else {
                 rows_without_person += 1;
                 continue;
             };

@@ -14,7 +14,7 @@ use crate::roles::{Roles, alike, position};
 use crate::source::TargetKind;
 use crate::table::{Cell, Declared, Table};
 use crate::texts::{find_pair, find_texts};
-use crate::value::{Decimal, Shape, is_gap, is_no_number, number, shape, trimmed};
+use crate::value::{Decimal, Shape, is_gap, is_no_number, number, shape, trimmed, whole_number};
 
 /// Numbers with one sign after which the other is no longer looked for in each value.
 const SETTLED: u64 = 100;
@@ -42,6 +42,8 @@ pub(crate) struct Seen {
     counting: u64,
     /// Whole numbers written as `1.0`.
     pointed: u64,
+    /// Other numbers with a decimal point.
+    fractions: u64,
     dates: u64,
     day_first: bool,
     month_first: bool,
@@ -133,10 +135,17 @@ impl Seen {
         }
         if self.has_points() && number(text, Decimal::Point).is_some() {
             self.numbers += 1;
-            self.pointed += u64::from(text.ends_with(".0"));
+            self.count_point(text);
             return;
         }
         self.text(text, location);
+    }
+
+    fn count_point(&mut self, number: &str) {
+        match whole_number(number) {
+            Some(_) => self.pointed += 1,
+            None => self.fractions += u64::from(number.contains('.')),
+        }
     }
 
     /// Whether the column clearly has decimal points.
@@ -186,7 +195,7 @@ impl Seen {
             Shape::Either => {}
             Shape::Only(Decimal::Point) => {
                 self.point += 1;
-                self.pointed += u64::from(text.ends_with(".0"));
+                self.count_point(text);
             }
             Shape::Only(Decimal::Comma) => {
                 self.comma += 1;
@@ -294,6 +303,8 @@ pub(crate) struct Survey {
     sheet: Option<String>,
     /// The class names that the file gives for its labels.
     classes: Vec<String>,
+    /// See [`Layout::partitions`].
+    partitions: Vec<String>,
     /// The decimal separator, where it is stated or known from an earlier version.
     decimal: Option<Decimal>,
     kinds: Vec<Option<Kind>>,
@@ -335,7 +346,12 @@ impl Survey {
         };
         let named = |at: usize| may_be_index(at, names.get(at).map_or("", String::as_str));
         let indices = looked.iter().enumerate().filter(|(_, at)| named(**at));
+        let partitions = names
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| table.declared(*at) == Declared::Partition);
         let mut survey = Self {
+            partitions: partitions.map(|(_, name)| name.clone()).collect(),
             indices: indices.map(|(of, _)| of).collect(),
             seen: looked.iter().map(|_| Seen::default()).collect(),
             is_finished: looked.is_empty(),
@@ -462,31 +478,70 @@ impl Survey {
         }
     }
 
-    /// The options that the survey was started with, with the layout that the rows taken so far imply.
-    pub(crate) fn completed(&self, path: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
-        let (names, roles, looked, seen) = (&self.names, &self.roles, &self.looked, &self.seen);
-        let known = options.layout.clone().unwrap_or_default();
+    /// What a column holds, if it is surveyed.
+    fn seen_in(&self, column: usize) -> Option<&Seen> {
+        self.seen.get(self.looked.binary_search(&column).ok()?)
+    }
+
+    /// The layout without the kinds of the columns.
+    fn layout(&self, path: &Path, options: &ReadOptions, known: &Layout) -> Result<Layout, DataError> {
         let (encoding, separator) = self.written.unzip();
-        let found = |at: usize| looked.binary_search(&at).ok().and_then(|of| seen.get(of));
+        let label = self.seen_in(self.roles.label);
         let decimal = match self.decimal {
             Some(decimal) => Some(decimal),
             None => self.decimal_separator(path, options)?,
         };
-        let mut layout = Layout {
+        // Later versions keep the persons of the first.
+        let is_first_typed = options.layout.is_none() && !self.roles.spells_gaps && options.rows.is_none();
+        Ok(Layout {
             settled: true,
             encoding: encoding.map(str::to_owned),
             separator,
             sheet: self.sheet.clone(),
+            partitions: self.partitions.clone(),
+            na_is_person: options.person.is_some()
+                && (is_first_typed || known.na_is_person && !self.roles.spells_gaps),
             decimal,
-            id: names.get(roles.id).cloned(),
-            label: names.get(roles.label).cloned(),
-            whole_labels: has_whole_labels(found(roles.label), options, &known),
-            signs: known.signs || found(roles.label).is_some_and(|label| label.plus),
+            id: self.names.get(self.roles.id).cloned(),
+            label: self.names.get(self.roles.label).cloned(),
+            whole_labels: has_whole_labels(label, options, known),
+            signs: known.signs || label.is_some_and(|label| label.plus),
             classes: self.classes.clone(),
-            attributes: attributes(names, options, &known),
+            attributes: attributes(&self.names, options, known),
             order: known.order.clone(),
             ..Layout::default()
+        })
+    }
+
+    /// Makes columns without any value numeric where the models declare numbers: by name, if they accept missing values, or because
+    /// these columns are exactly what a positional input lacks.
+    fn type_empty_inputs(&self, columns: &mut [Surveyed<'_>], layout: &Layout, options: &ReadOptions) {
+        let is_free = |(at, name, ..): &Surveyed<'_>| {
+            let is_attribute =
+                name.starts_with("attr.") || layout.attributes.iter().any(|stated| stated == name);
+            !name.is_empty() && !is_attribute && Some(*at) != self.roles.other_id
         };
+        let is_empty = |(at, _, kind, _): &Surveyed<'_>| {
+            *kind != Kind::Numbers && self.seen_in(*at).is_some_and(|seen| seen.filled == 0)
+        };
+        let is_input =
+            |column: &&Surveyed<'_>| is_free(column) && (column.2 == Kind::Numbers || is_empty(column));
+        let is_positional = options.used.width == Some(columns.iter().filter(is_input).count());
+        let is_number = options.used.number_filter();
+        let are_named = options.used.numbers.is_some() && options.keeps_missing;
+        for column in columns {
+            if (is_positional || are_named && is_number(column.1)) && is_free(column) && is_empty(column) {
+                column.2 = Kind::Numbers;
+            }
+        }
+    }
+
+    /// The options that the survey was started with, with the layout that the rows taken so far imply.
+    pub(crate) fn completed(&self, path: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
+        let (names, roles) = (&self.names, &self.roles);
+        let known = options.layout.clone().unwrap_or_default();
+        let found = |at: usize| self.seen_in(at);
+        let mut layout = self.layout(path, options, &known)?;
         label_studio::complete(&mut layout, path, names, options);
         let contract = options.contract.clone().filter(|_| !self.pictures);
         if let Some(schema) = &contract {
@@ -507,7 +562,8 @@ impl Survey {
             Ok((at, name, kind, length))
         };
         let columns = columns.filter(|(at, _)| !roles.has(*at)).map(column);
-        let columns: Vec<Surveyed<'_>> = columns.collect::<Result<_, DataError>>()?;
+        let mut columns: Vec<Surveyed<'_>> = columns.collect::<Result<_, DataError>>()?;
+        self.type_empty_inputs(&mut columns, &layout, options);
         find_texts(&mut layout, &known, options, &columns);
         layout.textual &= !self.pictures && options.target != TargetKind::Preference;
         layout.pair = match (&known.pair, &options.text_pair) {
@@ -544,7 +600,7 @@ fn settled_kinds(table: &dyn Table, names: &[String], roles: &Roles, known: &Lay
     let kind = |(at, name): (usize, &String)| match table.declared(at) {
         _ if roles.has(at) => Some(Kind::Numbers),
         Declared::Moments => Some(Kind::Dates(None)),
-        Declared::Numbers if !may_be_index(at, name) => Some(Kind::Numbers),
+        Declared::Numbers | Declared::Partition if !may_be_index(at, name) => Some(Kind::Numbers),
         Declared::Index if !may_be_index(at, name) => Some(Kind::Words),
         // What an earlier version left open, this one may tell; and its dates may be written in another order.
         _ => known
@@ -587,9 +643,10 @@ fn followed(path: &Path, name: &str, known: Option<Kind>, found: Kind) -> Result
     }
 }
 
-/// Whether the labels are whole numbers, some of them written as `1.0`, and are not stated so.
+/// Whether the label `1.0` is read as `1`. It keeps its spelling if it is stated so, or if all numbers have a point, as `1.0` and `1.5`.
 fn has_whole_labels(label: Option<&Seen>, options: &ReadOptions, known: &Layout) -> bool {
-    let pointed = label.is_some_and(|l| l.pointed > 0 && l.pointed + l.counting == l.filled);
+    let is_whole = |seen: &Seen| seen.fractions == 0 || seen.numbers > seen.pointed + seen.fractions;
+    let pointed = label.is_some_and(|seen| seen.pointed > 0 && is_whole(seen));
     let stated = options.labels.iter().any(|label| label.ends_with(".0"));
     options.target == TargetKind::Class && !stated && (known.whole_labels || pointed)
 }

@@ -29,6 +29,8 @@ pub(crate) enum Declared {
     Numbers,
     /// Numbers by which a data frame names its rows.
     Index,
+    /// Numbers in the names of directories, whose type and position a table's schema states.
+    Partition,
     Moments,
 }
 

@@ -83,6 +83,8 @@ pub(crate) struct Version {
     pub(crate) files: Vec<PathBuf>,
     /// The columns of its schema; empty if that cannot be read. Files lack those that were added after them.
     pub(crate) columns: Vec<String>,
+    /// Those of them that hold numbers or booleans.
+    pub(crate) numeric: Vec<String>,
 }
 
 /// If a directory is a Delta Lake table or one of its partitions, its current files and columns.

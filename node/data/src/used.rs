@@ -18,6 +18,8 @@ pub struct UsedColumns {
     pub strings: Vec<String>,
     /// Columns that are read as numbers; `None` if any may be. Missing or invalid values in other columns are not errors.
     pub numbers: Option<Vec<String>>,
+    /// How many numeric columns a model takes by position, if it states that.
+    pub width: Option<usize>,
 }
 
 impl UsedColumns {

@@ -6,6 +6,7 @@
 
 use fieldmark_fl::budget::{Cell, CellSketcher, RecordSketch};
 use fieldmark_node_core::io::DatasetSketch;
+use fieldmark_node_core::privacy::datasets::NarrowSketcher;
 use fieldmark_node_core::privacy::identities::Identities;
 use fieldmark_node_data::{
     DataError, DatasetFile, PersonKey, Picture, Query, Range, Source, Target, View, alike, cell_number,
@@ -41,6 +42,9 @@ pub(crate) fn visiting(
 ) -> Result<DatasetSketch, DataError> {
     let (mut records, mut persons) = (RecordSketch::default(), RecordSketch::default());
     let mut cells = CellSketcher::new(secret);
+    let mut narrow = NarrowSketcher::new(secret);
+    // With several slices, the rows that two tables have in common could be those of any.
+    let only_slice = <[String; 1]>::try_from(file.summary().file_slices.clone()).ok();
     let range = file.reading().range.unwrap_or(Range { low: 0.0, high: 1.0 });
     let is_annotated = file.summary().target.kind().is_some();
     let mut identities = Identities::default();
@@ -50,6 +54,7 @@ pub(crate) fn visiting(
     let columns = possible_features(&file)?;
     let layout = file.reading().layout.as_ref();
     let has_row_numbers = file.reading().by_row && layout.is_some_and(|layout| layout.id().is_none());
+    let unpartitioned = unpartitioned(&file).filter(|_| columns.is_none());
     for source in file.records_with(secret)? {
         let mut source = source?;
         visit(&source);
@@ -66,12 +71,24 @@ pub(crate) fn visiting(
                 row_digest(&source, &row_key),
             );
         }
+        if let Some(View::Numbers(numbers)) = only_slice
+            .as_ref()
+            .and_then(|[slice]| source.views.get(slice.as_str()))
+        {
+            narrow.insert(numbers);
+        }
         for view in source.views.values() {
             match view {
                 View::Numbers(numbers) => insert(&mut records, numbers.iter().copied()),
                 View::Picture(picture) => insert(&mut records, pixels(picture, range)),
                 View::Text(text) | View::Query(Query { text, .. }) => records.insert(text.as_bytes()),
                 View::Audio(audio) => insert(&mut records, audio.samples.iter().copied().map(f64::from)),
+            }
+            if let Some((kept, numbers)) = unpartitioned.as_ref().zip(view.numbers()) {
+                insert(
+                    &mut records,
+                    kept.iter().filter_map(|at| numbers.get(*at).copied()),
+                );
             }
             // Another file may split the same text into other tokens.
             if let Some(text) = view.text().filter(|_| is_annotated) {
@@ -82,6 +99,7 @@ pub(crate) fn visiting(
     Ok(DatasetSketch {
         records,
         cells: cells.finish(),
+        narrow: narrow.finish().filter(|_| unpartitioned.is_none()),
         persons,
         identities,
         has_row_numbers,
@@ -106,6 +124,21 @@ pub(crate) fn in_file_order(file: &DatasetFile, secret: &[u8; 32]) -> Result<Rec
     }
     let options = file.reading().clone().with_column_order(file.path(), Vec::new());
     Ok(of(fieldmark_node_data::open_with(file.path(), &options)?, secret)?.records)
+}
+
+/// The indices of the features that are not partition columns, if any are. Earlier releases, and a copy of the directories without
+/// the table's log, have only these.
+fn unpartitioned(file: &DatasetFile) -> Option<Vec<usize>> {
+    let (partitions, features) = (
+        file.reading().layout.as_ref()?.partitions(),
+        &file.summary().columns,
+    );
+    let kept = features
+        .iter()
+        .enumerate()
+        .filter(|(_, name)| !partitions.contains(name));
+    let kept = Vec::from_iter(kept.map(|(at, _)| at));
+    (1..features.len()).contains(&kept.len()).then_some(kept)
 }
 
 /// A column's name, and its index if it is a feature.

@@ -15,7 +15,9 @@ use fieldmark_pipeline::{Bins, Fit, Output};
 use fieldmark_prediction::{
     Classification, DatasetSchema, Decoder, Index, LabelRules, Named, Prediction, Regressor, Signature, Unfit,
 };
-use fieldmark_protocol::task::{ExternalModel, Extra, METRIC_VERSION, SCORER_VERSION, ScoreKind};
+use fieldmark_protocol::task::{
+    ExternalModel, Extra, LABEL_VERSION, METRIC_VERSION, SCORER_VERSION, ScoreKind,
+};
 use fieldmark_scorers::{ACCURACY, EXACT_MATCH, EXACT_MATCH_V1, Scorer};
 
 use crate::inference::drift::InputBins;
@@ -99,6 +101,7 @@ impl<'a> Question<'a> {
         let bins = bins.map(|bins| Box::new(bins) as Box<dyn Bins>);
         let signature = &mut signature.clone();
         signature.strings.as_written &= self.version >= METRIC_VERSION;
+        signature.strings.fills_nullable = self.version >= LABEL_VERSION;
         if self.version < METRIC_VERSION {
             signature.rules.inferred.clear();
         }

@@ -4,7 +4,7 @@
 //! whatever is the same data goes on with its budget:
 //!
 //! - a new version under a known name, and data whose content hash is known;
-//! - data that shares rows with a known source, whatever its ids, labels and slices;
+//! - data that shares rows with a known source, whatever its ids, labels and slices, unless chance explains that (`datasets/narrow.rs`);
 //! - data with the ids of a known source and values that agree there, so that a column more, rounded or rescaled values,
 //!   or ids written another way open no new budget.
 //!
@@ -30,10 +30,12 @@ use crate::privacy::budgets::{self, SourceBudget};
 use crate::privacy::{own_sums, populations};
 
 mod copies;
+mod narrow;
 
 pub(super) use copies::overlapping_sources;
 pub use copies::{SHARED_MIN, overlapping_source, source_with_any_row};
 pub(crate) use copies::{is_sketch, unreadable};
+pub use narrow::{NarrowSketch, NarrowSketcher};
 
 /// A dataset as it was when this node joined a task with it. What its source is charged for is read from this version of it
 /// alone.
@@ -302,6 +304,8 @@ pub struct DatasetSketch {
     pub records: RecordSketch,
     /// Of ids and values, by which records are found whose rows were changed.
     pub cells: CellSketch,
+    /// Of how often its rows occur, if it is a table with so few possible rows that unrelated ones share some.
+    pub narrow: Option<Box<NarrowSketch>>,
     /// Of the keyed hashes of its persons.
     pub persons: RecordSketch,
     /// Of which person has which identifier and row.

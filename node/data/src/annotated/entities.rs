@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::input::{Input, Origin, Record, start, word};
-use super::{Annotations, Item, Reader, bounded, distinct, type_name};
+use super::{Annotations, Item, Items, Reader, bounded, distinct, type_name};
 use crate::content::extension;
 use crate::error::{DataError, shortened};
 use crate::roles::LABEL;
@@ -117,7 +117,7 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
     header.declared_types = distinct(declared.filter_map(|(_, name)| mapped(&name, &options.mapping)));
     Ok(Annotations {
         header,
-        items: Box::new(input.map(move |record| columns.item(record?))),
+        items: columns.items(input),
     })
 }
 
@@ -147,7 +147,23 @@ enum Annotated {
 }
 
 impl Columns {
-    fn annotated(&mut self, record: &Record) -> Result<Annotated, DataError> {
+    fn items(mut self, input: Input) -> Items {
+        let mut records = input.peekable();
+        Box::new(std::iter::from_fn(move || {
+            let record = records.next()?;
+            let next = records.peek().and_then(|next| next.as_ref().ok());
+            Some(record.and_then(|record| self.item(record, next)))
+        }))
+    }
+
+    /// Whether the row before a record, or the `next` one, is an annotation of the same task.
+    fn has_sibling(&self, record: &Record, task: usize, next: Option<&Record>) -> bool {
+        let id = record.word(task);
+        self.last.as_ref().is_some_and(|(last, _)| *last == id)
+            || next.is_some_and(|next| next.word(task) == id)
+    }
+
+    fn annotated(&mut self, record: &Record, next: Option<&Record>) -> Result<Annotated, DataError> {
         let is_omitted = self.is_unambiguous && record.is_blank(self.annotations);
         let has_annotator = self.annotator.is_some_and(|at| !record.is_blank(at));
         let answer = self.answer.map(|at| record.word(at));
@@ -168,6 +184,12 @@ impl Columns {
         };
         let is_of_label_studio = has_annotator && list.iter().all(|span| span.get("labels").is_some());
         let task = self.task.filter(|at| is_of_label_studio && !record.is_blank(*at));
+        // As `Selection::remove_empty` does, for rows that are streamed.
+        if list.is_empty() && task.is_some_and(|at| self.has_sibling(record, at, next)) {
+            return Ok(Annotated::LeftOut(
+                "empty annotations of a task that has another, which are left out",
+            ));
+        }
         let current = task.map(|at| (record.word(at), exports::outline(&list)));
         match (std::mem::replace(&mut self.last, current), &self.last) {
             (Some(last), Some(current)) if last == *current => Ok(Annotated::LeftOut(
@@ -180,8 +202,8 @@ impl Columns {
         }
     }
 
-    fn item(&mut self, record: Record) -> Result<Item, DataError> {
-        let list = match self.annotated(&record)? {
+    fn item(&mut self, record: Record, next: Option<&Record>) -> Result<Item, DataError> {
+        let list = match self.annotated(&record, next)? {
             Annotated::List(list) => list,
             Annotated::LeftOut(remark) => {
                 return Ok(Item {

@@ -1,4 +1,4 @@
-//! Label Studio's JSON, JSON-MIN and CSV as a table, with a row for each task and a column for each control and key of its data.
+//! Label Studio's JSON, JSON-MIN, CSV and directories as a table, with a row for each task and a column for each control and key of its data.
 //! Each task is converted by itself. The file is held in memory. Spans are read by `entities/exports.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
 use super::check_count;
-use super::entities::exports::{DISAGREEMENT, KEYS_MAX, compact_start, counted, list};
+use super::entities::exports::{DISAGREEMENT, KEYS_MAX, compact_start, list};
 use super::input::start;
 use crate::content::extension;
 use crate::error::{DataError, Location, shortened};
@@ -19,6 +19,12 @@ use crate::roles::{LABEL, alike, position};
 use crate::table::{Cell, Cells, Declared, Table};
 use crate::value::{Decimal, is_no_number, number};
 use crate::{Layout, ReadOptions, is_json, path_table};
+
+pub(super) mod directory;
+mod status;
+
+use directory::Directory;
+pub(super) use status::Selection;
 
 /// Columns that describe an annotation. They are attributes, never features.
 const METADATA: [&str; 6] = [
@@ -34,8 +40,10 @@ const MEDIA: [&str; 12] = [
 ];
 
 type Row = Map<String, Value>;
+/// The keys of an object, in the order of its file.
+type Keys = Vec<String>;
 
-/// Whether a file is read as an export. A dataset that was added as a plain table, or through paths, stays one.
+/// Whether a file or directory is read as an export. A dataset that was added as a plain table, or through paths, stays one.
 #[must_use]
 pub fn applies(path: &Path, options: &ReadOptions) -> bool {
     let is_allowed = match &options.layout {
@@ -45,6 +53,9 @@ pub fn applies(path: &Path, options: &ReadOptions) -> bool {
     if !is_allowed || options.contract.is_some() || options.rows.is_some() || options.target.kind().is_some()
     {
         return false;
+    }
+    if path.is_dir() {
+        return directory::is_export(path, options.layout.is_some());
     }
     let minimal = ["id", "annotator", "annotation_id"];
     if ["csv", "tsv"].contains(&extension(path).as_str()) {
@@ -93,17 +104,22 @@ pub(crate) fn open(
     options: &ReadOptions,
     purpose: Purpose,
 ) -> Result<Box<dyn Table>, DataError> {
-    let mut file = format::file(path, options, Purpose::Raw, |names| {
-        position(names, "annotation_id").is_some()
-    })?;
-    let tasks = tasks(path, &mut *file, options)?;
+    let (mut file, data_keys) = source(path, options)?;
+    let mut selection = Selection::default();
+    let tasks = tasks(path, &mut *file, options, &mut selection)?;
+    if let Some(note) = selection
+        .note()
+        .filter(|_| tasks.iter().all(|task| task.annotations.is_empty()))
+    {
+        return Err(DataError::options(path, format!("no task is annotated; {note}")));
+    }
     let mut parts = tasks
         .iter()
         .flat_map(|task| task.data.iter().chain(&task.annotations));
     let is_registered = purpose == Purpose::Dataset && !options.ignores_copies;
     let names: Vec<String> = match keeps_order(path, &tasks, options, is_registered)? {
         true => file.names().to_vec(),
-        false => data_first(path, &tasks, options, is_registered)?,
+        false => data_first(path, (&tasks, data_keys.as_deref()), options, is_registered)?,
     };
     if names.len() > KEYS_MAX {
         return Err(DataError::TooMany {
@@ -127,29 +143,34 @@ pub(crate) fn open(
     };
     let label = label.and_then(|at| names.get(at)).map(String::as_str);
     let mut notes = file.skipped();
-    let repeated = tasks.iter().filter(|task| task.annotations.len() > 1).count();
+    let (mut rows, mut repeated) = (Vec::new(), 0);
+    for mut task in tasks {
+        task.remove_empty(label, &mut selection);
+        repeated += usize::from(task.annotations.len() > 1);
+        rows.push(task.row(path, label));
+    }
+    notes.extend(selection.note());
     notes.extend((repeated > 0).then(|| format!(
         "Label Studio tasks with several annotations, each read as one record: {repeated}; where they differ in another column than the label, its value is missing"
     )));
-    let row = |task: Task| match merged(task.annotations, label) {
-        Ok(row) => Ok((
-            task.location,
-            Row::from_iter(task.data.into_iter().flatten().chain(row)),
-        )),
-        Err(detail) => Err(DataError::Annotation {
-            path: path.to_owned(),
-            location: task.location,
-            detail: detail.into(),
-        }),
-    };
-    let rows = Vec::from_iter(tasks.into_iter().map(row)).into_iter();
     Ok(Box::new(Export {
         file,
         names,
         notes,
-        rows,
+        rows: rows.into_iter(),
         cells: Vec::new(),
     }))
+}
+
+/// The rows of an export and, for a directory, the keys of each task's data.
+fn source(path: &Path, options: &ReadOptions) -> Result<(Box<dyn Table>, Option<Vec<Keys>>), DataError> {
+    if path.is_dir() {
+        let directory = Directory::read(path)?;
+        let keys = directory.keys();
+        return Ok((Box::new(directory.table(path)), Some(keys)));
+    }
+    let is_header = |names: &[String]| position(names, "annotation_id").is_some();
+    Ok((format::file(path, options, Purpose::Raw, is_header)?, None))
 }
 
 /// Whether the columns keep the file's order, in which some models take them. JSON-MIN may list controls in any order,
@@ -160,7 +181,7 @@ fn keeps_order(
     options: &ReadOptions,
     is_registered: bool,
 ) -> Result<bool, DataError> {
-    if !is_json(path) {
+    if !is_json(path) && !path.is_dir() {
         return Ok(true);
     }
     let is_minimal = |task: &Task| {
@@ -191,12 +212,12 @@ fn keeps_order(
 /// the tasks must agree on the order of the numeric keys.
 fn data_first(
     path: &Path,
-    tasks: &[Task],
+    (tasks, data_keys): (&[Task], Option<&[Keys]>),
     options: &ReadOptions,
     is_registered: bool,
 ) -> Result<Vec<String>, DataError> {
     #[derive(Deserialize)]
-    struct Keys {
+    struct DataKeys {
         data: Option<Members<IgnoredAny>>,
     }
 
@@ -217,9 +238,13 @@ fn data_first(
         return Err(DataError::options(path, detail));
     }
     numeric.retain(|name| rest.contains(name));
-    let order = |keys: &BTreeSet<&String>, is_by_name| match keys.len() {
-        0 | 1 => Ok(Vec::new()),
-        _ => json_file::keys_within(path, &[path.to_owned()], is_by_name, |task: Keys| {
+    let order = |keys: &BTreeSet<&String>, is_by_name| match (keys.len(), data_keys) {
+        (0 | 1, _) => Ok(Vec::new()),
+        (_, Some(known)) => {
+            let selected = |own: &Keys| Vec::from_iter(own.iter().filter(|key| keys.contains(key)).cloned());
+            json_file::common_order(path, known.iter().map(selected), is_by_name)
+        }
+        _ => json_file::keys_within(path, &[path.to_owned()], is_by_name, |task: DataKeys| {
             let members = task.data.into_iter().flat_map(|data| data.0);
             Members(members.filter(|(key, _)| keys.contains(key)).collect())
         }),
@@ -257,7 +282,60 @@ struct Task {
     annotations: Vec<Row>,
 }
 
-fn tasks(path: &Path, file: &mut dyn Table, options: &ReadOptions) -> Result<Vec<Task>, DataError> {
+impl Task {
+    /// An annotation is empty if it lacks the label. While that is not known, it is if it only lacks values that the fullest one has.
+    fn remove_empty(&mut self, label: Option<&str>, selection: &mut Selection) {
+        if self.annotations.len() < 2 {
+            return;
+        }
+        if let Some(label) = label {
+            return selection.remove_empty(&mut self.annotations, |row| {
+                row.get(label).is_none_or(Value::is_null)
+            });
+        }
+        let fullest = self.annotations.iter().max_by_key(|row| filled(row).count());
+        let fullest = fullest.cloned().unwrap_or_default();
+        let count = filled(&fullest).count();
+        selection.remove_empty(&mut self.annotations, |row| {
+            filled(row).count() < count && filled(row).all(|(name, value)| fullest.get(name) == Some(value))
+        });
+    }
+
+    /// Its data with what its annotations agree on.
+    fn row(self, path: &Path, label: Option<&str>) -> Result<(Location, Row), DataError> {
+        let id = self.data.as_ref().and_then(|data| data.get("id"));
+        let row = merged(self.annotations, label).map_err(|detail| DataError::Annotation {
+            path: path.to_owned(),
+            location: self.location,
+            detail: of_task(id, detail).into(),
+        })?;
+        Ok((
+            self.location,
+            self.data.into_iter().flatten().chain(row).collect(),
+        ))
+    }
+}
+
+/// The values of an annotation, without those that describe it.
+fn filled(row: &Row) -> impl Iterator<Item = (&String, &Value)> {
+    row.iter()
+        .filter(|(name, value)| !value.is_null() && !METADATA.contains(&name.as_str()))
+}
+
+/// An error with the id of its task, by which the task is found in Label Studio or in a directory.
+pub(super) fn of_task(id: Option<&Value>, detail: &str) -> String {
+    match id.and_then(Value::as_u64) {
+        Some(id) => format!("task {id}: {detail}"),
+        None => detail.to_owned(),
+    }
+}
+
+fn tasks(
+    path: &Path,
+    file: &mut dyn Table,
+    options: &ReadOptions,
+    selection: &mut Selection,
+) -> Result<Vec<Task>, DataError> {
     let id = options
         .id
         .as_deref()
@@ -291,6 +369,7 @@ fn tasks(path: &Path, file: &mut dyn Table, options: &ReadOptions) -> Result<Vec
             location,
             file.names().iter().cloned().zip((0..).map(value)).collect(),
             label,
+            selection,
         );
         let key = keys.map(|at| at.map(|at| file.cell(at).text()).unwrap_or_default());
         let is_minimal = next.data.is_none()
@@ -312,7 +391,7 @@ fn tasks(path: &Path, file: &mut dyn Table, options: &ReadOptions) -> Result<Vec
 }
 
 /// A task of the full JSON, with the columns that JSON-MIN has for it. Any other row is one annotation.
-fn task(location: Location, mut record: Row, label: &str) -> Task {
+fn task(location: Location, mut record: Row, label: &str, selection: &mut Selection) -> Task {
     let all = record.get("annotations").or(record.get("completions"));
     let Some((all, data)) = all.zip(record.get("data").and_then(Value::as_object)) else {
         record.values_mut().for_each(simplify);
@@ -348,7 +427,7 @@ fn task(location: Location, mut record: Row, label: &str) -> Task {
         row.values_mut().for_each(simplify);
         row
     };
-    let annotations = Vec::from_iter(counted(all).into_iter().map(row));
+    let annotations = Vec::from_iter(selection.standing(all).into_iter().map(row));
     for control in annotations.iter().flat_map(Row::keys) {
         shared.remove(control);
     }

@@ -14,7 +14,7 @@ use crate::row::{Buffers, CLEAN, Row};
 use crate::source::{Preference, Target, TargetKind, View};
 use crate::table::{Cell, Cells};
 use crate::used::spelling;
-use crate::value::{Decimal, is_gap, is_no_number, number, trimmed, without_zeros};
+use crate::value::{Decimal, is_gap, is_no_number, number, trimmed, whole_number, without_zeros};
 
 /// Most bytes of a text.
 const TEXT_BYTES_MAX: usize = fieldmark_fl::corrupt::text::TEXT_BYTES_MAX;
@@ -464,8 +464,13 @@ impl Columns {
                     );
                 }
                 if !known.is_empty() && !known.contains(&text) {
+                    let whole = whole_number(&text).unwrap_or(&text);
+                    let stated = known
+                        .iter()
+                        .find(|label| whole_number(label).unwrap_or(label) == whole);
                     let fix = "correct the label, remove the record, or add the label to --labels";
-                    return Err(wrong(&text, "one of the labels given in --labels", fix));
+                    let unknown = || wrong(&text, "one of the labels given in --labels", fix);
+                    return stated.cloned().map(Target::Class).ok_or_else(unknown);
                 }
                 Ok(Target::Class(text))
             }

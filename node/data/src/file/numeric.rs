@@ -56,6 +56,7 @@ impl DatasetFile {
         let codes: FxHashMap<&[u8], u16> = labels.zip(0..=u16::MAX).collect();
         let key = PersonKey::new(secret);
         let person = rows.columns().person;
+        let na_is_person = rows.columns().na_is_person();
         let mut pass = |head: Head<'_>, numbers: &[f64]| {
             let class = head.class.map_or(Some(0), |class| codes.get(class).copied());
             let class = class.filter(|_| numbers.len() == self.summary().columns.len());
@@ -65,7 +66,7 @@ impl DatasetFile {
                     path: self.path.clone(),
                 })?,
                 value: head.value,
-                person: person.and_then(|at| key.person((*head.attributes.get(at)?)?)),
+                person: person.and_then(|at| key.of_cell((*head.attributes.get(at)?)?, na_is_person)),
                 attributes: &head.attributes,
                 numbers,
             }))

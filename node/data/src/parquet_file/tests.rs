@@ -418,6 +418,33 @@ fn a_word_is_a_word_where_the_format_has_missing_values() {
 }
 
 #[test]
+fn na_is_a_person_and_a_slice_where_the_format_has_missing_values() {
+    let words = |words: [&str; 2]| of::<ByteArrayType>(words.map(Into::into).to_vec());
+    let columns = "required binary who (UTF8); required binary slice (UTF8); required double x;";
+    let writes = vec![
+        words(["NA", "null"]),
+        words(["NA", "NA"]),
+        of::<DoubleType>(vec![1.0, 2.0]),
+    ];
+    let (_dir, path) = typed(ids(), columns, writes);
+    let persons = |options: &ReadOptions| {
+        let records = crate::open_with(&path, options).unwrap().records().unwrap();
+        Vec::from_iter(records.map(|record| record.unwrap().person.is_some()))
+    };
+    let options = ReadOptions {
+        person: Some("who".into()),
+        ..ReadOptions::default()
+    };
+    let file = crate::open_with(&path, &options).unwrap();
+    assert_eq!(file.summary().slices, ["NA"]);
+    let mut stored = file.reading().clone();
+    assert_eq!(persons(&options.clone().following(&stored)), [true, false]);
+    // As earlier releases registered it.
+    stored.layout.as_mut().unwrap().na_is_person = false;
+    assert_eq!(persons(&options.following(&stored)), [false, false]);
+}
+
+#[test]
 fn what_writers_note_about_columns_counts() {
     // The notes of pyarrow about `took`, a duration in microseconds, of pandas and of Hugging Face's datasets.
     let notes = [

@@ -84,6 +84,17 @@ struct Schema {
 #[derive(Deserialize)]
 struct Field {
     name: String,
+    /// The name of a primitive type, or an object for a nested one.
+    #[serde(default, rename = "type")]
+    kind: serde_json::Value,
+}
+
+impl Field {
+    fn is_numeric(&self) -> bool {
+        let kind = self.kind.as_str().unwrap_or_default();
+        ["byte", "short", "integer", "long", "float", "double", "boolean"].contains(&kind)
+            || kind.starts_with("decimal")
+    }
 }
 
 #[derive(Default)]
@@ -140,10 +151,7 @@ pub(super) fn latest(root: &Path) -> Result<Version, DataError> {
     }
     match snapshot.problem() {
         Some(problem) => Err(refusal(root, &problem)),
-        None => Ok(Version {
-            columns: snapshot.columns().unwrap_or_default(),
-            files: snapshot.files.into_keys().collect(),
-        }),
+        None => Ok(snapshot.version()),
     }
 }
 
@@ -248,15 +256,20 @@ impl Snapshot {
         Ok(())
     }
 
-    fn columns(&self) -> Option<Vec<String>> {
-        let schema: Schema = serde_json::from_str(self.metadata.as_ref()?.schema_string.as_ref()?).ok()?;
-        Some(
-            schema
-                .fields
-                .into_iter()
-                .map(|field| field.name.trim().to_owned())
+    fn version(self) -> Version {
+        let text = self.metadata.and_then(|metadata| metadata.schema_string);
+        let schema = text.and_then(|text| serde_json::from_str::<Schema>(&text).ok());
+        let fields = schema.map(|schema| schema.fields).unwrap_or_default();
+        let name = |field: &Field| field.name.trim().to_owned();
+        Version {
+            files: self.files.into_keys().collect(),
+            columns: fields.iter().map(name).collect(),
+            numeric: fields
+                .iter()
+                .filter(|field| field.is_numeric())
+                .map(name)
                 .collect(),
-        )
+        }
     }
 
     /// Why its rows are not simply those of its files.

@@ -113,6 +113,63 @@ fn a_column_that_was_added_to_a_delta_table_is_missing_in_older_files() {
 }
 
 #[test]
+fn a_numeric_partition_is_a_feature_at_its_place_in_the_schema() {
+    let table = directory(&[
+        ("dose=1.5/site=7/a.csv", "id,a,b,label\n1,10,20,x\n"),
+        ("dose=-2/site=8/a.csv", "id,a,b,label\n2,30,40,y\n"),
+    ]);
+    let root = table.path();
+    let columns = [
+        "id long",
+        "site string",
+        "a double",
+        "dose decimal(3,1)",
+        "b double",
+        "label string",
+    ];
+    let field = |column: &str| {
+        column
+            .split_once(' ')
+            .map(|(name, kind)| json!({"name": name, "type": kind}))
+    };
+    let schema = json!({"metaData": {"schemaString": json!({"fields": columns.map(field)}).to_string()}});
+    let add = |dose: &str, site: &str| {
+        let path = format!("dose={dose}/site={site}/a.csv");
+        json!({"add": {"path": path, "partitionValues": {"dose": dose, "site": site}}})
+    };
+    created(root);
+    commit(root, 1, &[schema, add("1.5", "7"), add("-2", "8")]);
+    let features = |options: &ReadOptions| {
+        let records = crate::open_with(root, options).unwrap().records().unwrap();
+        json!(Vec::from_iter(records.map(|record| {
+            record
+                .unwrap()
+                .views
+                .get("clean")
+                .unwrap()
+                .numbers()
+                .unwrap()
+                .to_vec()
+        })))
+    };
+    let mut stored = crate::open(root).unwrap().reading().clone();
+    for options in [
+        &ReadOptions::default(),
+        &stored,
+        &ReadOptions::default().following(&stored),
+    ] {
+        assert_eq!(features(options), json!([[30.0, -2.0, 40.0], [10.0, 1.5, 20.0]]));
+    }
+    // As earlier releases registered it.
+    let layout = stored.layout.as_mut().unwrap();
+    layout.partitions.clear();
+    layout.kinds.insert("dose".to_owned(), crate::layout::Kind::Words);
+    for options in [&stored, &ReadOptions::default().following(&stored)] {
+        assert_eq!(features(options), json!([[30.0, 40.0], [10.0, 20.0]]));
+    }
+}
+
+#[test]
 fn a_cleaned_up_log_starts_at_its_newest_complete_checkpoint() {
     // Written by the `deltalake` package; see `checkpoint.py` beside it.
     let checkpoint = include_bytes!("../../tests/delta/checkpoint.parquet");

@@ -76,6 +76,11 @@ pub fn found(
         let there = "list datasets with `fieldmark data list`";
         return Err(CommandError::not_found(format!("dataset or file '{name}' not found; {there}")).into());
     }
+    // Otherwise the labels would be read as classes, and an error about them would hide the cause.
+    for model in models.iter().filter(|_| stated.target == TargetKind::Class) {
+        let checked = model.check_single_target();
+        checked.map_err(|error| invalid(format!("{}: {error}", model.title)))?;
+    }
     let is_stated = stated.label.is_some();
     let (file, mut notes) = file(&located(name, &stated)?, stated, models)?;
     check_missing(name, &file, models)?;

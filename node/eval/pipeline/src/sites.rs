@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::path::Path;
 
-use fieldmark_node_data::{DatasetFile, ReadOptions, Source, alike, column_names, is_gap};
+use fieldmark_node_data::{DatasetFile, GAPS, ReadOptions, Source, alike, column_names, is_sql_null};
 use fieldmark_prediction::Signature;
 use fieldmark_results::CommandError;
 
@@ -17,6 +17,8 @@ const LISTED_MAX: usize = 20;
 pub struct SiteColumn {
     name: String,
     place: Place,
+    /// The strings that stand for a missing value in its dataset.
+    missing: Vec<&'static str>,
 }
 
 /// Where a record has its site.
@@ -92,7 +94,10 @@ impl SiteColumn {
             )));
         }
         let name = name.to_owned();
-        Ok(Self { name, place })
+        let is_missing =
+            |word: &&str| matches!(place, Place::Feature(_)) || file.reading().is_missing_word(word);
+        let missing = GAPS.into_iter().filter(is_missing).collect();
+        Ok(Self { name, place, missing })
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -115,7 +120,8 @@ impl SiteColumn {
                 Cow::Owned(view.numbers()?.get(at)?.to_string())
             }
         };
-        (!is_gap(&site)).then_some(site)
+        let is_missing = site.is_empty() || is_sql_null(&site) || self.missing.contains(&&*site);
+        (!is_missing).then_some(site)
     }
 }
 
@@ -126,6 +132,28 @@ fn takes_all_features(model: &Signature) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_site_may_be_called_na_where_the_format_has_missing_values() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("regions.jsonl");
+        let row = |(id, region)| {
+            format!(r#"{{"id": {id}, "label": "yes", "group": {region}, "region": {region}, "x": 1}}"#)
+        };
+        std::fs::write(
+            &path,
+            [(1, "\"NA\""), (2, "\"EMEA\""), (3, "null")].map(row).join("\n"),
+        )
+        .unwrap();
+        let file = fieldmark_node_data::open(&path).unwrap();
+        let snapshot = file.write_snapshot(&folder.path().join("snapshot")).unwrap();
+        let sources = Vec::from_iter(file.records().unwrap().map(Result::unwrap));
+        for name in ["region", "group"] {
+            let column = SiteColumn::find(name, ("regions", &snapshot), &[]).unwrap();
+            let sites = Vec::from_iter(sources.iter().map(|source| column.site(source, &[])));
+            assert_eq!(sites, [Some("NA".into()), Some("EMEA".into()), None]);
+        }
+    }
 
     #[test]
     fn a_registered_dataset_has_its_sites_in_any_kind_of_column() {

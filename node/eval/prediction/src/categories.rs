@@ -16,6 +16,8 @@ pub struct StringInputs {
     pub encoded: BTreeMap<(String, usize), BTreeSet<String>>,
     /// The numeric columns in which its graph handles missing values, by the same keys.
     pub nullable: BTreeSet<(String, usize)>,
+    /// Whether those columns get NaN for a missing value also if the dataset has them as strings, as it has an empty column.
+    pub fills_nullable: bool,
 }
 
 /// A column of a table that a model reads by name.
@@ -67,6 +69,19 @@ impl Signature {
         UsedColumns {
             strings,
             numbers: is_named.then_some(numbers),
+            width: models.iter().find_map(|model| model.positional_width()),
+        }
+    }
+
+    /// The length of its only input, if that is a vector of unnamed numbers.
+    fn positional_width(&self) -> Option<usize> {
+        let [input] = self.inputs.as_slice() else {
+            return None;
+        };
+        let is_vector = input.columns.is_empty() && input.picture.is_none() && input.datatype != "BYTES";
+        match input.shape.as_slice() {
+            [_, width] if is_vector => usize::try_from(*width).ok(),
+            _ => None,
         }
     }
 

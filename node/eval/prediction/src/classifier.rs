@@ -98,7 +98,7 @@ impl Classifier {
             return Err(Unfit::Answer(if assumed {
                 format!(
                     "the data has the label '{unknown}', but the model declares no labels, so its {} classes are assumed to be \
-                     0, 1, …; the model's author can set labels in [model]",
+                     0, 1, …; the model's author can set labels in [model]. A multi-output regressor cannot be scored",
                     classes.len()
                 )
             } else {

@@ -9,6 +9,7 @@ use fieldmark_protocol::release::{Decision, Release, TensorSpec};
 use fieldmark_protocol::task::Extra;
 use fieldmark_tensors::{PARAMETERS, Tensor};
 
+use crate::outputs::width;
 use crate::{StringInputs, Unfit};
 
 /// What a model takes and returns.
@@ -160,8 +161,9 @@ impl Signature {
     /// Rejects a model that cannot be scored on classes or numbers.
     ///
     /// # Errors
-    /// [`Unfit::Answer`] if [`Self::is_unscored`].
+    /// [`Unfit::Answer`] if [`Self::is_unscored`], or as [`Self::check_single_target`].
     pub fn check_scored(&self) -> Result<(), Unfit> {
+        self.check_single_target()?;
         match self.outputs.first().filter(|_| self.is_unscored()) {
             Some(output) => Err(Unfit::Answer(
                 match self.structured_kind().and_then(Kind::structured) {
@@ -173,6 +175,24 @@ impl Signature {
                 },
             )),
             None => Ok(()),
+        }
+    }
+
+    /// Rejects a multi-output regressor.
+    ///
+    /// # Errors
+    /// [`Unfit::Answer`] if every output has several predicted values for a record.
+    pub fn check_single_target(&self) -> Result<(), Unfit> {
+        let targets =
+            |output: &Output| width(output).filter(|count| *count > 1 && output.role == Some(Role::Value));
+        let counts: Option<Vec<usize>> = self.outputs.iter().map(targets).collect();
+        match (self.outputs.first(), counts.as_deref()) {
+            (Some(output), Some([count, ..])) => Err(Unfit::Answer(format!(
+                "output '{}' has {count} predicted values per record, and a multi-output regressor cannot be scored; export one \
+                 model for each target or, if these are class scores, set labels in [model] and role = \"logits\" in [[output]]",
+                output.name
+            ))),
+            _ => Ok(()),
         }
     }
 

@@ -40,6 +40,8 @@ struct Column {
     known: Vocabulary,
     /// Whether the model gets the original text of its cells.
     is_as_written: bool,
+    /// Whether a missing string is a missing number.
+    is_nullable: bool,
 }
 
 /// Reads one column of a dataset as a model gets it, for callers that compute the model themselves.
@@ -57,6 +59,7 @@ impl ColumnReader {
             name: name.to_owned(),
             categories: Vec::new(),
             is_text: false,
+            is_nullable: false,
             known: Vocabulary::new(categories.iter().chain([&String::new()])),
             is_as_written: !categories.is_empty() && source != ValueSource::Text,
             source,
@@ -123,6 +126,8 @@ impl Columns {
             Ok(Column {
                 known: Vocabulary::new(categories.chain(signature.encoded_words(input, at))),
                 is_as_written: is_string && signature.strings.as_written && source != ValueSource::Text,
+                is_nullable: signature.strings.fills_nullable
+                    && signature.strings.nullable.contains(&(input.name.clone(), at)),
                 name: own.to_owned(),
                 is_text,
                 source,
@@ -311,6 +316,7 @@ impl Column {
             return at.map(|at| at as f64).or(gap.then_some(f64::NAN));
         }
         match word.trim().to_lowercase().as_str() {
+            _ if self.is_nullable && is_gap(word.trim()) => Some(f64::NAN),
             "true" | "yes" => Some(1.0),
             "false" | "no" => Some(0.0),
             number => number.parse().ok(),

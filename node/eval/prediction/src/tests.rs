@@ -446,6 +446,35 @@ fn a_regression_is_one_number_for_each_record() {
 }
 
 #[test]
+fn a_multi_output_regressor_is_refused_by_name() {
+    let signature = outputs(&[], &[("variable", "FP32", "[-1, 2]", "role = 'value'")]);
+    for error in [
+        Regressor::new(&signature).unwrap_err(),
+        Classifier::new(&signature, &[]).unwrap_err(),
+    ] {
+        assert!(error.to_string().contains("has 2 predicted values"), "{error}");
+    }
+}
+
+#[test]
+fn an_empty_column_is_nan_where_the_model_accepts_missing_numbers() {
+    let mut signature = input("datatype = 'FP32'\nshape = [-1, 2]\ncolumns = ['a', 'empty']");
+    let (given, view) = (table(&["a"], &["empty"]), View::Numbers(vec![1.0]));
+    let words = BTreeMap::new();
+    for (nullable, fills, is_accepted) in [(1, true, true), (0, true, false), (1, false, false)] {
+        signature.strings.nullable = [("x".to_owned(), nullable)].into();
+        signature.strings.fills_nullable = fills;
+        let record = Record {
+            view: &view,
+            words: &words,
+        };
+        let tensors = Preparation::new(&signature, &given).unwrap().tensors(&[record]);
+        assert_eq!(tensors.is_ok(), is_accepted);
+        assert!(tensors.iter().all(|tensors| values(&tensors[0])[1].is_nan()));
+    }
+}
+
+#[test]
 fn a_hazard_ratio_is_not_read_as_a_predicted_value() {
     let signature = outputs(&[], &[("hazard_ratio", "FP64", "[-1, 1]", "role = 'unscored'")]);
     let why = Regressor::new(&signature).unwrap_err().to_string();

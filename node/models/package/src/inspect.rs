@@ -93,6 +93,8 @@ pub struct Slot {
     pub role: Option<Role>,
     /// Of an output: whether it comes out of an operator whose numbers may be of any size.
     pub is_linear: bool,
+    /// Of an output: whether it comes out of a regression operator, or has the name that ONNX converters give to a regressor's.
+    pub is_regression: bool,
     /// Of a picture: whether its values go up to 255, though they are no bytes.
     pub takes_bytes: bool,
     /// Of an input: a value that the model knows, by number of the column.
@@ -110,6 +112,7 @@ impl Slot {
             shape: None,
             role,
             is_linear: false,
+            is_regression: false,
             takes_bytes: false,
             known: BTreeMap::new(),
         }

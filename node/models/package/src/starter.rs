@@ -113,6 +113,8 @@ struct Draft {
     outputs: Vec<Output>,
     /// Outputs of operators whose numbers may be of any size.
     linear: Vec<String>,
+    /// Outputs that are predicted values unless the model has labels.
+    regressions: Vec<String>,
     /// Inputs whose pixels go up to 255.
     bytes: Vec<String>,
     labels: Vec<String>,
@@ -434,11 +436,14 @@ fn drafted(
         datatype: spec.datatype,
         shape: spec.shape,
     };
-    let linear = found
-        .outputs
-        .iter()
-        .filter(|slot| slot.is_linear)
-        .map(|slot| slot.name.clone());
+    let named = |is_wanted: fn(&Slot) -> bool| {
+        let wanted = found.outputs.iter().filter(|slot| is_wanted(slot));
+        Vec::from_iter(wanted.map(|slot| slot.name.clone()))
+    };
+    let linear = named(|slot| slot.is_linear);
+    // Fieldmark's own converters state the roles themselves.
+    let mut regressions = named(|slot| slot.is_regression);
+    regressions.retain(|_| found.conversion.is_none());
     Draft {
         runtime: found.runtime,
         entry,
@@ -447,7 +452,8 @@ fn drafted(
             .map(|spec| describe::input(spec.name, spec.datatype, spec.shape))
             .collect(),
         outputs: outputs.into_iter().map(output).collect(),
-        linear: linear.collect(),
+        linear,
+        regressions,
         bytes: found
             .inputs
             .iter()

@@ -218,8 +218,13 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
         identifiers.add(source);
         served.add(&source.record_id);
     })?;
-    sketch.records.merge(&all_keys);
-    sketch.records.merge(&in_file_order);
+    for other in [all_keys, in_file_order].iter().filter(|other| !other.is_empty()) {
+        // The counts cover only the rows as they are read.
+        if sketch.records.holds(other).share() < 1.0 {
+            sketch.narrow = None;
+        }
+        sketch.records.merge(other);
+    }
     Ok(Noted {
         sketch,
         roster,

@@ -11,6 +11,7 @@ use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 
 use crate::kernel::context::Checked;
 use crate::kernel::output::CommandError;
+use crate::privacy::datasets::narrow::{self, Evidence};
 use crate::privacy::datasets::{Dataset, DatasetSketch};
 use crate::privacy::identities::PERSONS;
 use crate::privacy::populations;
@@ -43,11 +44,18 @@ struct Common {
     /// Whether the source has all rows of the dataset.
     is_whole: bool,
     cells: Likeness,
+    evidence: Evidence,
 }
 
 impl Common {
     fn has_rows(&self) -> bool {
-        self.rows >= SHARED_MIN
+        self.rows >= SHARED_MIN && self.evidence != Evidence::Chance
+    }
+
+    /// Narrow tables that are contained in each other may still be unrelated. Data that is added to its own source is not refused
+    /// for that, or a dataset could be refreshed one month and not the next.
+    fn is_doubtful(&self) -> bool {
+        self.evidence == Evidence::Doubtful
     }
 
     fn is_same(&self) -> bool {
@@ -78,7 +86,7 @@ pub(super) fn owner(
     };
     let sharing: Vec<&Common> = all
         .iter()
-        .filter(|other| other.source != asked && other.is_same())
+        .filter(|other| other.source != asked && other.is_same() && !(is_known && other.is_doubtful()))
         .collect();
     // Where one source has all of it, nothing new is shared, whatever else is like it.
     let mut rows = sharing.iter().filter(|other| other.has_rows());
@@ -145,10 +153,15 @@ pub(super) fn few_shared(
             false => other.shared > 0,
         };
         if is_apart && !is_own && (other.is_same() || warnings.len() < NAMED_MAX) {
+            let chance = match other.evidence {
+                Evidence::Chance => {
+                    "in the numeric columns, which have so few values that unrelated tables match as often"
+                }
+                _ => "for tables, in the numeric columns, where a few can match by chance",
+            };
             warnings.push(format!(
-                "at least {} of its rows equal rows of source '{}' (for tables, in the numeric columns, where a few can match by \
-                 chance). If they are about the same persons, their privacy loss is the sum of both budgets; add both datasets to \
-                 one population with a person column",
+                "at least {} of its rows equal rows of source '{}' ({chance}). If they are about the same persons, their privacy \
+                 loss is the sum of both budgets; add both datasets to one source, or to one population with a person column",
                 other.shared.max(1), other.source
             ));
         }
@@ -306,20 +319,32 @@ fn compared(store: &dyn Read, sketch: &DatasetSketch, left: Option<&str>) -> Res
                 shared: 0,
                 is_whole: false,
                 cells: Likeness::default(),
+                evidence: Evidence::Shared,
             }));
         }
     };
     for (key, value) in store.scan_all(Column::Datasets, &[ROWS])? {
         let known = read(&key, RecordSketch::decode(&value))?;
+        let overlap = known.overlap(&sketch.records);
+        let evidence = match overlap.share() >= SHARED_MIN {
+            true => narrow::evidence(store, (&source_of(&key), &known), sketch)?,
+            false => Evidence::Shared,
+        };
         each(&key, &|common| {
-            let overlap = known.overlap(&sketch.records);
             (common.rows, common.shared) = (overlap.share(), overlap.shared);
-            common.is_whole = known.holds(&sketch.records).share() >= WHOLE_MIN;
+            common.evidence = evidence;
+            common.is_whole =
+                evidence != Evidence::Chance && known.holds(&sketch.records).share() >= WHOLE_MIN;
         });
     }
     for (key, value) in store.scan_all(Column::Datasets, &[CELLS])? {
         let likeness = read(&key, CellSketch::decode(&value))?.likeness(&sketch.cells);
-        each(&key, &|common| common.cells = likeness);
+        each(&key, &|common| {
+            common.cells = likeness;
+            if likeness.same {
+                common.evidence = Evidence::Shared;
+            }
+        });
     }
     Ok(found.into_values().collect())
 }
@@ -335,8 +360,10 @@ pub(super) fn remember(
         let key = key(ROWS, source);
         let known = store.get(Column::Datasets, &key)?;
         let known = known.map(|bytes| read(&key, RecordSketch::decode(&bytes)));
-        let mut whole = known.transpose()?.unwrap_or_default();
+        let before = known.transpose()?.unwrap_or_default();
+        let mut whole = before.clone();
         whole.merge(&sketch.records);
+        narrow::remember(store, batch, (source, &before, &whole), sketch)?;
         batch.put(Column::Datasets, key, whole.encode());
     }
     if !sketch.cells.is_empty() {
@@ -366,6 +393,7 @@ pub(super) fn without_cells(store: &dyn Read) -> Result<Vec<String>, StoreError>
 pub(super) fn forget(batch: &mut Batch, source: &str) {
     batch.delete(Column::Datasets, key(ROWS, source));
     batch.delete(Column::Datasets, key(CELLS, source));
+    narrow::forget(batch, source);
 }
 
 /// Whether a value that cannot be read is a sketch.

@@ -14,6 +14,8 @@ use crate::kernel::context::{Keys, Policy, Shared};
 use crate::kernel::output::Output;
 use crate::privacy::spending;
 
+mod narrow;
+
 fn add_now(
     store: &mut MemoryStore,
     name: &str,

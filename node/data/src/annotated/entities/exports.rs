@@ -10,18 +10,23 @@ use serde_json::{Map, Value, json};
 use super::{ANNOTATIONS, TEXT, TOKENS};
 use crate::annotated::distinct;
 use crate::annotated::input::{Listed, start};
+use crate::annotated::label_studio::directory::{self, Directory};
+use crate::annotated::label_studio::{Selection, of_task};
 use crate::content::{BOM, Content};
 use crate::error::{DataError, Location, io_error};
 use crate::{is_json, json_file};
 
 /// Most bytes of a file, and most distinct keys of its records.
-const BYTES_MAX: u64 = 1 << 30;
+pub(in crate::annotated) const BYTES_MAX: u64 = 1 << 30;
 pub(in crate::annotated) const KEYS_MAX: usize = 1024;
 
 type Row = Map<String, Value>;
 
 /// Whether a file starts like an export that needs conversion.
 pub(super) fn is_export(path: &Path) -> bool {
+    if path.is_dir() {
+        return directory::is_export(path, true);
+    }
     let start = compact_start(path);
     let has = |text: &str| start.contains(text);
     start.starts_with(r#"[[""#)
@@ -34,6 +39,9 @@ pub(super) fn is_export(path: &Path) -> bool {
 
 /// Whether it starts like an export, converted or not, that has entities.
 pub(super) fn has_entities(path: &Path) -> bool {
+    if path.is_dir() {
+        return directory::compact_start(path).contains(r#""type":"labels""#) && is_export(path);
+    }
     let start = compact_start(path);
     let has = |text: &str| start.contains(text);
     has_pairs(&start)
@@ -60,11 +68,12 @@ pub(in crate::annotated) fn compact_start(path: &Path) -> String {
 }
 
 pub(super) fn open(path: &Path) -> Result<Listed, DataError> {
-    let mut rows = Vec::new();
+    let (mut rows, mut selection) = (Vec::new(), Selection::default());
     for (record, at) in records(path)?.into_iter().zip(0..) {
-        match converted(record) {
+        let task = record.get("data").and(record.get("id")).cloned();
+        match converted(record, &mut selection) {
             Ok(converted) => rows.extend(converted.into_iter().map(|row| (at, Ok(row)))),
-            Err(detail) => rows.push((at, Err(detail))),
+            Err(detail) => rows.push((at, Err(of_task(task.as_ref(), detail)))),
         }
     }
     let keys = rows.iter().flat_map(|(_, row)| row.iter().flat_map(Row::keys));
@@ -91,11 +100,11 @@ pub(super) fn open(path: &Path) -> Result<Listed, DataError> {
         let values = keys.iter().map(|key| row.remove(key).unwrap_or_default());
         Ok((Location::Index(count - 1), values.collect()))
     });
-    Ok(Listed::new(path, names, Box::new(rows)))
+    Ok(Listed::new(path, names, Box::new(rows)).with_note(selection.note()))
 }
 
-/// The records of a file, whether they are its lines, an array, or the `annotations` of one object.
-fn records(path: &Path) -> Result<Vec<Value>, DataError> {
+/// The content of a file.
+pub(in crate::annotated) fn bytes(path: &Path) -> Result<Vec<u8>, DataError> {
     let mut bytes = Vec::new();
     let read = Content::open(path).and_then(|content| content.take(BYTES_MAX + 1).read_to_end(&mut bytes));
     if read.map_err(|error| io_error(path, "read", error))? as u64 > BYTES_MAX {
@@ -104,6 +113,15 @@ fn records(path: &Path) -> Result<Vec<Value>, DataError> {
             "the file exceeds the limit of 1 GiB; split it".to_owned(),
         ));
     }
+    Ok(bytes)
+}
+
+/// The records of a directory or a file, whether they are its lines, an array, or the `annotations` of one object.
+fn records(path: &Path) -> Result<Vec<Value>, DataError> {
+    if path.is_dir() {
+        return Ok(Directory::read(path)?.records());
+    }
+    let bytes = bytes(path)?;
     let is_pair = |value: &Value| value.get(0).is_some_and(Value::is_string);
     let mut records = Vec::new();
     for value in serde_json::Deserializer::from_slice(bytes.strip_prefix(BOM).unwrap_or(&bytes)).into_iter() {
@@ -124,7 +142,7 @@ fn records(path: &Path) -> Result<Vec<Value>, DataError> {
     Ok(records)
 }
 
-fn converted(record: Value) -> Result<Vec<Row>, &'static str> {
+fn converted(record: Value, selection: &mut Selection) -> Result<Vec<Row>, &'static str> {
     let mut row = match record {
         Value::Object(row) => row,
         pair => match <(String, Row) as serde::Deserialize>::deserialize(pair) {
@@ -145,7 +163,7 @@ fn converted(record: Value) -> Result<Vec<Row>, &'static str> {
     if let Some(annotations) = row.get("annotations").or(row.get("completions"))
         && let Some(Value::Object(data)) = row.get("data")
     {
-        return Ok(vec![task(row.get("id"), data, verdict(annotations)?)]);
+        return Ok(vec![task(row.get("id"), data, verdict(annotations, selection)?)]);
     }
     // The span groups of a spaCy document are not its entities.
     row.retain(|key, value| key != "spans" || !value.is_object());
@@ -209,23 +227,11 @@ fn task(id: Option<&Value>, data: &Row, entities: Value) -> Row {
     row
 }
 
-/// The annotations of a task that count. Cancelled ones never do, and others do not where one is marked as the ground truth.
-pub(in crate::annotated) fn counted(annotations: &Value) -> Vec<&Value> {
-    let is = |annotation: &Value, key: &str| annotation.get(key) == Some(&Value::Bool(true));
-    let all = annotations.as_array().into_iter().flatten();
-    let mut counted = Vec::from_iter(all.filter(|one| !is(one, "was_cancelled") && !is(one, "skipped")));
-    if counted.iter().any(|one| is(one, "ground_truth")) {
-        counted.retain(|one| is(one, "ground_truth"));
-    }
-    counted
-}
-
 /// The spans on which a task's annotations agree; null if it has none.
-fn verdict(annotations: &Value) -> Result<Value, &'static str> {
-    let lists = counted(annotations)
-        .into_iter()
-        .map(regions)
-        .collect::<Result<Vec<_>, _>>()?;
+fn verdict(annotations: &Value, selection: &mut Selection) -> Result<Value, &'static str> {
+    let mut standing = selection.standing(annotations);
+    selection.remove_empty(&mut standing, |annotation| list(annotation, "result").is_empty());
+    let lists = standing.into_iter().map(regions).collect::<Result<Vec<_>, _>>()?;
     if BTreeSet::from_iter(lists.iter().map(|spans| outline(spans))).len() > 1 {
         return Err(DISAGREEMENT);
     }

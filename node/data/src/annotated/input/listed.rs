@@ -19,6 +19,9 @@ pub(in crate::annotated) struct Listed {
     rows: Values,
     row: Vec<Value>,
     written: Option<(&'static str, char)>,
+    notes: Vec<String>,
+    /// `None` if it is the hash of the file at `path`.
+    version: Option<String>,
 }
 
 impl Listed {
@@ -29,7 +32,19 @@ impl Listed {
             rows,
             row: Vec::new(),
             written: None,
+            notes: Vec::new(),
+            version: None,
         }
+    }
+
+    pub(in crate::annotated) fn with_note(mut self, note: Option<String>) -> Self {
+        self.notes.extend(note);
+        self
+    }
+
+    pub(in crate::annotated) fn with_version(mut self, version: String) -> Self {
+        self.version = Some(version);
+        self
     }
 
     /// Tab-separated lines in which a quote is a character like any other, as in Common Voice and MS MARCO. Without `names`, the
@@ -98,12 +113,19 @@ impl Table for Listed {
     }
 
     fn version(&mut self) -> Result<String, DataError> {
+        if let Some(version) = &self.version {
+            return Ok(version.clone());
+        }
         let version = Content::open(&self.path).and_then(|mut content| content.version());
         version.map_err(|error| io_error(&self.path, "read", error))
     }
 
     fn written(&self) -> Option<(&'static str, char)> {
         self.written
+    }
+
+    fn skipped(&self) -> Vec<String> {
+        self.notes.clone()
     }
 
     fn json(&self, column: usize) -> Option<Value> {

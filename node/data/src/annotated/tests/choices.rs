@@ -241,3 +241,112 @@ fn no_task_of_the_full_json_reorders_the_others() {
         refused(&folder.path().join("a.json"), &labelled("mood"), expected);
     }
 }
+
+/// Tasks whose annotations were reviewed, with the labels that stand: `a`, `b` and `c`, and none for tasks 3 to 5.
+fn reviewed() -> Vec<(u8, Vec<Value>)> {
+    let one = |choice: &str, status: Value| {
+        let mut annotation = annotation(&[choice], "x", "");
+        annotation
+            .as_object_mut()
+            .unwrap()
+            .extend(status.as_object().unwrap().clone());
+        annotation
+    };
+    let review = |id: u8, accepted: bool| json!({"id": id, "accepted": accepted});
+    let rejected = || one("wrong", json!({"last_action": "rejected", "ground_truth": true}));
+    let fixed = json!({"last_action": "fixed_and_accepted", "reviews": [review(1, false)]});
+    vec![
+        (0, vec![rejected(), one("a", fixed)]),
+        (1, vec![json!({"result": []}), one("b", json!({}))]),
+        (
+            2,
+            vec![one("c", json!({"reviews": [review(9, true), review(2, false)]}))],
+        ),
+        (3, vec![rejected()]),
+        (
+            4,
+            vec![one(
+                "wrong",
+                json!({"reviews": [review(1, true), review(2, false)]}),
+            )],
+        ),
+        (5, vec![one("wrong", json!({"was_cancelled": true}))]),
+    ]
+}
+
+#[test]
+fn rejected_and_empty_annotations_are_left_out_and_counted_in_files_and_directories() {
+    const DATA: &str = r#""data": {"z": 1, "a": 2}"#;
+    let (mut tasks, mut annotations) = (Vec::new(), Vec::new());
+    for (id, all) in reviewed() {
+        let task = format!("{{\n\"id\": {id}, {DATA},\n\"annotations\": {}}}", json!(all));
+        tasks.push((format!("{id}.json"), task));
+        for annotation in all {
+            let members = annotation.to_string().split_off(1);
+            let text = format!(r#"{{"task": {{"id": {id}, {DATA}}}, {members}"#);
+            annotations.push(((10 + annotations.len()).to_string(), text));
+        }
+    }
+    let array = Vec::from_iter(tasks.iter().map(|(_, task)| task.as_str())).join(",");
+    let export = vec![("a.json".to_owned(), format!("[{array}]"))];
+    for (files, name) in [
+        (&export, "a.json"),
+        (&export, ""),
+        (&tasks, ""),
+        (&annotations, ""),
+    ] {
+        let folder = written(&Vec::from_iter(
+            files.iter().map(|(name, text)| (name.as_str(), text.as_str())),
+        ));
+        let path = folder.path().join(name);
+        let file = open_with(&path, &labelled("mood")).unwrap();
+        assert_eq!(file.summary().labels, ["a", "b", "c"]);
+        assert_eq!(file.summary().columns, ["z", "a"]);
+        assert_eq!(file.unlabelled_rows(), 3);
+        let notes = file.profile().notes.concat();
+        assert!(
+            notes.contains("3 rejected by a reviewer, 1 cancelled, 1 empty"),
+            "{notes}"
+        );
+        assert_eq!(sources(open_with(&path, file.reading()).unwrap()).len(), 3);
+        assert_eq!(sources(file).len(), 3);
+    }
+}
+
+#[test]
+fn an_empty_row_of_a_flat_export_does_not_disagree() {
+    let csv = "annotation_id,annotator,id,mood,text\n1,1,0,,late\n2,2,0,sad,late\n3,1,1,glad,soon\n";
+    let folder = written(&[("a.csv", csv)]);
+    let path = folder.path().join("a.csv");
+    let file = open_with(&path, &labelled("mood")).unwrap();
+    assert_eq!(file.summary().labels, ["glad", "sad"]);
+    assert!(file.profile().notes.concat().contains("annotations: 1 empty"));
+    let table = crate::TableFile::new(&path, &ReadOptions::default())
+        .load()
+        .unwrap();
+    assert_eq!(table.rows.len(), 2);
+}
+
+#[test]
+fn errors_in_a_directory_name_the_task_or_the_file() {
+    let task = |annotations: Value| {
+        json!({"id": 7, "data": {"text": "late"}, "annotations": annotations}).to_string()
+    };
+    let (sad, glad) = (annotation(&["sad"], "a", ""), annotation(&["glad"], "a", ""));
+    for (annotations, other, expected) in [
+        (json!([sad, glad]), "_stats.json", "task 7: the annotators"),
+        (
+            json!([sad]),
+            "stats.json",
+            "stats.json: expected a Label Studio task",
+        ),
+        (
+            json!([annotation(&["sad"], "a", "was_cancelled")]),
+            "_stats.json",
+            "no task is annotated",
+        ),
+    ] {
+        let folder = written(&[("7.json", &task(annotations)), (other, "{\"rows\": 1}")]);
+        refused(folder.path(), &labelled("mood"), expected);
+    }
+}

@@ -63,6 +63,44 @@ fn label_studio_counts_only_the_annotations_that_stand() {
 }
 
 #[test]
+fn rejected_and_empty_annotations_have_no_say_about_entities() {
+    let (zoe, rome) = (span(2, 5, "Zoë", "PER"), span(11, 15, "Rome", "LOC"));
+    let mut tasks = [1, 2, 3].map(|id| task(id, &[(rome.clone(), ""), (zoe.clone(), "")]));
+    tasks[0]["annotations"][0]["last_action"] = json!("rejected");
+    tasks[1]["annotations"][1]["result"] = json!([]);
+    tasks[2]["annotations"] = json!([{"result": []}]);
+    let [first, second, third] = tasks.each_ref().map(Value::to_string);
+    let folder = written(&[
+        ("a.json", &json!(tasks).to_string()),
+        ("tasks/1.json", &first),
+        ("tasks/2.json", &second),
+        ("tasks/3.json", &third),
+    ]);
+    for name in ["a.json", "tasks"] {
+        let file = open(folder.path().join(name)).unwrap();
+        let notes = file.annotation_notes().concat();
+        assert!(notes.contains("1 rejected by a reviewer, 1 empty"), "{notes}");
+        assert_eq!(
+            Vec::from_iter(sources(file).iter().map(marked)),
+            ["Zoë/PER", "Rome/LOC", ""]
+        );
+    }
+    let row = |id: u8, spans: &[&Value]| json!({"id": id, "text": TEXT, "label": spans, "annotator": 1});
+    let minimal = json!([
+        row(1, &[]),
+        row(1, &[&zoe]),
+        row(2, &[&rome]),
+        row(2, &[]),
+        row(3, &[]),
+        row(3, &[])
+    ]);
+    assert_eq!(
+        all_marked("a.json", &minimal.to_string(), &ReadOptions::default()),
+        ["Zoë/PER", "Rome/LOC", ""]
+    );
+}
+
+#[test]
 fn spacy_prodigy_and_conll_under_any_name_give_the_same_entity() {
     let pair = json!([TEXT, {"entities": [[2, 5, "PER"]]}]);
     let entity = json!({"start": 2, "end": 5, "label": "PER"});

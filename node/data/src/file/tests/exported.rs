@@ -101,6 +101,55 @@ fn sql_null_is_an_empty_cell() {
 }
 
 #[test]
+fn a_label_with_decimal_zeros_is_the_whole_number_whatever_else_the_column_has() {
+    for (cells, stated, expected) in [
+        ("1 1.0 unknown", "", "1 unknown"),
+        ("-1 -1.0 1.00", "", "-1 1"),
+        ("1 1.0 1.5", "", "1 1.5"),
+        ("1 1.0 0", "0.0 1.0", "0.0 1.0"),
+        ("1 1.0 0.0", "0 1", "0 1"),
+    ] {
+        let rows = cells
+            .split(' ')
+            .enumerate()
+            .map(|(id, label)| format!("{id},1,{label}\n"));
+        let (_dir, path) = csv(&format!("id,a,label\n{}", String::from_iter(rows)));
+        let options = options(|o| o.labels = stated.split_whitespace().map(str::to_owned).collect());
+        let file = crate::open_with(&path, &options).unwrap();
+        assert_eq!(file.summary().labels.join(" "), expected, "{cells}");
+    }
+}
+
+#[test]
+fn an_empty_column_is_numeric_where_a_model_declares_a_number() {
+    let lines = r#"{"id": 1, "a": 1, "empty": "NA", "b": 2, "label": "x"}"#;
+    for (name, text) in [("t.csv", "id,a,empty,b,label\n1,1,,2,x\n"), ("t.jsonl", lines)] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        for (numbers, width, expected) in [
+            (None, Some(3), "a empty b"),
+            (Some("Empty"), None, "a empty b"),
+            (None, Some(2), "a b"),
+            (Some("a"), None, "a b"),
+            (None, None, "a b"),
+        ] {
+            let options = options(|o| {
+                o.keeps_missing = true;
+                o.used.numbers = numbers.map(|name| vec![name.to_owned()]);
+                o.used.width = width;
+            });
+            let file = crate::open_with(&path, &options).unwrap();
+            assert_eq!(file.summary().columns.join(" "), expected, "{name}");
+            assert_eq!(
+                file.reading().incomplete_columns().len(),
+                file.summary().columns.len() - 2
+            );
+        }
+    }
+}
+
+#[test]
 fn unlabelled_rows_are_left_out_and_counted() {
     let (_dir, path) = csv("id,a,label\n1,1,\n2,2,1.0\n3,,NA\n4,4,0.0\n");
     let file = crate::open(&path).unwrap();
@@ -157,7 +206,7 @@ fn parsed_cells_keep_their_spelling_on_request() {
     let strings = vec!["code".to_owned(), "day".to_owned()];
     let used = UsedColumns {
         strings: strings.clone(),
-        numbers: None,
+        ..UsedColumns::default()
     };
     for used in [used, UsedColumns::default()] {
         let file = crate::open_with(

@@ -112,7 +112,7 @@ impl Draft {
     }
 
     /// Says what numbers without bounds are, by how many there are.
-    fn take_roles(&mut self, is_exclusive: bool) {
+    pub(super) fn take_roles(&mut self, is_exclusive: bool) {
         for output in &mut self.outputs {
             let is_linear = self.linear.contains(&output.name) || output.name == "logits";
             let count = match output.shape.as_slice() {
@@ -121,6 +121,9 @@ impl Draft {
                 _ => 0,
             };
             let is_real = output.datatype.contains("FP") || output.datatype == "BF16";
+            if is_real && count > 1 && self.labels.is_empty() && self.regressions.contains(&output.name) {
+                output.role = output.role.or(Some(Role::Value));
+            }
             if output.role.is_some() || !is_real || is_exclusive && !is_linear {
                 continue;
             }

@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
+use fieldmark_protocol::manifest::Role;
+
 use super::*;
 use crate::Package;
 
@@ -107,6 +109,26 @@ fn hostile_names_do_not_leave_their_string() {
         ("1.0.0", 2)
     );
     assert!(Card::parse(&text::card(&draft)).is_ok());
+}
+
+#[test]
+fn the_outputs_of_a_regressor_are_values_unless_it_has_labels() {
+    for (labels, expected) in [(&[][..], Role::Value), (&["a", "b"], Role::Logits)] {
+        let mut draft = Draft {
+            outputs: vec![Output {
+                name: "variable".into(),
+                datatype: "FP32".into(),
+                shape: vec![-1, 2],
+                role: None,
+            }],
+            linear: vec!["variable".into()],
+            regressions: vec!["variable".into()],
+            labels: labels.iter().map(|label| (*label).to_owned()).collect(),
+            ..Draft::default()
+        };
+        draft.take_roles(true);
+        assert_eq!(draft.outputs[0].role, Some(expected));
+    }
 }
 
 #[tokio::test]

@@ -205,6 +205,11 @@ pub(super) fn judge(graph: &Graph, outputs: &mut [Slot]) {
             .as_ref()
             .is_some_and(|shape| shape.len() < 2 || shape.get(1..) == Some(&[1]));
         output.is_linear = LINEAR.contains(&node.operator.as_str());
+        let transform = node
+            .attribute("post_transform")
+            .map_or(&b""[..], |found| &found.text);
+        output.is_regression = output.name == "variable"
+            || node.operator.ends_with("Regressor") && matches!(transform, b"" | b"NONE");
         if is_second_margin(graph, &producers, node) {
             output.role = Some(Role::DecisionValues);
             continue;

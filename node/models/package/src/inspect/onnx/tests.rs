@@ -304,6 +304,28 @@ fn roles_follow_from_operators() {
 }
 
 #[test]
+fn a_regressor_is_recognised_by_its_operator_or_its_output() {
+    for (operator, name, transform, expected) in [
+        ("LinearRegressor", "y", "NONE", true),
+        ("Concat", "variable", "", true),
+        ("TreeEnsembleRegressor", "y", "SOFTMAX", false),
+        ("Gemm", "y", "", false),
+    ] {
+        let mut model = model();
+        let graph = model.graph.as_mut().unwrap();
+        graph.nodes = vec![Node {
+            operator: operator.into(),
+            outputs: vec![name.into()],
+            attributes: vec![named("post_transform", transform)],
+            ..Node::default()
+        }];
+        graph.outputs = vec![tensor(name, 1, &[(0, "n"), (2, "")])];
+        let found = inspect(&model.encode_to_vec()).unwrap();
+        assert_eq!(found.outputs[0].is_regression, expected, "{operator}");
+    }
+}
+
+#[test]
 fn what_no_protocol_carries_is_refused_by_name() {
     let with = |value: Value| {
         let mut model = model();
