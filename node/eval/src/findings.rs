@@ -16,6 +16,7 @@ use crate::{Label, LabelMargins, RecordInfo, Row, Scope};
 mod named;
 mod report;
 mod reservoir;
+mod screening;
 mod search;
 mod tally;
 #[cfg(test)]
@@ -34,7 +35,7 @@ pub struct ConditionPlan {
     pub families: Vec<ConditionFamily>,
     /// The most important first. Those beyond [`Self::COLUMNS_MAX`] are not tested.
     pub columns: Vec<TestedColumn>,
-    /// Further input columns, which are not tested.
+    /// Further columns, which are not tested.
     pub untested: Vec<String>,
     /// The display name of the per-record score.
     pub score: String,
@@ -66,7 +67,26 @@ pub struct TestedColumn {
     pub values: Vec<Option<f64>>,
     /// Whether numbers are compared with those levels in single precision, as the model gets them.
     pub is_fp32: bool,
+    /// Whether a model is known to take it. Any other column is not tested if its values identify rows or restate the label.
+    pub is_input: bool,
     pub source: ColumnSource,
+}
+
+impl TestedColumn {
+    /// A column that is not known to be an input. All its levels come from the data.
+    #[must_use]
+    pub fn other(name: &str, source: ColumnSource) -> Self {
+        Self {
+            levels: ColumnLevels {
+                name: name.to_owned(),
+                ..ColumnLevels::default()
+            },
+            values: Vec::new(),
+            is_fp32: false,
+            is_input: false,
+            source,
+        }
+    }
 }
 
 /// Where a row has a column's value.
@@ -186,7 +206,8 @@ impl ByCondition {
             totals.all.settle();
             totals.by_class.iter_mut().for_each(Tally::settle);
             let search = Search::new(&self.sample, &inputs, model, self.is_regression);
-            Report::new(&self, &search, margins, &totals).finish(totals, &inputs)
+            let large = search.of_large_errors(&inputs);
+            Report::new(&self, &search, large.as_ref(), margins, &totals).finish(totals, &inputs)
         };
         let mut found = Vec::from_iter(totals.map(of_model));
         let verdicts =

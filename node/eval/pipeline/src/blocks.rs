@@ -43,6 +43,9 @@ struct Block {
     persons: Vec<Option<PersonId>>,
     /// The features that findings read, row by row.
     ranged: Vec<f64>,
+    /// The attributes that findings read, row by row, and where each ends.
+    cells: String,
+    cell_ends: Vec<usize>,
     /// By model.
     requests: Vec<Request>,
     outcomes: Vec<Vec<Outcome>>,
@@ -60,6 +63,8 @@ struct Filler {
     /// By model, with its name.
     matrices: Vec<(String, MatrixInput)>,
     ranged_width: usize,
+    /// The indices of the attributes that findings read.
+    attributes: Vec<usize>,
     /// A request ends where a chunk of records would, because a model's output can depend on the other rows of its batch.
     chunk_rows: usize,
     selection: Selection,
@@ -99,6 +104,7 @@ impl Blocks {
         let filler = Filler {
             matrices,
             ranged_width: scoring.conditions.width,
+            attributes: scoring.conditions.others.iter().map(|(at, _)| *at).collect(),
             chunk_rows: CHUNK_BYTES.div_ceil(row_bytes.max(1)).min(CHUNK),
             selection: scoring.run.selection.clone(),
             secret: scoring.run.secret,
@@ -176,6 +182,10 @@ impl Filler {
         block
             .ranged
             .extend_from_slice(row.numbers.get(..self.ranged_width).unwrap_or_default());
+        for at in &self.attributes {
+            block.cells.extend(row.attributes.get(*at).copied().flatten());
+            block.cell_ends.push(block.cells.len());
+        }
         for (name, matrix) in &mut self.matrices {
             let id = || String::from_utf8_lossy(row.id);
             matrix
@@ -233,6 +243,8 @@ impl Block {
                 .map(|model| vec![None; model.fit.decoder.classes().len()]),
         );
         let mut ranged = self.ranged.chunks(scoring.conditions.width.max(1));
+        let cells = self.cells();
+        let mut cells = cells.chunks(scoring.conditions.others.len().max(1));
         for (at, (class, person)) in self.classes.iter().zip(&self.persons).enumerate() {
             let mut label = Label::Class(*class);
             let outcomes = self.outcomes.iter().filter_map(|outcomes| outcomes.get(at));
@@ -271,6 +283,7 @@ impl Block {
                 predictions: &predictions,
                 observations: &observations,
                 numbers: ranged.next().unwrap_or_default(),
+                cells: cells.next().unwrap_or_default(),
                 ..Row::default()
             });
             scores.clear();
@@ -278,6 +291,12 @@ impl Block {
             observations.clear();
         }
         Ok(())
+    }
+
+    fn cells(&self) -> Vec<&str> {
+        let starts = [&0].into_iter().chain(&self.cell_ends);
+        let cell = |(start, end): (&usize, &usize)| self.cells.get(*start..*end).unwrap_or_default();
+        starts.zip(&self.cell_ends).map(cell).collect()
     }
 
     fn id(&self, at: usize) -> Cow<'_, str> {

@@ -114,10 +114,11 @@ impl<'s> Scoring<'s> {
         })
     }
 
-    /// Whether it reads more of a record than its features, label and person.
+    /// Whether it reads more of a record than its features, label, person and the attributes that no model takes.
     pub(crate) fn needs_records(&self) -> bool {
         self.conditions.levels.is_some()
-            || !self.conditions.attributes.is_empty()
+            || !self.conditions.inputs.is_empty()
+            || self.conditions.reads_group
             || self.run.site.is_some()
             || self.run.weight.is_some()
             || self.analysis.checks_labels()
@@ -172,7 +173,7 @@ impl<'s> Scoring<'s> {
                 observations: &self.observations,
                 levels: levels.as_deref().unwrap_or_default(),
                 numbers: view.and_then(View::numbers).unwrap_or_default(),
-                cells: &Vec::from_iter(self.conditions.cells(words).iter().map(|cell| &**cell)),
+                cells: &Vec::from_iter(self.conditions.cells(source).iter().map(|cell| &**cell)),
             });
             let correct = self.correct.iter_mut().skip(slice).step_by(slices);
             correct

@@ -116,15 +116,14 @@ fn scope(
     let kind = plan.as_ref().map(|plan| plan.setting.kind);
     let classes = classes(samples, kind).unwrap_or_default();
     let has_classes = samples.metric == ACCURACY.name && kind != Some(Kind::Labels);
+    let mut conditions = ConditionPlan::of_classes(if has_classes { &classes } else { &[] }, &samples.metric);
+    conditions.families = texts.families;
+    findings::add_stored(&mut conditions, samples);
     Scope {
         score: samples.metric.clone(),
         models: samples.models.clone(),
         slices: samples.slices.iter().enumerate().map(slice).collect(),
-        conditions: Some(ConditionPlan {
-            families: texts.families,
-            columns: findings::stored_columns(samples),
-            ..ConditionPlan::of_classes(if has_classes { &classes } else { &[] }, &samples.metric)
-        }),
+        conditions: Some(conditions),
         classes,
         plan,
         labels: match labels {

@@ -7,7 +7,7 @@ use fieldmark_protocol::task::ConditionFamily;
 use fieldmark_results::{ConditionsTested, ErrorDirection, Finding, MetricValue, ScoredCondition};
 
 use super::reservoir::{Partition, RowSet};
-use super::search::{CLASS_ALPHA, Search, Segment, Weakness, threshold};
+use super::search::{CLASS_ALPHA, Search, Segment, Weakness, merged, threshold};
 use super::tally::{Population, Tally};
 use super::{ByCondition, ModelFindings, Totals};
 use crate::LabelMargins;
@@ -28,6 +28,8 @@ struct Ranked {
 pub(super) struct Report<'r> {
     data: &'r ByCondition,
     search: &'r Search<'r>,
+    /// The search in a regressor's large errors.
+    large: Option<&'r Search<'r>>,
     margins: &'r LabelMargins,
     /// The code of the positive class, if the labels have two classes.
     positive: Option<usize>,
@@ -41,6 +43,7 @@ impl<'r> Report<'r> {
     pub(super) fn new(
         data: &'r ByCondition,
         search: &'r Search<'r>,
+        large: Option<&'r Search<'r>>,
         margins: &'r LabelMargins,
         totals: &Totals,
     ) -> Self {
@@ -68,6 +71,7 @@ impl<'r> Report<'r> {
             found: Vec::new(),
             data,
             search,
+            large,
             margins,
             tested,
         }
@@ -80,6 +84,8 @@ impl<'r> Report<'r> {
         let mut weaknesses = Vec::from_iter(inputs.iter().flat_map(|partitions| self.add_input(partitions)));
         weaknesses.sort_by(|one, other| other.excess.total_cmp(&one.excess));
         let (pairs, searched) = self.search.pairs(inputs);
+        let large = self.large.map(|large| large.pairs(inputs).0);
+        let pairs = merged(pairs, large.unwrap_or_default(), Segment::repeats);
         self.tested.pairs = searched;
         for weakness in weaknesses.into_iter().chain(pairs) {
             let ranked = self.ranked(weakness);
@@ -158,8 +164,11 @@ impl<'r> Report<'r> {
     /// Scores the levels of an input's first partition, and searches all of them.
     fn add_input(&mut self, partitions: &[Partition]) -> Vec<Weakness> {
         let search = self.search;
-        let tally = |own: &Partition| Vec::from_iter(own.levels.iter().map(|rows| search.losses(rows)));
-        let tallies = Vec::from_iter(partitions.iter().map(tally));
+        let tallies_of = |search: &Search<'_>| {
+            let tally = |own: &Partition| Vec::from_iter(own.levels.iter().map(|rows| search.losses(rows)));
+            Vec::from_iter(partitions.iter().map(tally))
+        };
+        let tallies = tallies_of(search);
         let Some((first, levels)) = partitions.first().zip(tallies.first()) else {
             return Vec::new();
         };
@@ -184,7 +193,14 @@ impl<'r> Report<'r> {
         }
         self.scored += scores.len();
         self.tested.scores.extend(scores);
-        search.singles(partitions, &tallies)
+        let large = self
+            .large
+            .map(|large| large.singles(partitions, &tallies_of(large)));
+        merged(
+            search.singles(partitions, &tallies),
+            large.unwrap_or_default(),
+            Segment::overlaps,
+        )
     }
 
     /// `None` if an earlier finding has the same records.
@@ -271,16 +287,20 @@ impl<'r> Report<'r> {
         })
     }
 
-    /// In whole points. For a regressor, it is the rise of the mean error if all errors under the condition grow by one factor.
+    /// In whole points. For a regressor, it is a rise of the mean error that is found whether it comes from usual or from large errors.
     fn detectable_drop(&self, population: &Population, threshold: f64) -> Option<f64> {
         let overall = self.tested.overall;
-        let is_found = |loss: f64| {
+        let passes = |population: &Population, threshold: f64, loss: f64| {
             population.expected_deviations(DETECTABLE_SHARE, loss) > threshold + DETECTABLE_MARGIN
         };
+        let is_found = |loss: f64| passes(population, threshold, loss);
         if self.data.is_regression {
-            let mut rises = (0..30).map(|step| 0.05 * 1.2_f64.powi(step));
-            let rise = rises.find(|rise| is_found(self.search.scaled_loss(1.0 + rise)))?;
-            return (!self.margins.widens(MAE.name)).then_some(overall * rise);
+            let mut rise = self.search.detectable_rise(overall, is_found)?;
+            if let Some(large) = self.large {
+                let is_found = |loss: f64| passes(&large.population, large.level_threshold, loss);
+                rise = rise.max(large.detectable_rise(overall, is_found)?);
+            }
+            return (!self.margins.widens(MAE.name)).then_some(rise);
         }
         // The interval of a drop that is found rarely reaches back by more than two thirds, before the label check widens it.
         let stays_below = |drop: &f64| {

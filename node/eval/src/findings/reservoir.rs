@@ -11,6 +11,7 @@ use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, LevelSet};
 use fieldmark_protocol::text::is_obeyed;
 use rustc_hash::FxHashMap;
 
+use super::screening;
 use super::tally::Origin;
 use super::{ColumnSource, ConditionPlan, TestedColumn};
 use crate::{Label, Row, RowPrediction};
@@ -22,7 +23,7 @@ const CELLS_MAX: usize = 3_000_000;
 const STRINGS_MAX: usize = 4096;
 const STRING_BYTES_MAX: usize = 100;
 /// Most categories of a column that get a level.
-const CATEGORIES_MAX: usize = 256;
+pub(super) const CATEGORIES_MAX: usize = 256;
 /// About this many values decide a column's deciles.
 const QUANTILE_VALUES: usize = 4096;
 
@@ -148,6 +149,8 @@ pub(super) struct Outcome {
 pub(super) struct SampledRow {
     pub(super) origin: Origin,
     pub(super) class: Option<usize>,
+    /// Its label, if that is a number; otherwise NaN.
+    value: f64,
     /// Its place in the reservoir's matrices.
     slot: usize,
 }
@@ -222,15 +225,20 @@ impl Reservoir {
         store(&mut self.cells, slot, cells.map(|cell| cell.unwrap_or(f64::NAN)));
         store(&mut self.outcomes, slot, outcomes);
         store(&mut self.levels, slot, levels);
-        store(
-            &mut self.rows,
+        let sampled = SampledRow {
+            origin,
+            class,
+            value: match row.label {
+                Label::Value(value) => value,
+                _ => f64::NAN,
+            },
             slot,
-            std::iter::once(SampledRow { origin, class, slot }),
-        );
+        };
+        store(&mut self.rows, slot, std::iter::once(sampled));
     }
 
     /// Sorts the rows by person. Returns the partitions of each family or column, the model's own before the data's deciles. Columns
-    /// whose values cannot be compared are added to the plan's untested ones.
+    /// whose values cannot be compared, or would give meaningless findings, are added to the plan's untested ones.
     pub(super) fn partition(&mut self, plan: &mut ConditionPlan) -> Vec<Vec<Partition>> {
         self.rows.sort_by_key(|row| row.origin.person);
         let mut inputs = Vec::new();
@@ -238,12 +246,27 @@ impl Reservoir {
             let levels = self.column(&self.levels, at).into_iter().map(LevelSet::iter);
             inputs.push(vec![Partition::new(family.clone(), levels)]);
         }
+        let labels = Vec::from_iter(self.rows.iter().map(|row| row.value));
+        let terms = self.terms_of(&labels, plan);
         for (at, (column, codes)) in plan.columns.iter().zip(&self.codes).enumerate() {
             let values = self.column(&self.cells, at);
-            let partitions = match column.source {
+            let mut partitions = match column.source {
                 ColumnSource::Category(_) => Vec::from_iter(by_string(&column.levels, codes, &values)),
                 _ => by_number(column, &values),
             };
+            let is_meaningless = || match column.source {
+                ColumnSource::Category(_) => screening::are_all_rare(&values, STRINGS_MAX),
+                _ => {
+                    terms.contains(&at)
+                        || screening::are_serial(&values)
+                        || screening::restates_value(&labels, &values)
+                }
+            };
+            let restates_class =
+                |own: &Partition| !plan.classes.is_empty() && screening::restates_class(&self.rows, own);
+            if !column.is_input && (is_meaningless() || partitions.iter().any(restates_class)) {
+                partitions.clear();
+            }
             if !partitions.iter().any(Partition::splits_values) {
                 plan.untested.push(column.levels.name.clone());
             }
@@ -255,6 +278,20 @@ impl Reservoir {
     /// By row.
     pub(super) fn outcomes(&self, model: usize) -> Vec<Outcome> {
         self.column(&self.outcomes, model)
+    }
+
+    /// The columns, other than inputs, that add up to a numeric label.
+    fn terms_of(&self, labels: &[f64], plan: &ConditionPlan) -> Vec<usize> {
+        let has_values = labels.iter().all(|label| label.is_finite());
+        let may_be_term =
+            |own: &TestedColumn| !own.is_input && !matches!(own.source, ColumnSource::Category(_));
+        let columns = plan
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(_, own)| has_values && may_be_term(own));
+        let columns = columns.map(|(at, _)| (at, self.column(&self.cells, at)));
+        screening::terms_of(labels, &Vec::from_iter(columns.take(screening::TERM_COLUMNS_MAX)))
     }
 
     fn column<T: Copy>(&self, matrix: &[T], at: usize) -> Vec<T> {

@@ -1,6 +1,10 @@
 //! Searches one model's losses on the sample for levels, runs of ranges and pairs of conditions that lose more than the rest.
 //!
 //! Only the most prominent runs and pairs are tested, but Bonferroni's correction counts all that could have been chosen.
+//!
+//! The test needs bounded losses, so a regressor's errors are split at a high quantile, and each part is searched by itself: the
+//! errors up to it, and their excess over it. The first part finds a general rise, and the second rare large errors. Whatever is
+//! stated or ranked comes from the whole errors.
 
 use fieldmark_fl::findings::Gain;
 use fieldmark_fl::interval::CELL_RECORDS_MIN;
@@ -16,8 +20,12 @@ pub(super) const CLASS_ALPHA: f64 = 0.015;
 const LEVEL_ALPHA: f64 = 0.02;
 const RUN_ALPHA: f64 = 0.005;
 const PAIR_ALPHA: f64 = 0.005;
-/// A regressor's errors are capped at this quantile for the test, so that a few outliers are not a finding.
-const CAP_PERCENTILE: usize = 95;
+/// A regressor has no classes, so their part goes to its large errors: this fraction of each of the other three.
+const LARGE_ALPHA_SHARE: f64 = CLASS_ALPHA / (LEVEL_ALPHA + RUN_ALPHA + PAIR_ALPHA);
+/// The quantile at which a regressor's errors are split.
+const SPLIT_PERCENTILE: usize = 95;
+/// So many of the largest errors count alike in the test. Fewer cannot be significant, and must not hide the others.
+const OUTLIERS: usize = 5;
 /// The data's deciles replace a model's own ranges only if they still lead after this discount.
 const DECILE_DISCOUNT: f64 = 0.95;
 /// Most runs of one input, and most pairs, that are tested.
@@ -65,6 +73,11 @@ impl Segment {
             || self.has_same_records(&other.rows)
     }
 
+    /// Whether the two share most records of the smaller one.
+    pub(super) fn repeats(&self, other: &Self) -> bool {
+        2.0 * self.rows.and(&other.rows).count() > self.rows.count().min(other.rows.count())
+    }
+
     fn and(&self, other: &Self) -> Self {
         let shortened = other.name.strip_prefix("rows ");
         Self {
@@ -82,8 +95,57 @@ impl Segment {
 #[derive(Debug)]
 pub(super) struct Weakness {
     pub(super) segment: Segment,
-    /// Its loss beyond the overall mean, for each row of the sample. For a pair, that beyond the worse of its two conditions.
+    /// Its loss or error beyond the overall mean, for each row of the sample. For a pair, that beyond the worse of its two conditions.
     pub(super) excess: f64,
+}
+
+/// Joins the weaknesses in a regressor's usual and in its large errors. Of those that are `alike`, the costlier are kept.
+pub(super) fn merged(
+    mut usual: Vec<Weakness>,
+    large: Vec<Weakness>,
+    alike: fn(&Segment, &Segment) -> bool,
+) -> Vec<Weakness> {
+    for candidate in large {
+        let is_rival = |own: &Weakness| alike(&own.segment, &candidate.segment);
+        if candidate.excess
+            > usual
+                .iter()
+                .filter(|own| is_rival(own))
+                .map(|own| own.excess)
+                .sum::<f64>()
+        {
+            usual.retain(|own| !is_rival(own));
+            usual.push(candidate);
+        }
+    }
+    usual
+}
+
+/// What a search takes for the loss of a row.
+#[derive(Debug, Clone, Copy)]
+enum Loss {
+    /// 1 less its score.
+    Score,
+    /// Its error up to `split`, as a fraction of that.
+    UsualError { split: f64 },
+    /// The part of its error between `split` and `top`, as a fraction of that range.
+    LargeError { split: f64, top: f64 },
+}
+
+impl Loss {
+    fn of(self, score: f64) -> f64 {
+        let loss = match self {
+            Self::Score => 1.0 - score,
+            Self::UsualError { split } => score / split,
+            Self::LargeError { split, top } => (score - split) / (top - split),
+        };
+        loss.clamp(0.0, 1.0)
+    }
+
+    /// Large errors are so skewed that their estimated variance would not keep the level of the test.
+    fn population(self, all: Tally) -> Population {
+        Population::new(all, matches!(self, Self::UsualError { .. }))
+    }
 }
 
 /// Neighbouring levels of a partition.
@@ -118,11 +180,15 @@ pub(super) struct Search<'s> {
     pub(super) population: Population,
     pub(super) level_threshold: f64,
     run_threshold: f64,
+    pair_alpha: f64,
     rows: &'s [SampledRow],
     outcomes: Vec<Outcome>,
     /// From 0 to 1.
     losses: Vec<f64>,
+    loss: Loss,
     is_regression: bool,
+    /// The mean of [`Self::costs`] over all rows.
+    mean_cost: f64,
 }
 
 impl<'s> Search<'s> {
@@ -133,15 +199,44 @@ impl<'s> Search<'s> {
         is_regression: bool,
     ) -> Self {
         let outcomes = sample.outcomes(model);
-        let cap = is_regression.then(|| error_cap(&outcomes));
-        let loss = |own: &Outcome| cap.map_or(1.0 - own.score, |cap| own.score / cap).clamp(0.0, 1.0);
-        let losses = Vec::from_iter(outcomes.iter().map(loss));
+        let loss = match is_regression {
+            true => Loss::UsualError {
+                split: ranked_error(&outcomes, |count| count * SPLIT_PERCENTILE / 100).unwrap_or(1.0),
+            },
+            false => Loss::Score,
+        };
+        Self::with_loss(&sample.rows, inputs, outcomes, loss)
+    }
+
+    /// The search in what a regressor's errors exceed this one's bound by; `None` if only outliers exceed it.
+    pub(super) fn of_large_errors(&self, inputs: &[Vec<Partition>]) -> Option<Self> {
+        let Loss::UsualError { split } = self.loss else {
+            return None;
+        };
+        let top = ranked_error(&self.outcomes, |count| count.saturating_sub(OUTLIERS))?;
+        let loss = Loss::LargeError { split, top };
+        (top > split && top.is_finite())
+            .then(|| Self::with_loss(self.rows, inputs, self.outcomes.clone(), loss))
+    }
+
+    fn with_loss(
+        rows: &'s [SampledRow],
+        inputs: &[Vec<Partition>],
+        outcomes: Vec<Outcome>,
+        loss: Loss,
+    ) -> Self {
+        let is_regression = !matches!(loss, Loss::Score);
+        let losses = Vec::from_iter(outcomes.iter().map(|own| loss.of(own.score)));
         let mut all = Tally::default();
-        sample
-            .rows
-            .iter()
-            .zip(&losses)
-            .for_each(|(row, loss)| all.add(row.origin, *loss));
+        let mut costs = Tally::default();
+        for ((row, outcome), loss) in rows.iter().zip(&outcomes).zip(&losses) {
+            all.add(row.origin, *loss);
+            costs.add(row.origin, if is_regression { outcome.score } else { *loss });
+        }
+        let share = match loss {
+            Loss::LargeError { .. } => LARGE_ALPHA_SHARE,
+            _ => 1.0,
+        };
         let levels = inputs
             .iter()
             .flatten()
@@ -152,10 +247,13 @@ impl<'s> Search<'s> {
             .flatten()
             .flat_map(|own| 0..own.family.range_count());
         Self {
-            population: Population::new(all, is_regression),
-            level_threshold: threshold(LEVEL_ALPHA, levels.count()),
-            run_threshold: threshold(RUN_ALPHA, runs.sum()),
-            rows: &sample.rows,
+            population: loss.population(all),
+            level_threshold: threshold(share * LEVEL_ALPHA, levels.count()),
+            run_threshold: threshold(share * RUN_ALPHA, runs.sum()),
+            pair_alpha: share * PAIR_ALPHA,
+            mean_cost: costs.sum.mean(),
+            rows,
+            loss,
             outcomes,
             losses,
             is_regression,
@@ -166,7 +264,7 @@ impl<'s> Search<'s> {
         self.tally(rows, |at, row| Some((row.origin, *self.losses.get(at)?)))
     }
 
-    /// A regressor's errors, without the cap. Of any other model, its scores.
+    /// A regressor's whole errors. Of any other model, its scores.
     pub(super) fn errors(&self, rows: &RowSet) -> Tally {
         self.tally(rows, |at, row| Some((row.origin, self.outcomes.get(at)?.score)))
     }
@@ -188,28 +286,39 @@ impl<'s> Search<'s> {
         })
     }
 
-    /// The mean loss if a regressor's errors were this many times as large.
-    pub(super) fn scaled_loss(&self, factor: f64) -> f64 {
-        let rows = self
-            .rows
-            .iter()
-            .zip(&self.losses)
-            .filter(|(_, loss)| loss.is_finite());
-        rows.map(|(row, loss)| row.origin.weight * (factor * loss).min(1.0))
-            .sum::<f64>()
-            / self.population.all.sum.weight
+    /// The least rise of a regressor's mean error under a condition at which its mean loss `is_found`. Usual errors rise by a common
+    /// factor, and large ones by further errors of the size of the largest, of which the fewest are needed.
+    pub(super) fn detectable_rise(&self, overall: f64, is_found: impl Fn(f64) -> bool) -> Option<f64> {
+        let all = self.population.all.sum;
+        if let Loss::LargeError { top, .. } = self.loss {
+            let mut shares = (0..120).rev().map(|step| (1.0 - all.mean()) / 1.1_f64.powi(step));
+            return Some(top * shares.find(|share| is_found(all.mean() + share))?);
+        }
+        let scaled = |factor: f64| {
+            let rows = self
+                .rows
+                .iter()
+                .zip(&self.losses)
+                .filter(|(_, loss)| loss.is_finite());
+            rows.map(|(row, loss)| row.origin.weight * (factor * loss).min(1.0))
+                .sum::<f64>()
+                / all.weight
+        };
+        let mut rises = (0..30).map(|step| 0.05 * 1.2_f64.powi(step));
+        Some(overall * rises.find(|rise| is_found(scaled(1.0 + rise)))?)
     }
 
-    /// Whether most of the loss comes from missing the `positive` class, or from values that are too low. `None` unless significant.
+    /// Whether most of the loss comes from missing the `positive` class, or most of the error from values that are too low. `None` unless significant.
     pub(super) fn is_under(&self, rows: &RowSet, positive: Option<usize>) -> Option<bool> {
         let errors = self.tally(rows, |at, row| {
-            let is_below = self.outcomes.get(at)?.is_below?;
-            let is_under = if self.is_regression {
-                is_below
+            let outcome = self.outcomes.get(at)?;
+            let is_below = outcome.is_below?;
+            let (is_under, cost) = if self.is_regression {
+                (is_below, outcome.score)
             } else {
-                row.class? == positive?
+                (row.class? == positive?, *self.losses.get(at)?)
             };
-            let weight = row.origin.weight * self.losses.get(at)?;
+            let weight = Some(row.origin.weight * cost).filter(|weight| weight.is_finite())?;
             Some((Origin { weight, ..row.origin }, f64::from(is_under)))
         });
         let errors = Population::new(errors, false);
@@ -261,7 +370,7 @@ impl<'s> Search<'s> {
             let own = self.losses(&segment.rows);
             if is_single || self.population.deviations(&own) > self.run_threshold {
                 taken.extend(run.bounds());
-                found.push(self.weakness(segment, &own, self.population.all.sum.mean()));
+                found.push(self.weakness(segment, self.mean_cost));
             }
         }
         found
@@ -292,33 +401,36 @@ impl<'s> Search<'s> {
             }
         }
         ranked.sort_by(|one, other| other.0.total_cmp(&one.0));
-        let needed = threshold(PAIR_ALPHA, searched);
+        let needed = threshold(self.pair_alpha, searched);
         let mut found: Vec<Weakness> = Vec::new();
         for (_, [one, other]) in ranked.into_iter().take(PAIR_TESTS_MAX) {
             let segment = one.segment.and(&other.segment);
             let own = self.losses(&segment.rows);
-            let repeats = |earlier: &Weakness| {
-                let rows = &earlier.segment.rows;
-                2.0 * rows.and(&segment.rows).count() > rows.count().min(segment.rows.count())
-            };
+            let repeats = |earlier: &Weakness| earlier.segment.repeats(&segment);
             if self.population.deviations(&own) <= needed || found.iter().any(repeats) {
                 continue;
             }
-            let parents =
-                [one, other].map(|own| Population::new(self.losses(&own.segment.rows), self.is_regression));
-            if parents.iter().all(|parent| parent.deviations(&own) > needed) {
-                let expected = parents
-                    .iter()
-                    .map(|parent| parent.all.sum.mean())
-                    .fold(mean, f64::max);
-                found.push(self.weakness(segment, &own, expected));
+            let parents = [one, other].map(|own| &own.segment.rows);
+            let is_exceeded =
+                |rows: &&RowSet| self.loss.population(self.losses(rows)).deviations(&own) > needed;
+            if parents.iter().all(is_exceeded) {
+                let means = parents.iter().map(|rows| self.costs(rows).mean());
+                found.push(self.weakness(segment, means.fold(self.mean_cost, f64::max)));
             }
         }
         (found, searched)
     }
 
-    fn weakness(&self, segment: Segment, own: &Tally, expected: f64) -> Weakness {
-        let excess = own.sum.excess(expected) / self.population.all.sum.weight;
+    /// What ranks weaknesses: a regressor's whole errors, or else the losses.
+    fn costs(&self, rows: &RowSet) -> Sum {
+        match self.is_regression {
+            true => self.errors(rows).sum,
+            false => self.losses(rows).sum,
+        }
+    }
+
+    fn weakness(&self, segment: Segment, expected: f64) -> Weakness {
+        let excess = self.costs(&segment.rows).excess(expected) / self.population.all.sum.weight;
         Weakness { segment, excess }
     }
 
@@ -333,16 +445,11 @@ impl<'s> Search<'s> {
     }
 }
 
-fn error_cap(outcomes: &[Outcome]) -> f64 {
+/// Of the errors above 0 in ascending order, the one at the `place` for their number.
+fn ranked_error(outcomes: &[Outcome], place: fn(usize) -> usize) -> Option<f64> {
     let mut errors = Vec::from_iter(outcomes.iter().map(|own| own.score).filter(|error| *error > 0.0));
-    match errors.len() {
-        0 => 1.0,
-        count => {
-            *errors
-                .select_nth_unstable_by(count * CAP_PERCENTILE / 100, f64::total_cmp)
-                .1
-        }
-    }
+    let place = place(errors.len());
+    (place < errors.len()).then(|| *errors.select_nth_unstable_by(place, f64::total_cmp).1)
 }
 
 /// A condition that can be one of a pair.

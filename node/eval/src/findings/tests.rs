@@ -64,6 +64,7 @@ fn analyse(score: &str, columns: usize, cases: &[Case]) -> ModelFindings {
             levels,
             values: Vec::new(),
             is_fp32: true,
+            is_input: true,
             source,
         });
     }
@@ -187,6 +188,130 @@ fn a_regressor_has_findings_in_its_units() {
     );
 }
 
+/// Errors within ±1, of which the fraction `rate` is `size` lower where `is_weak`.
+fn with_large_errors(seed: u64, rate: f64, size: f64, is_weak: fn(&Case) -> bool) -> Vec<Case> {
+    cases(seed, 3_000, |case, _, random| {
+        case.error = random() - random() - size * f64::from(random() < rate && is_weak(case));
+    })
+}
+
+#[test]
+fn rare_large_errors_are_found_beside_an_outlier() {
+    let mut rows = with_large_errors(0, 0.03, 500.0, |case| case.numbers[1] >= 0.7);
+    rows.iter_mut().find(|case| case.numbers[1] >= 0.7).unwrap().error = -1e5;
+    let found = analyse(ABSOLUTE_ERROR.name, 3, &rows).findings;
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert_eq!(found[0].family, "column b");
+    let total: f64 = rows.iter().map(|case| case.error.abs()).sum();
+    assert!((found[0].overall - total / 3_000.0).abs() < 1e-9);
+    assert!(
+        found[0].value * found[0].share > 0.98 * found[0].overall && found[0].share < 0.35,
+        "{found:?}"
+    );
+}
+
+#[test]
+fn the_direction_is_that_of_the_mean_error() {
+    // In the south, most predictions are slightly too high, and a few are far too low.
+    let mut rows = with_large_errors(0, 0.08, 100.0, |case| case.region == "south");
+    rows.iter_mut()
+        .for_each(|case| case.error += f64::from(case.region == "south"));
+    let found = analyse(ABSOLUTE_ERROR.name, 3, &rows).findings;
+    assert_eq!(conditions(&found), ["rows with 'region' = 'south'"]);
+    assert_eq!(found[0].direction, Some(ErrorDirection::TooLow));
+}
+
+#[test]
+fn the_detectable_rise_is_found_in_usual_and_in_large_errors() {
+    let rows = |seed| with_large_errors(seed, 0.01, 100.0, |_| true);
+    let rise = analyse(ABSOLUTE_ERROR.name, 3, &rows(0)).detectable_drop.unwrap();
+    for size in [rise, 30.0, 100.0] {
+        let is_found = |seed: &u64| {
+            let mut rows = rows(*seed);
+            for (case, at) in rows.iter_mut().zip(seed << 16..) {
+                let is_raised = case.numbers[1] > 0.9 && uniform(at) < rise / size;
+                case.error = case.error.abs() + size * f64::from(is_raised);
+            }
+            let found = analyse(ABSOLUTE_ERROR.name, 3, &rows).findings;
+            found.iter().any(|finding| finding.family == "column b")
+        };
+        let found = (1..=30).filter(is_found).count();
+        assert!(
+            found >= 21,
+            "{rise} in errors of {size} was found in {found} of 30 tables"
+        );
+    }
+}
+
+type Cell = fn(u64, f64) -> String;
+
+/// The untested ones of these columns, which are not inputs, given each row's number and label.
+fn untested(is_regression: bool, columns: &[(&str, Cell)]) -> Vec<String> {
+    let score = if is_regression {
+        ABSOLUTE_ERROR.name
+    } else {
+        "accuracy"
+    };
+    let mut plan = ConditionPlan::of_classes(&["no".to_owned(), "yes".to_owned()], score);
+    plan.columns
+        .extend(columns.iter().enumerate().map(|(at, (name, cell))| {
+            let source = match cell(0, 0.0).parse::<f64>() {
+                Ok(_) => ColumnSource::NumericCell(at),
+                Err(_) => ColumnSource::Category(at),
+            };
+            TestedColumn::other(name, source)
+        }));
+    let scope = Scope {
+        score: score.to_owned(),
+        models: vec!["m".to_owned()],
+        ..Scope::default()
+    };
+    let mut found = ByCondition::new(plan, &scope);
+    for at in 0..8_000 {
+        let value = (100.0 * uniform(at + 9_000)).round() + (at / 4_000 * 300) as f64;
+        let cells = Vec::from_iter(columns.iter().map(|(_, cell)| cell(at, value)));
+        found.add(&Row {
+            label: match is_regression {
+                true => Label::Value(value),
+                false => Label::Class(u16::from(value > 50.0)),
+            },
+            scores: &[1.0],
+            cells: &Vec::from_iter(cells.iter().map(String::as_str)),
+            ..Row::default()
+        });
+    }
+    let found = found.finish(&LabelMargins::default(), &mut Vec::new()).remove(0);
+    found.tested.unwrap().untested_columns
+}
+
+#[test]
+fn identifiers_and_restatements_of_the_label_are_named_as_untested() {
+    let of_values = untested(
+        true,
+        &[
+            ("instant", |at, _| (3 * at).to_string()),
+            ("day", |at, _| format!("day {}", at / 24)),
+            ("year", |at, _| (at / 4_000).to_string()),
+            ("casual", |at, _| (at % 90).to_string()),
+            ("hour", |at, _| (at % 24).to_string()),
+            ("registered", |at, label| (label - (at % 90) as f64).to_string()),
+            ("logarithm", |_, label| label.ln_1p().to_string()),
+            ("price", |at, _| (1e9 * uniform(at)).round().to_string()),
+        ],
+    );
+    assert_eq!(of_values, ["instant", "day", "casual", "registered", "logarithm"]);
+    let of_classes = untested(
+        false,
+        &[
+            ("name", |_, label| format!("is {}", label > 50.0)),
+            ("code", |_, label| u8::from(label > 50.0).to_string()),
+            ("year", |at, _| (at / 4_000).to_string()),
+            ("remark", |at, _| format!("text {at}")),
+        ],
+    );
+    assert_eq!(of_classes, ["name", "code", "remark"]);
+}
+
 #[test]
 fn an_oversampled_category_has_its_weighted_share() {
     let mut rows = planted(0, 1_000, 0.4, |case| case.region == "south");
@@ -308,19 +433,19 @@ fn false_findings_are_rare_with_cauchy_errors() {
     });
 }
 
+#[test]
+fn false_findings_are_rare_with_rare_large_errors() {
+    assert_rare(ABSOLUTE_ERROR.name, |case, _, random| {
+        case.error = random() + 500.0 * f64::from(random() < 0.03)
+    });
+}
+
 /// The verdicts on 2,000 rows, of which every fourth is in the south and every fifth is of class `yes`.
 fn judged(mut errs: impl FnMut(u64) -> [bool; 2]) -> String {
     let mut plan = ConditionPlan::of_classes(&["no".to_owned(), "yes".to_owned()], "accuracy");
     plan.parents = vec![None, Some(0)];
-    plan.columns.push(TestedColumn {
-        levels: ColumnLevels {
-            name: "region".to_owned(),
-            ..ColumnLevels::default()
-        },
-        values: Vec::new(),
-        is_fp32: true,
-        source: ColumnSource::Category(0),
-    });
+    plan.columns
+        .push(TestedColumn::other("region", ColumnSource::Category(0)));
     let scope = Scope {
         models: vec!["old".to_owned(), "new".to_owned()],
         ..Scope::default()

@@ -168,6 +168,42 @@ fn regressors_get_the_same_errors() {
 }
 
 #[test]
+fn columns_that_are_not_inputs_are_tested_or_named() {
+    let row = |at: usize| {
+        let sex = ["female", "male", "male", ""][at % 4];
+        let year = at / 600;
+        let error = 1 + at % 7 + 10 * year + 20 * usize::from(sex == "female") + 9 * usize::from(at % 5 == 1);
+        let part = at % 37;
+        format!(
+            "r{at},{},1,{sex},{year},{},{at},c{},{part},{}\n",
+            40 + error,
+            at % 5,
+            at % 3,
+            40 + error - part
+        )
+    };
+    let header = "id,label,a,sex,year,attr.hour,instant,shop_id,casual,registered";
+    let rows = format!("{header}\n{}", String::from_iter((0..1_200).map(row)));
+    let found = both_ways(
+        &rows,
+        &[&model("FP32", &["a"], &[], "role = 'value'")],
+        &Run::default(),
+    )
+    .unwrap();
+    let model = &found.models[0];
+    let conditions = Vec::from_iter(model.findings.iter().map(|own| own.condition.as_str()));
+    for expected in [
+        "rows with 'sex' = 'female'",
+        "rows with 'year' = 1",
+        "rows with 'hour' = 1",
+    ] {
+        assert!(conditions.contains(&expected), "{conditions:?}");
+    }
+    let untested = &model.tested.as_ref().unwrap().untested_columns;
+    assert_eq!(untested, &["shop_id", "a", "instant", "casual", "registered"]);
+}
+
+#[test]
 fn an_error_names_its_record() {
     let classifier = model("FP32", &["a", "b"], &["0", "1"], "role = 'logits'");
     for model in [classifier, model("FP32", &["b"], &[], "role = 'value'")] {
