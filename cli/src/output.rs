@@ -52,6 +52,12 @@ impl Output {
         }
     }
 
+    /// Whether the user gave an option, which its value cannot show if it has a default.
+    pub(crate) fn is_given(&self, option: &str) -> bool {
+        let invocation = self.invocation.lock().unwrap_or_else(PoisonError::into_inner);
+        invocation.has(option)
+    }
+
     /// Records what decides whether options apply.
     pub(crate) fn observe(&self, facts: &[(Fact, bool)]) {
         let mut invocation = self.invocation.lock().unwrap_or_else(PoisonError::into_inner);

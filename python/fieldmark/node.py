@@ -276,7 +276,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         person: str | None = None,
         text: str | None = None,
         attributes: str | Iterable[str] = (),
-        target: str = "class",
+        target: str | None = None,
         labels: Iterable[object] = (),
         range: tuple[float, float] | None = None,
         fill: float | str | None = None,
@@ -297,6 +297,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         limit: int | None = None,
         predictions: bool | StrPath = False,
         scores: "Data | Iterable[Data] | None" = None,
+        prediction: str | Iterable[str] = (),
         metric: str | None = None,
         positive: object = None,
         threshold: float | None = None,
@@ -351,7 +352,9 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         DataFrame with one row per record and model; a path (.csv, .parquet or .jsonl) also saves them to that file.
 
         `scores` compares saved results instead of running `models` on `data`. It takes such a DataFrame or file, another
-        tool's results, or a list of these. `metric` selects one of their metrics.
+        tool's results, or a list of these. `metric` selects one of their metrics. In a table, `prediction` names the columns
+        with predictions, by default those with names such as `y_pred`, and the other columns are tested for findings.
+        `attributes` are columns that are not models, and `target` is "class" or "value".
 
         `isolation="best-effort"` runs a model even if this machine cannot keep it from your files, and "full" requires every
         sandbox layer. A node that the call starts keeps this choice, and one that is already running keeps its own.
@@ -375,6 +378,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         models = several(models)
         if scores is None and (not models or (data is None and task is None)):
             raise FieldmarkError("evaluate requires data and models, or scores=", "usage")
+        if scores is None and prediction:
+            raise FieldmarkError("prediction= names a column of scores=; to save predictions, use predictions=", "usage")
         if scores is not None and (data is not None or models):
             raise FieldmarkError("scores= compares saved results; omit data and models", "usage")
         reading = [
@@ -383,7 +388,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             *option("person", person),
             *option("text", text),
             *(word for name in several(attributes) for word in option("attributes", name)),
-            *option("target", None if target == "class" else target),
+            *option("target", None if target == "class" and scores is None else target),
+            *(word for name in several(prediction) for word in option("prediction", name)),
             *(word for name in several(labels) for word in option("labels", name)),
             *option("range", _range(range)),
             *option("fill", fill),

@@ -44,6 +44,14 @@ class Arguments(unittest.TestCase):
         fieldmark.evaluate("a.csv", "m", positive=0, threshold=0.2, label_map={1: "<=50K"}, columns={"a,b": "c"})
         self.assertEqual(self.words[2:-2], ["--positive=0", "--threshold=0.2", r"--label-map=1=<\=50K", r"--column=a\,b=c"])
 
+    def test_the_roles_of_a_table_of_predictions_become_flags(self) -> None:
+        with TemporaryDirectory() as folder:
+            table = Path(folder, "t.csv")
+            table.touch()
+            fieldmark.evaluate(scores=table, prediction=["a", "b"], attributes="sex", target="class")
+        flags = ["--attributes=sex", "--target=class", "--prediction=a", "--prediction=b"]
+        self.assertEqual([word for word in self.words if word in flags], flags)
+
     def test_weights_are_passed_on(self) -> None:
         self.assertIsNone(fieldmark.evaluate("a.csv", "m", weight="w").weighting)
         self.assertEqual(self.words[2:-2], ["--weight=w"])

@@ -79,6 +79,11 @@ pub(crate) struct Language {
         help_heading = IMPORTED
     )]
     pub(crate) scores: Vec<PathBuf>,
+    /// Column of a --scores table with a model's predictions or probabilities; repeatable [default: names such as `y_pred`]
+    ///
+    /// The other columns are then not read as models, and are tested for findings.
+    #[arg(long, value_name = "COLUMN", requires = "scores", hide_short_help = true, help_heading = IMPORTED)]
+    pub(crate) prediction: Vec<String>,
     /// Worst and best possible score in the --scores files, such as 1..5 [default: inferred if unambiguous]
     #[arg(long, value_name = "LOW..HIGH", requires = "scores", allow_hyphen_values = true, hide_short_help = true, help_heading = IMPORTED)]
     pub(crate) scale: Option<fieldmark_imports::Scale>,

@@ -76,7 +76,7 @@ impl Invocation {
     }
 
     /// Whether any of these arguments, separated by spaces, is given.
-    fn has(&self, names: &str) -> bool {
+    pub(crate) fn has(&self, names: &str) -> bool {
         names.split(' ').any(|name| self.values.contains_key(name))
     }
 

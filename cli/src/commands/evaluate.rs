@@ -9,6 +9,7 @@ mod traffic;
 use std::path::Path;
 
 use fieldmark_node::services::traffic::dataset::PREFIX;
+use fieldmark_node_data::TargetKind;
 use fieldmark_pipeline::{Host, Outcome, Prompting, Request};
 
 use super::datasets::piped::Piped;
@@ -26,7 +27,7 @@ const EXAMPLE: &str = "tickets.csv";
 pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow::Result<()> {
     let (host, mut request, options) = (
         host::new(global, &args.runner, out),
-        request(args)?,
+        request(args, out.is_given("--target"))?,
         &args.language,
     );
     if options.example {
@@ -101,7 +102,7 @@ fn needs_records(request: &Request) -> bool {
         || request.topics.is_some()
 }
 
-fn request(args: &Evaluate) -> Result<Request, Failure> {
+fn request(args: &Evaluate, has_target: bool) -> Result<Request, Failure> {
     if args.site.is_some() && args.data().starts_with(PREFIX) {
         return Err(Failure::usage(
             "--site does not apply to recorded traffic; remove it, or evaluate on a table with a site column",
@@ -116,6 +117,10 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
     let imported = fieldmark_imports::Options {
         metric: args.metrics.options().metric,
         scale: options.scale,
+        predictions: options.prediction.clone(),
+        target: Some(reading.target).filter(|kind| {
+            has_target && matches!(kind, TargetKind::Class | TargetKind::Text | TargetKind::Value)
+        }),
         reading: reading.clone(),
         ..fieldmark_imports::Options::default()
     };

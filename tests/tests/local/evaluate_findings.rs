@@ -180,6 +180,34 @@ fn a_table_of_scores_is_searched_by_the_columns_that_describe_its_records() -> R
 }
 
 #[test]
+fn a_monitoring_table_has_one_model_and_findings_on_its_features() -> Result<()> {
+    let home = tempfile::tempdir()?;
+    let row = |at: usize| {
+        let (label, deposit) = (at % 2, usize::from(at % 5 == 1));
+        let predicted = label ^ usize::from(deposit == 1 && at < 300);
+        format!("{deposit},{},{predicted},{label}.0\n", at % 7)
+    };
+    let rows = String::from_iter((0..600).map(row));
+    for (name, options) in [
+        ("y_pred", "--positive 1"),
+        ("mine", "--prediction mine --positive 1.0"),
+    ] {
+        let header = format!("has_deposit,lead_time,{name},cancelled");
+        fs::write(home.path().join("log.csv"), format!("{header}\n{rows}"))?;
+        let arguments = format!("evaluate --scores log.csv --label cancelled --metric f1 --json {options}");
+        let done = fieldmark(home.path())?.args(arguments.split(' ')).output()?;
+        ensure!(done.status.success(), "{done:?}");
+        let result: Value = serde_json::from_slice(&done.stdout)?;
+        let model = &result["models"][0];
+        assert_eq!([&model["name"], &result["scoring"]["positive"]], [name, "1"]);
+        assert!(result["models"][1].is_null());
+        assert_eq!(model["findings"][0]["condition"], "rows with 'has_deposit' = 1");
+        assert_eq!(model["findings"][0]["value"], 0.5);
+    }
+    Ok(())
+}
+
+#[test]
 fn filled_values_are_named_because_no_finding_can_name_them() -> Result<()> {
     let home = tempfile::tempdir()?;
     let model = format!("{}/fixtures/metrics/finder.onnx", env!("CARGO_MANIFEST_DIR"));

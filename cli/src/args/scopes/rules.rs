@@ -29,6 +29,8 @@ const POOL: &str = "--replicas --batch-max";
 const FORMAT: &str = "--sheet --encoding --decimal";
 const COLUMNS: &str = "--id --label --text --text-pair";
 const DATA: &str = "--target --attributes --labels --range --fill --size --channels --base --severity-of --label-map --column";
+/// [`DATA`] without the options that also apply to --scores.
+const RECORDS: &str = "--labels --range --fill --size --channels --base --severity-of --label-map --column";
 const WORKBOOKS: [&str; 4] = ["xlsx", "xlsm", "xls", "ods"];
 const ARRAYS: [&str; 3] = ["parquet", "pq", "npz"];
 
@@ -42,13 +44,15 @@ pub(super) const RULES: &[Rule] = &[
         "when models or --scores are evaluated", |run| run.has("MODEL --scores")),
     rule("evaluate", &[RUNNER, SERVER, "--python --judge --repeat --price --no-cache --topics"],
         "when models are run", |run| run.has("MODEL")),
-    rule("evaluate", &[DATA, "--text --text-pair --slice --decimal --task --save-task"],
+    rule("evaluate", &[RECORDS, "--text --text-pair --slice --decimal --task --save-task"],
         "to a dataset, not to --scores", |run| !run.has("--scores")),
+    rule("evaluate", &["--target"], "to a dataset, unless it is class, text or value",
+        |run| !run.has("--scores") || run.has_value("--target", &["class", "text", "value"])),
     rule("evaluate, explain, campaign plan", &[DATA, FORMAT, COLUMNS], "with --dataset", |run| run.has("--dataset --scores")),
     rule("campaign plan", &[RUNNER, "--slice --base --severity-of --size --channels --text-pair"],
         "with a MODEL", |run| run.has("MODEL")),
     rule("campaign plan", &["--slice"], "with --dataset", |run| run.has("--dataset")),
-    rule("evaluate", &["--scale"], "with --scores", |run| run.has("--scores")),
+    rule("evaluate", &["--scale --prediction"], "with --scores", |run| run.has("--scores")),
     rule("feedback join", &[DATA, FORMAT, COLUMNS, "--slice --person --order --distinct-persons --persons-max --rows-max --in-place --candidates --public-corpus"],
         "with --dataset", |run| run.has("--dataset")),
     rule("challenge join", &["--metric"], "with --scores", |run| run.has("--scores")),

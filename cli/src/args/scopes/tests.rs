@@ -100,6 +100,11 @@ fn options_that_the_command_line_rules_out_are_named() {
         ("evaluate --scores s --scale 1..5 --label y", ""),
         ("evaluate --scores s --site hospital", ""),
         (
+            "evaluate --scores s --prediction p --attributes a --target value",
+            "",
+        ),
+        ("evaluate --scores s --target speech --fill 0", "--fill --target"),
+        (
             "evaluate --scores s --repeat 1 --fresh --slice a=b",
             "--no-cache --repeat --slice",
         ),

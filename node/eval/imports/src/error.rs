@@ -191,6 +191,8 @@ pub enum ScoresError {
          that file"
     )]
     NoColumns(&'static str),
+    #[error("--prediction applies only to tables, and these files already name their models. Remove it")]
+    NotATable,
     #[error(
         "the files have no records in common: {first} covers {first_has}, and {second} covers {second_has}. Run the models on \
          the same task"

@@ -34,7 +34,7 @@ mod totals;
 use std::path::PathBuf;
 
 use fieldmark_eval::Samples;
-use fieldmark_node_data::ReadOptions;
+use fieldmark_node_data::{ReadOptions, TargetKind};
 use fieldmark_results::SampleWarning;
 
 pub use error::ScoresError;
@@ -55,8 +55,13 @@ pub struct Options {
     pub metric: Option<String>,
     /// The worst and the best possible score; by default inferred where that is unambiguous.
     pub scale: Option<Scale>,
-    /// How tables are read: `label`, `id`, `person`, `encoding` and `sheet`. `id` may name several columns, separated by commas.
+    /// How tables are read: `label`, `id`, `person`, `attributes`, `encoding` and `sheet`. `id` may name several columns, separated
+    /// by commas.
     pub reading: ReadOptions,
+    /// For [`read`]: the columns of tables that hold predictions. By default their names or values decide.
+    pub predictions: Vec<String>,
+    /// For [`read`]: whether predictions are classes or values; by default inferred.
+    pub target: Option<TargetKind>,
     /// For [`read`]: the column with sampling weights, in tables and predictions files.
     pub weight: Option<String>,
     /// For [`read`]: the column that names sites, in tables and predictions files.
@@ -67,6 +72,12 @@ pub struct Options {
     pub needs_outputs: bool,
     /// For [`read_raw`]: how the task scores predictions, unless `metric` states it.
     pub comparison: Option<Comparison>,
+}
+
+impl Options {
+    fn is_regression(&self) -> bool {
+        self.target == Some(TargetKind::Value)
+    }
 }
 
 /// Reads the files of one tool and joins their answers by record. Texts longer than 4000 bytes lose their middle, except
@@ -85,7 +96,22 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
             read_results(files, &formats, options.metric.as_deref().into())?,
         ),
     };
+    if format != Format::Table && !options.predictions.is_empty() {
+        return Err(ScoresError::NotATable);
+    }
     let mut samples = whole(read, options.scale)?;
+    if !options.reading.attributes.is_empty() && !matches!(format, Format::Table | Format::Predictions) {
+        let note = "--attributes has no effect: it applies only to tables and predictions files.";
+        samples.sample.notes.push(note.to_owned());
+    }
+    if options.target.is_some() && options.is_regression() != (samples.metric == predictions::ABSOLUTE_ERROR)
+    {
+        let note = format!(
+            "--target has no effect: these results are scored by `{}`.",
+            samples.metric
+        );
+        samples.sample.notes.push(note);
+    }
     // The weights of one file apply to all, also to those that were saved without.
     if samples.sample.weight_column.is_some() {
         let warnings = &mut samples.sample.warnings;

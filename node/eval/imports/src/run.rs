@@ -1,7 +1,7 @@
 //! What one file says of one model, before the files are joined.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use fieldmark_eval::Answer;
@@ -75,15 +75,27 @@ pub(crate) struct FileRuns {
     pub(crate) notes: Vec<String>,
 }
 
+/// The first line of each cell, as [`Found::cells`] holds them.
+pub(crate) fn cells<'c>(cells: impl Iterator<Item = &'c str>) -> Box<str> {
+    let lines = cells.flat_map(|cell| [cell.lines().next().unwrap_or_default(), "\n"]);
+    String::from_iter(lines).into()
+}
+
 /// The person in a cell. The hashes only group records and are never stored, so they need no secret.
 pub(crate) fn person(cell: &str) -> Option<PersonId> {
     static KEY: LazyLock<PersonKey> = LazyLock::new(|| PersonKey::new(&[0; 32]));
     KEY.person(cell)
 }
 
-/// The site in a cell.
-pub(crate) fn site(cell: &str) -> Option<Box<str>> {
-    (!is_gap(cell)).then(|| cell.into())
+/// The site in a cell. A word such as `NA` is a site if it `is_literal`, and otherwise a missing value.
+pub(crate) fn site(cell: &str, is_literal: bool) -> Option<Box<str>> {
+    (!cell.is_empty() && (is_literal || !is_gap(cell))).then(|| cell.into())
+}
+
+/// Whether a file's format has missing values of its own, so that no string stands for one.
+pub(crate) fn has_nulls(path: &Path) -> bool {
+    let is_extension = |name: &str| path.extension().is_some_and(|own| own.eq_ignore_ascii_case(name));
+    ["parquet", "pq", "json", "jsonl"].into_iter().any(is_extension)
 }
 
 /// A number that is equal for equal records.

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | a column of scores for each model | the columns |
 //! | a column of predictions for each model, beside the ground truth | the columns |
+//! | columns that are named as predictions, beside the ground truth and features | the named columns |
 //! | columns of probabilities beside the ground truth | the columns, without the classes in their names |
 //! | a row for each record and model, with a column that names the model | the names |
 //! | a column for each metric | the files |
@@ -27,6 +28,7 @@ use crate::{Format, Options, parallel, predictions};
 mod cell;
 mod columns;
 mod keys;
+mod named;
 mod names;
 mod predicted;
 mod probabilities;
@@ -189,6 +191,10 @@ struct Table {
     ids: Vec<usize>,
     /// The column that `--label` names.
     label: Option<usize>,
+    /// The columns that `--prediction` names, with the entries of their lists.
+    stated: Vec<usize>,
+    /// Whether the models are only the columns that are named as predictions.
+    names_predictions: bool,
     /// The columns that `--person`, `--weight` and `--site` name.
     person: Option<Column>,
     weight: Option<Column>,
@@ -211,13 +217,16 @@ impl Table {
         let mut table = Self::named(path, names, rows, metric);
         table
             .assign_sampling(options)
+            .and_then(|()| table.assign_stated(options))
             .and_then(|()| table.assign_roles(&options.reading))
             .map_err(|problem| table.error(problem))?;
         table.drop_summary_rows();
         table.keep_one_metric(metric)?;
         truth::clear_missing(&mut table);
+        truth::drop_decimal_zeros(&mut table);
         probabilities::unpack(&mut table);
         table.count_cells();
+        named::assign_roles(&mut table, options).map_err(|problem| table.error(problem))?;
         probabilities::assign_roles(&mut table, options);
         Ok(table)
     }
@@ -233,6 +242,8 @@ impl Table {
             rows,
             ids: Vec::new(),
             label: None,
+            stated: Vec::new(),
+            names_predictions: false,
             person: None,
             weight: None,
             site: None,
@@ -282,6 +293,40 @@ impl Table {
             (column.role, column.metric) = (Role::Sampling, None);
             column.clone()
         }))
+    }
+
+    /// Finds the columns that `--attributes` and `--prediction` name. A column has one role.
+    fn assign_stated(&mut self, options: &Options) -> Result<(), TableProblem> {
+        let reading = &options.reading;
+        let label = reading
+            .label
+            .as_deref()
+            .map(|name| self.position("--label", name));
+        let mut taken = Vec::from_iter(label.transpose()?);
+        taken.extend(
+            [&self.person, &self.weight, &self.site]
+                .into_iter()
+                .flatten()
+                .map(|column| column.at),
+        );
+        for (flag, names, role) in [
+            ("--attributes", &reading.attributes, Role::Attribute),
+            ("--prediction", &options.predictions, Role::Prediction),
+        ] {
+            for name in names {
+                let at = self.position(flag, name)?;
+                match self.columns.get_mut(at).filter(|_| !taken.contains(&at)) {
+                    Some(column) => (column.role, column.metric) = (role, None),
+                    None if role == Role::Prediction => return Err(TableProblem::SeveralRoles(name.clone())),
+                    None => {}
+                }
+                match role {
+                    Role::Prediction => self.stated.push(at),
+                    _ => taken.push(at),
+                }
+            }
+        }
+        Ok(())
     }
 
     fn assign_roles(&mut self, reading: &ReadOptions) -> Result<(), TableProblem> {

@@ -4,7 +4,8 @@ use fieldmark_eval::Samples;
 
 use crate::Options;
 
-/// Writes files, given by name and content, and reads those that are not `results_*`. `flags` are as on the command line.
+/// Writes files, given by name and content, and reads those that are not `results_*`. `flags` are as on the command line,
+/// with commas between repeated values.
 pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, String> {
     let folder = tempfile::tempdir().unwrap();
     let mut paths = Vec::new();
@@ -16,8 +17,18 @@ pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, Strin
         let mut words = flags.split(' ').skip_while(|word| *word != name);
         words.nth(1).map(str::to_owned)
     };
+    let names = |name: &str| {
+        Vec::from_iter(
+            flag(name)
+                .iter()
+                .flat_map(|names| names.split(','))
+                .map(str::to_owned),
+        )
+    };
     let mut options = Options {
         metric: flag("--metric"),
+        predictions: names("--prediction"),
+        target: flag("--target").map(|kind| kind.try_into().unwrap()),
         weight: flag("--weight"),
         site: flag("--site"),
         positive: flag("--positive"),
@@ -27,6 +38,7 @@ pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, Strin
     };
     (options.reading.label, options.reading.id) = (flag("--label"), flag("--id"));
     options.reading.person = flag("--person");
+    options.reading.attributes = names("--attributes");
     let prefix = format!("{}/", folder.path().display());
     let mut samples =
         crate::read(&paths, &options).map_err(|error| error.to_string().replace(&prefix, ""))?;

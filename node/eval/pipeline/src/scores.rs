@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use fieldmark_eval::Samples;
 use fieldmark_fl::registry::{Definition, Kind, Needs};
 use fieldmark_imports::{Options, ScoresError, TableProblem};
+use fieldmark_node_data::whole_number;
 use fieldmark_results::{CommandError, MetricOptions};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
 
@@ -41,6 +42,17 @@ pub(crate) fn read(
     metrics.metric = metrics
         .metric
         .filter(|_| metric.is_some() && targets(&samples).is_some());
+    // The readers take the label `1.0` for `1`.
+    let is_label = |name: &str| {
+        samples
+            .records
+            .iter()
+            .any(|record| record.truth.as_deref() == Some(name))
+    };
+    metrics.positive = metrics.positive.map(|name| {
+        let whole = whole_number(&name).filter(|whole| is_label(whole));
+        whole.unwrap_or(&name).to_owned()
+    });
     structured::check_mean(&samples.metric)?;
     spinner.finish_and_clear();
     // The run that wrote a predictions file may have stopped at an unlabelled row.

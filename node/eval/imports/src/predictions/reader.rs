@@ -8,7 +8,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fieldmark_eval::{Answer, Probabilities};
-use fieldmark_node_data::{VALID_WEIGHT, alike, looks_like_weights, sample_weight, unapplied_weights};
+use fieldmark_node_data::{
+    VALID_WEIGHT, alike, looks_like_weights, sample_weight, unapplied_weights, whole_number,
+};
 use fieldmark_results::{Sample, SampleWarning};
 use fieldmark_tables::ParquetReader;
 use serde::de::{Deserialize as _, IgnoredAny};
@@ -22,7 +24,7 @@ use crate::format::Format;
 use crate::json::{self, Fields, Words};
 use crate::lines;
 use crate::metric::Wanted;
-use crate::run::{FileRuns, Found, Run, View, person, print, site};
+use crate::run::{FileRuns, Found, Run, View, cells, has_nulls, person, print, site};
 use crate::{Options, TableProblem};
 
 /// Most bytes that are read to recognise the header of a CSV file.
@@ -95,13 +97,19 @@ struct Places {
     weight: Option<usize>,
     person: Option<usize>,
     site: Option<usize>,
+    /// Whether Fieldmark wrote the sites, or the format has missing values of its own.
+    has_literal_sites: bool,
     description: Option<usize>,
+    /// The columns that were added to the file, which describe the records.
+    attributes: Vec<usize>,
 }
 
 /// The rows so far, by model.
 struct Runs<'p> {
     path: &'p Path,
     names: Vec<String>,
+    /// The names of [`Places::attributes`].
+    attributes: Vec<String>,
     runs: Vec<Run>,
     rows: usize,
     /// Whether any score is accepted.
@@ -124,6 +132,7 @@ impl<'p> Runs<'p> {
         Self {
             path,
             names: Vec::new(),
+            attributes: Vec::new(),
             runs: Vec::new(),
             rows: 0,
             is_raw,
@@ -159,6 +168,7 @@ impl<'p> Runs<'p> {
         places.weight = find(self.options.weight.as_ref(), WEIGHT);
         places.person = find(self.options.reading.person.as_ref(), PERSON);
         places.site = find(self.options.site.as_ref(), SITE);
+        places.has_literal_sites = has_nulls(self.path) || places.site == description.and(place(SITE));
         let name = |place: Option<usize>| names.get(place?).cloned();
         self.sample.weight_column = name(places.weight);
         self.sample.person_column = name(places.person);
@@ -170,7 +180,27 @@ impl<'p> Runs<'p> {
             self.sample.warn(unapplied_weights(unused));
         }
         self.names = names.to_vec();
+        self.find_attributes(&mut places)?;
         Ok(Some(places))
+    }
+
+    fn find_attributes(&mut self, places: &mut Places) -> Result<(), ScoresError> {
+        let mut stated = self.options.reading.attributes.iter();
+        if let Some(name) = stated.find(|stated| !self.names.iter().any(|name| alike(name, stated))) {
+            let problem = TableProblem::UnknownColumn {
+                flag: "--attributes",
+                name: name.clone(),
+                known: self.names.clone(),
+            };
+            return Err(ScoresError::table(self.path, problem));
+        }
+        let taken = [places.weight, places.person, places.site, places.description];
+        let is_added = |(at, name): &(usize, String)| {
+            !(name.is_empty() || COLUMNS.contains(&name.as_str()) || taken.contains(&Some(*at)))
+        };
+        (places.attributes, self.attributes) =
+            self.names.iter().cloned().enumerate().filter(is_added).unzip();
+        Ok(())
     }
 
     /// The error for a cell of the current row.
@@ -295,14 +325,17 @@ impl<'p> Runs<'p> {
         {
             return Err(self.invalid(column, cell(places.weight), VALID_WEIGHT));
         }
+        // Another program may have saved `3` as `3.0`.
+        let target = whole_number(target).unwrap_or(target);
         let found = Found {
             id: id.into(),
-            print: Some(target_print(target)),
+            print: Some(print(target)),
+            cells: cells(places.attributes.iter().map(|at| cell(Some(*at)))),
             truth: text(target),
             answer: self.answer(row)?,
             stated: number(score),
             person: person(cell(places.person)),
-            site: site(cell(places.site)),
+            site: site(cell(places.site), places.has_literal_sites),
             weight,
             ..Found::default()
         };
@@ -337,6 +370,7 @@ impl<'p> Runs<'p> {
                 model: model.to_owned(),
                 metric: metric.to_owned(),
                 has_final_scale: true,
+                columns: self.attributes.clone(),
                 ..Run::default()
             });
             self.runs.len() - 1
@@ -536,14 +570,4 @@ fn number<T: std::str::FromStr>(field: &str) -> Option<T> {
 /// pandas saves whole numbers as `3.0` beside missing values.
 fn count(field: &str) -> Option<u32> {
     field.strip_suffix(".0").unwrap_or(field).parse().ok()
-}
-
-/// Equal for equal targets, also where another program has saved `3` as `3.0`.
-fn target_print(target: &str) -> u64 {
-    print(
-        target
-            .strip_suffix(".0")
-            .filter(|whole| whole.parse::<i64>().is_ok())
-            .unwrap_or(target),
-    )
 }

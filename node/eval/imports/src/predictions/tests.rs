@@ -100,6 +100,40 @@ fn awkward_records() -> Vec<Scored> {
 }
 
 #[test]
+fn a_saved_site_called_na_is_a_site() {
+    let header = COLUMNS[..COLUMNS_REQUIRED].join(",");
+    let site = |columns: &str, flags: &str| {
+        let file = format!("{header},{columns}\n1,m,1,1,,,1,accuracy,,1,NA,\n");
+        testing::read(&[("p.csv", &file)], flags)
+            .unwrap()
+            .records
+            .remove(0)
+            .site
+    };
+    assert_eq!(site("site,sample_description", "").as_deref(), Some("NA"));
+    assert_eq!(site("ward,other", "--site ward"), None);
+}
+
+#[test]
+fn added_columns_describe_the_records() {
+    let header = COLUMNS[..COLUMNS_REQUIRED].join(",");
+    let file = format!("{header},sex\n1,m,1,1,,,1.0,accuracy,,1,female\n2,m,0,0,,,1,accuracy,,1,male\n");
+    let read = testing::read(&[("p.csv", &file)], "--attributes sex").unwrap();
+    assert_eq!(read.columns, [Some("sex".to_owned())]);
+    assert_eq!(
+        (&*read.records[0].cells, read.records[0].truth.as_deref()),
+        ("female\n", Some("1"))
+    );
+    for flags in ["--attributes age", "--prediction prediction"] {
+        let error = testing::read(&[("p.csv", &file)], flags).unwrap_err();
+        assert!(
+            error.starts_with("--prediction") || error.contains("--attributes names"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn every_format_is_read_back_exactly() {
     let (folder, records) = (tempfile::tempdir().unwrap(), awkward_records());
     for extension in EXTENSIONS {

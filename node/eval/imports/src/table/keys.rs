@@ -232,7 +232,10 @@ impl Keys {
         let counters: Vec<&Column> = table.all(Role::Repetition).collect();
         let unexplained = self.repeats(table, &counters);
         let candidates = table.columns.iter().filter(|column| {
-            matches!(column.role, Role::Other | Role::Id | Role::OtherId) && !sources.contains(column)
+            matches!(
+                column.role,
+                Role::Other | Role::Attribute | Role::Id | Role::OtherId
+            ) && !sources.contains(column)
         });
         for column in candidates.filter(|_| !is_id_stated) {
             // A column that differs in every pair and has few values groups the rows; a response does neither.

@@ -27,6 +27,8 @@ pub(super) enum Role {
     Repetition,
     /// A configuration of the model, such as its temperature.
     Setting,
+    /// Describes a record, because `--attributes` says so, or other columns are named as the predictions.
+    Attribute,
     /// Describes a record or a response without scoring it, such as latency.
     Detail,
     Prediction,
@@ -93,6 +95,15 @@ const PREDICTIONS: &str =
 const BARE_PREDICTIONS: &str = "ypred yhat predictedlabel predictedclass predictedanswer predlabel modelanswer \
     modeloutput modelresponse actualoutput predictionlabel";
 
+/// Words that mark a prediction anywhere in a name, as in `y_pred_xgb`.
+const PREDICTED: &str = "pred preds predict predicted prediction predictions ypred yhat";
+/// Last words of the names of responses.
+pub(super) const OUTPUTS: &str =
+    "response output completion generation answer modelanswer modeloutput modelresponse actualoutput";
+/// Last words of the names of details that can be predicted, and of columns that only describe a prediction.
+const AMOUNTS: &str = "price cost usd duration count length";
+const ABOUT_PREDICTION: &str = "date timestamp at lower upper low high std version status";
+
 /// Names that say that a column holds scores, but not of which metric.
 const GENERIC: &str = "score scores correct iscorrect accuracy acc exactmatch right result";
 
@@ -138,6 +149,24 @@ pub(super) fn is_generic(name: &str) -> bool {
 pub(super) fn is_bare_prediction(name: &str) -> bool {
     let name = plain(name);
     is_in(PREDICTIONS, &name) || is_in(BARE_PREDICTIONS, &name)
+}
+
+/// Whether a word of a name says that something is predicted.
+pub(super) fn says_predicted(name: &str) -> bool {
+    let is_marked = |word: &String| is_in(PREDICTED, word.trim_end_matches(char::is_numeric));
+    words(name).iter().any(is_marked) || is_in(PREDICTED, &plain(name))
+}
+
+/// Whether a column with this name and [`role`] holds predictions, whatever its values.
+pub(super) fn is_named_prediction(name: &str, role: Role) -> bool {
+    let words = words(name);
+    let last = words.last().map_or("", String::as_str);
+    says_predicted(name)
+        && match role {
+            Role::Prediction | Role::Other => !is_in(ABOUT_PREDICTION, last),
+            Role::Detail => is_in(AMOUNTS, last) && !name.to_lowercase().contains("prediction"),
+            _ => false,
+        }
 }
 
 /// The role of a column, and its metric if it has one. `requested` counts as the name of a metric.

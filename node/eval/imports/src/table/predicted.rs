@@ -1,16 +1,20 @@
-//! Tables that hold predictions beside the ground truth, and how they are told from tables of scores.
+//! Tables that hold predictions beside the ground truth, and how they are told from tables of scores if no name decides.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
-use fieldmark_node_data::is_gap;
+use fieldmark_node_data::whole_number;
 
 use super::cell::{Cell, comparable};
 use super::columns::{Column, names_of};
 use super::names::{Role, is_bare_prediction, plain};
-use super::probabilities::Distribution;
+use super::probabilities::{Distribution, is_fraction};
 use super::{Table, TableProblem};
 use crate::Options;
 use crate::predictions::ABSOLUTE_ERROR;
+
+/// With more distinct whole numbers, labels are amounts, unless a model predicts this fraction of them exactly.
+const NUMERIC_CLASSES_MAX: usize = 50;
+const EXACT_SHARE_MIN: f64 = 0.25;
 
 /// The column with the ground truth, and how predictions are compared with it.
 pub(super) struct Target<'t> {
@@ -37,6 +41,8 @@ struct Agreement<'t> {
     filled: usize,
     /// Cells that are the ground truth of some record.
     known: usize,
+    /// Cells that are the ground truth of their own record.
+    correct: usize,
     /// Cells that are the ground truth of their own record, and cannot be read as a score.
     correct_texts: usize,
 }
@@ -49,19 +55,22 @@ pub(super) fn find<'t>(table: &'t Table, options: &Options) -> Result<Option<Pre
     let mut found = None;
     for column in targets.iter().take(considered) {
         let target = Target::of(table, column);
+        let is_text = |row: &Vec<String>| Cell::of(column.cell(row)) == Cell::Text;
+        if options.is_regression()
+            && let Some(row) = table.rows.iter().position(is_text)
+        {
+            return Err(table.invalid_cell(column, row, "a number for regression"));
+        }
         let mut columns = target.regression_columns(table, options);
         let is_regression = !columns.is_empty();
         if !is_regression {
-            columns = target.predictions(table, options)?;
+            columns = match table.names_predictions {
+                true => target.named_classes(table)?,
+                false => target.predictions(table, options)?,
+            };
         }
         if !columns.is_empty() {
-            // Where some columns were recognised as inputs, other numbers are inputs too.
-            let is_input = |c: &'t Column| !columns.contains(&c) && target.is_predicted_by(table, c);
-            if let Err(problem) = target.check_no_model_is_left(table, &columns)
-                && (is_regression || !table.all(Role::Other).any(is_input))
-            {
-                return Err(problem);
-            }
+            target.check_no_model_is_left(table, &columns)?;
             found = Some(Predicted {
                 target,
                 columns,
@@ -109,7 +118,8 @@ impl Predicted<'_> {
     /// Of `response` and `prediction`, only the second is compared.
     fn with_one_per_model(mut self, table: &Table) -> Result<Self, TableProblem> {
         let is_long = table.with(Role::Model).is_some();
-        let is_rival = |column: &Column| is_long || is_bare_prediction(&column.name);
+        let is_rival =
+            |column: &Column| is_long || table.stated.is_empty() && is_bare_prediction(&column.name);
         let rivals: Vec<&Column> = self.columns.iter().copied().filter(|c| is_rival(c)).collect();
         if rivals.len() > 1 {
             let mut named = rivals
@@ -154,12 +164,19 @@ impl<'t> Target<'t> {
         self.agreement(table, column).is_mostly_known()
     }
 
+    /// Whether a column has the classes of the ground truth, or two classes that mean the same.
+    pub(super) fn has_values_of(&self, table: &Table, column: &'t Column) -> bool {
+        is_binary(self.column) && is_binary(column) || self.is_predicted_by(table, column)
+    }
+
+    /// Whether the ground truth consists of texts that rarely repeat.
+    pub(super) fn is_free_text(&self, table: &Table) -> bool {
+        self.column.cells.texts > 0 && self.values.len() * 2 > table.rows.len()
+    }
+
     /// A value without what does not change its meaning: case, Unicode form, a full stop, and the `.0` that pandas adds beside missing values.
     fn spelling(&self, cell: &str) -> String {
-        let whole = cell
-            .strip_suffix(".0")
-            .filter(|whole| whole.parse::<i64>().is_ok());
-        match whole {
+        match whole_number(cell) {
             Some(whole) => whole.to_owned(),
             None if self.is_case_sensitive => comparable(cell),
             None => comparable(cell).to_lowercase(),
@@ -180,6 +197,7 @@ impl<'t> Target<'t> {
             column,
             filled: 0,
             known: 0,
+            correct: 0,
             correct_texts: 0,
         };
         for row in &table.rows {
@@ -188,6 +206,7 @@ impl<'t> Target<'t> {
             if self.values.contains(&self.spelling(cell)) {
                 found.known += 1;
                 let is_correct = self.is_correct(cell, self.column.cell(row));
+                found.correct += usize::from(is_correct);
                 found.correct_texts += usize::from(is_correct && Cell::of(cell) == Cell::Text);
             }
         }
@@ -207,7 +226,7 @@ impl<'t> Target<'t> {
             .filter(|c| c.cells.scores > c.cells.texts);
         let named: Vec<&Column> = named.collect();
         let is_stated = options.reading.label.is_some();
-        let is_requested = options.metric.as_deref() == Some(ABSOLUTE_ERROR);
+        let is_requested = options.is_regression() || options.metric.as_deref() == Some(ABSOLUTE_ERROR);
         let takes_others =
             (is_stated || is_requested) && (named.is_empty() || has_model_columns(table, &named));
         let is_model =
@@ -221,13 +240,44 @@ impl<'t> Target<'t> {
         };
         let is_inferred = || {
             options.metric.is_none()
+                && options.target.is_none()
                 && !table.all(Role::Metric).any(Column::may_be_scores)
-                && columns.iter().any(is_estimate)
+                && (columns.iter().any(is_estimate) || self.has_amounts(table, &columns))
         };
-        if self.is_numeric() && (is_requested || is_inferred()) {
+        if options.is_regression() || self.is_numeric() && (is_requested || is_inferred()) {
             columns
         } else {
             Vec::new()
+        }
+    }
+
+    /// Whether named predictions estimate amounts such as prices, although these are whole numbers. Answers to questions do not.
+    fn has_amounts(&self, table: &Table, predictions: &[&'t Column]) -> bool {
+        let labelled = self.column.cells.scores;
+        let is_rarely_exact = |column: &&'t Column| {
+            (self.agreement(table, column).correct as f64) < EXACT_SHARE_MIN * labelled as f64
+        };
+        table.names_predictions
+            && table.with(Role::Text).is_none()
+            && !plain(&self.column.name).contains("answer")
+            && self.values.len() > NUMERIC_CLASSES_MAX.min(labelled / 2)
+            && predictions.iter().all(is_rarely_exact)
+    }
+
+    /// The columns that are named as predicted classes. Refuses them if none has a class.
+    fn named_classes(&self, table: &'t Table) -> Result<Vec<&'t Column>, TableProblem> {
+        // Under a `--metric` that names per-record scores, probabilities have kept this role.
+        let is_class = |column: &&Column| !is_fraction(column) || self.column.cells.fractional > 0;
+        let columns = Vec::from_iter(table.all(Role::Prediction).filter(is_class));
+        let has_class = |column: &&'t Column| {
+            self.has_values_of(table, column) || self.agreement(table, column).known > 0
+        };
+        match columns.is_empty() || columns.iter().any(has_class) {
+            true => Ok(columns),
+            false => Err(TableProblem::NoClasses {
+                columns: names_of(&columns),
+                target: self.column.name.clone(),
+            }),
         }
     }
 
@@ -305,7 +355,6 @@ impl<'t> Target<'t> {
             .filter(|found| self.may_be_predictions(found))
             .map(|found| found.column)
             .collect();
-        let predictions = self.without_inputs(table, predictions);
         let has_classes = pool.iter().any(Agreement::is_clearly_predictions);
         let has_doubts = pool.iter().any(|found| self.is_doubtful(found));
         let metrics: Vec<&Column> = scores
@@ -339,7 +388,7 @@ impl<'t> Target<'t> {
                     .columns
                     .iter()
                     .filter(|c| c.cells.is_binary() && (c.may_be_scores() || is_named(c)));
-                return Ok(self.without_inputs(table, models.collect()));
+                return Ok(models.collect());
             }
             [] => has_doubts,
         };
@@ -361,42 +410,6 @@ impl<'t> Target<'t> {
                 several => super::generic_metric(several.iter().copied()).to_owned(),
             },
         })
-    }
-
-    /// Inputs such as `Yes` and `No` can have the label's values. Beside further inputs and a column that is named as a prediction,
-    /// several such columns are inputs if all are less accurate than both that column and the majority class, most by over ten points.
-    #[expect(clippy::cast_precision_loss, reason = "counts of rows")]
-    fn without_inputs(&self, table: &Table, candidates: Vec<&'t Column>) -> Vec<&'t Column> {
-        const INPUTS_MIN: usize = 3;
-        let (named, unnamed): (Vec<&Column>, Vec<&Column>) = candidates
-            .iter()
-            .copied()
-            .partition(|column| column.role == Role::Prediction);
-        if named.is_empty()
-            || unnamed.len() < INPUTS_MIN
-            || table.all(Role::Other).count() < unnamed.len() + INPUTS_MIN
-        {
-            return candidates;
-        }
-        let labelled = || table.rows.iter().filter(|row| !is_gap(self.column.cell(row)));
-        let accuracy = |column: &&Column| {
-            let rows = labelled().filter(|row| !is_gap(column.cell(row)));
-            let correct = rows
-                .clone()
-                .filter(|row| self.is_correct(column.cell(row), self.column.cell(row)));
-            correct.count() as f64 / rows.count() as f64
-        };
-        let mut classes: BTreeMap<&str, usize> = BTreeMap::new();
-        labelled().for_each(|row| *classes.entry(self.column.cell(row)).or_default() += 1);
-        let majority = classes.into_values().max().unwrap_or(0) as f64 / labelled().count() as f64;
-        let least = named.iter().map(accuracy).fold(majority, f64::min);
-        let gaps = Vec::from_iter(unnamed.iter().map(|column| least - accuracy(column)));
-        let large = gaps.iter().filter(|gap| **gap > 0.1).count();
-        if 2 * large > gaps.len() && gaps.iter().all(|gap| *gap > 0.0 && *gap < least) {
-            named
-        } else {
-            candidates
-        }
     }
 
     /// Whether the column is a model, in a table of predictions.
@@ -423,7 +436,7 @@ impl<'t> Target<'t> {
     }
 
     /// Whether both columns hold numbers of a similar size above 1, such as stars or prices.
-    fn has_range_of(&self, column: &Column) -> bool {
+    pub(super) fn has_range_of(&self, column: &Column) -> bool {
         let (own, other) = (&self.column.cells, &column.cells);
         own.scores > own.texts
             && !is_binary(self.column)

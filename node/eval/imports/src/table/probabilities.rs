@@ -21,7 +21,7 @@ use crate::Options;
 use crate::error::list;
 
 /// The words by which a name says that its column holds probabilities.
-const PROBABILITY: &str = "p prob probs proba probas probability probabilities";
+pub(super) const PROBABILITY: &str = "p prob probs proba probas probability probabilities";
 /// Other words that name neither a model nor a class.
 const FILLERS: &str = "score scores y pred predict predicted prediction predictions class label is of";
 /// Words in the names of probabilities that no model predicted.
@@ -61,7 +61,7 @@ pub(super) fn says_probability(column: &Column) -> bool {
         && column.role != Role::Setting
 }
 
-fn has_word(column: &Column, list: &str) -> bool {
+pub(super) fn has_word(column: &Column, list: &str) -> bool {
     words(&column.name)
         .iter()
         .any(|word| is_in(list, word.trim_end_matches(char::is_numeric)))
@@ -69,8 +69,14 @@ fn has_word(column: &Column, list: &str) -> bool {
 
 /// Replaces a column of JSON lists or objects of probabilities with a column for each entry.
 pub(super) fn unpack(table: &mut Table) {
-    let is_named = |column: &&Column| has_word(column, PROBABILITY) || has_word(column, "scores");
+    let is_named = |column: &&Column| {
+        column.role != Role::Attribute
+            && (has_word(column, PROBABILITY)
+                || has_word(column, "scores")
+                || table.stated.contains(&column.at))
+    };
     for packed in Vec::from_iter(table.columns.iter().filter(is_named).cloned()) {
+        let is_stated = table.stated.contains(&packed.at);
         let mut places = BTreeMap::new();
         for row in table
             .rows
@@ -95,10 +101,11 @@ pub(super) fn unpack(table: &mut Table) {
                     table.columns.push(Column {
                         at,
                         name,
-                        role: Role::Detail,
+                        role: if is_stated { Role::Prediction } else { Role::Detail },
                         metric: None,
                         ..packed.clone()
                     });
+                    table.stated.extend(is_stated.then_some(at));
                     at
                 });
                 row.resize(table.columns.len(), String::new());
@@ -113,7 +120,7 @@ pub(super) fn unpack(table: &mut Table) {
 
 /// Marks the columns of probabilities. Those whose names do not show it could be scores, and need a flag.
 pub(super) fn assign_roles(table: &mut Table, options: &Options) {
-    let is_stated = table.label.is_some() || options.needs_outputs;
+    let is_stated = table.label.is_some() || options.needs_outputs || table.names_predictions;
     let is_metric =
         |c: &Column| c.may_be_scores() && (is_binary(c) || !is_in("score scores", &plain(c.metric_name())));
     let has_metrics = table.metric.is_some() || table.all(Role::Metric).any(is_metric);
@@ -122,6 +129,7 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) {
         _ => return,
     };
     if options.metric.is_some()
+        || options.is_regression()
         || has_metrics && !options.needs_outputs
         || column.cells.fractional > 0
         || !table.columns.iter().any(is_fraction)
@@ -133,11 +141,12 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) {
     if !(2..=Probabilities::CLASSES_MAX).contains(&classes.len()) {
         return;
     }
+    let is_output = |c: &Column| table.names_predictions && c.role == Role::Prediction && is_fraction(c);
     let pool = table.columns.iter().filter(|c| {
         matches!(
             c.role,
             Role::Other | Role::Prediction | Role::Detail | Role::Metric
-        ) && !has_word(c, NOT_PREDICTED)
+        ) && (is_output(c) || !has_word(c, NOT_PREDICTED))
             && !(c.role == Role::Metric && is_metric(c))
     });
     let is_named = |c: &&Column| {
@@ -147,7 +156,9 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) {
         let (_, key) = split(c, &classes);
         let may_name_class =
             key.parse::<usize>().is_ok() || classes.contains(&key) || has_word(c, PROBABILITY);
-        is_class || (says_probability(c) || is_score || is_certain) && (classes.len() == 2 || may_name_class)
+        is_class
+            || (is_output(c) || says_probability(c) || is_score || is_certain)
+                && (classes.len() == 2 || may_name_class)
     };
     let mut found = Vec::from_iter(pool.clone().filter(is_named));
     let others = pool.filter(|c| matches!(c.role, Role::Other | Role::Prediction));
@@ -214,7 +225,10 @@ pub(super) fn add<'t>(
             .any(|other| Some(other.model) == prediction);
         let is_spare = prediction.is_none()
             && !predictions.is_empty()
-            && (own.is_some_and(|own| own.is_empty()) || !has_model_columns(table, &predictions));
+            && match table.stated.is_empty() {
+                true => own.is_some_and(|own| own.is_empty()) || !has_model_columns(table, &predictions),
+                false => !columns.iter().any(|column| table.stated.contains(&column.at)),
+            };
         let Some(model) = prediction
             .or(columns.first().copied())
             .filter(|_| !is_taken && !is_spare)
@@ -241,7 +255,7 @@ pub(super) fn add<'t>(
 }
 
 /// The words of a name that may name a model or a class.
-fn bare(words: &[String]) -> String {
+pub(super) fn bare(words: &[String]) -> String {
     let kept = words
         .iter()
         .map(String::as_str)
@@ -261,7 +275,7 @@ fn split(column: &Column, classes: &[String]) -> (String, String) {
         _ => name.push(last.clone()),
     }
     let occurrences = classes.iter().filter_map(|class| {
-        let own = words(class.strip_suffix(".0").unwrap_or(class));
+        let own = words(class);
         let at = name.windows(own.len().max(1)).rposition(|part| part == own)?;
         // Words have no sign, so `p_1` would also name the class -1.
         let is_signed = class.starts_with('-');
@@ -277,7 +291,7 @@ fn split(column: &Column, classes: &[String]) -> (String, String) {
 }
 
 /// The model in the name of a single column.
-fn stem(column: &Column, classes: &[String]) -> String {
+pub(super) fn stem(column: &Column, classes: &[String]) -> String {
     match split(column, classes) {
         (model, class) if classes.contains(&class) => model,
         _ => bare(&words(&column.name)),
@@ -368,7 +382,7 @@ impl<'t> Matcher<'_, 't> {
                 || has_word(column, PROBABILITY)
                     && words(&column.name)
                         .last()
-                        .is_some_and(|last| last.ends_with(&plain(key.trim_end_matches(".0"))))
+                        .is_some_and(|last| last.ends_with(&plain(key)))
                 || Cell::of(key) == Cell::Text;
             let class = self.class_named(key).filter(|_| is_class)?;
             let mut classes = self.ending_with(class);

@@ -73,7 +73,7 @@ pub enum TableProblem {
     /// Columns of predictions beside columns of other numbers, which may be models too.
     #[error(
         "there are predictions of `{target}` in {}, but other numbers in {}. Write predictions for all models or scores \
-         for all models, or remove the columns that are not models",
+         for all models, or name the predictions with --prediction",
         list(predictions),
         list(others)
     )]
@@ -99,8 +99,20 @@ pub enum TableProblem {
     #[error("several columns could hold the ground truth: {}. Choose one with --label", list(.0))]
     SeveralTargets(Vec<String>),
     /// No column stands out as the prediction.
-    #[error("several columns could hold the prediction: {}. Name one of them `prediction`", list(.0))]
+    #[error("several columns could hold the prediction: {}. Choose one with --prediction", list(.0))]
     SeveralPredictions(Vec<String>),
+    /// Predictions without a ground truth.
+    #[error("there are predictions in {}, but no column is known to hold the ground truth. Name it with --label", list(.0))]
+    NoTarget(Vec<String>),
+    /// Predictions of which none is a label.
+    #[error(
+        "no value in {} is a class of `{target}`. Write predictions as the labels are written, or use `--target value` for regression",
+        list(columns)
+    )]
+    NoClasses { columns: Vec<String>, target: String },
+    /// `--prediction` names the column of another option.
+    #[error("`{0}` is named by --prediction and by another option. Remove one of them")]
+    SeveralRoles(String),
     /// Score columns on different scales.
     #[error(
         "`{unit}` has scores from 0 to 1, but `{other}` has scores up to {highest}. Put all scores on one scale or, if they \

@@ -7,13 +7,14 @@ use fieldmark_results::Sample;
 use super::cell::Cell;
 use super::columns::{Column, names_of};
 use super::keys::{Keys, Model};
+use super::named::model_of;
 use super::names::{OUTCOMES, RECORD_DETAILS, Role, is_bare_prediction, is_generic, is_in, words};
 use super::predicted::{Predicted, is_binary};
 use super::probabilities::Distribution;
 use super::scored::Scores;
 use super::{Table, TableProblem};
 use crate::error::{ScoresError, list};
-use crate::run::{FileRuns, Found, Run, kept, person, print, site};
+use crate::run::{FileRuns, Found, Run, cells, has_nulls, kept, person, print, site};
 
 /// With fewer rows, no condition can be tested against the rest.
 const FINDING_ROWS_MIN: usize = 40;
@@ -39,20 +40,30 @@ impl<'t> Content<'t> {
         }
     }
 
-    /// The columns that describe the records, for findings: no label, score, prediction or id, and nothing about a response.
-    fn attributes(&self, table: &'t Table) -> Vec<&'t Column> {
+    /// The columns that may describe the records, for findings: no label, score, prediction or id, and nothing about one model.
+    /// Beside scores, most unknown details are about the response.
+    fn attributes(&self, table: &'t Table, keys: &Keys) -> Vec<&'t Column> {
         let is_attribute = |column: &&Column| {
             let words = words(&column.name);
-            let may_be_score = matches!(self, Self::Scores(_))
-                && column.may_be_scores()
-                && column.cells.usual_magnitude() == 0;
-            let has_role = match column.role {
-                Role::Task | Role::Group => true,
-                Role::Detail => words.last().is_some_and(|last| is_in(RECORD_DETAILS, last)),
-                Role::Other => !may_be_score && !words.iter().any(|word| is_in(OUTCOMES, word)),
+            let is_of_record = match (self, column.role) {
+                (_, Role::Task | Role::Group | Role::Attribute) => true,
+                (Self::Predictions(_), Role::Other | Role::Detail) => true,
+                (Self::Predictions(_), Role::OtherId | Role::Setting | Role::Repetition) => {
+                    !keys.used.contains(&column.at)
+                }
+                (Self::Scores(_), Role::Detail) => {
+                    words.last().is_some_and(|last| is_in(RECORD_DETAILS, last))
+                }
+                (Self::Scores(_), Role::Other) => {
+                    let may_be_score = column.may_be_scores() && column.cells.usual_magnitude() == 0;
+                    !may_be_score && !words.iter().any(|word| is_in(OUTCOMES, word))
+                }
                 _ => false,
             };
-            has_role && !self.columns().contains(column) && self.target(table) != Some(*column)
+            // `gpt2_seconds` is about one of several models, but `price_new` is not about `price_pred`.
+            let mut models = self.columns().iter().filter_map(|own| model_of(own));
+            let is_of_model = self.columns().len() > 1 && models.any(|model| words.starts_with(&model));
+            is_of_record && !is_of_model && !self.columns().contains(column)
         };
         let columns = table
             .columns
@@ -177,7 +188,7 @@ pub(super) fn of(
         });
     }
     let mut sample = sample(table, content);
-    let attributes = content.attributes(table);
+    let attributes = content.attributes(table, keys);
     let are_predictions = matches!(content, Content::Predictions(_));
     let target = content.target(table);
     let (mut runs, mut is_used) = (Vec::new(), vec![false; table.rows.len()]);
@@ -252,12 +263,11 @@ fn sample(table: &Table, content: &Content<'_>) -> Sample {
 
 fn describe_record(table: &Table, attributes: &[&Column], row: &[String], found: &mut Found) {
     let text = table.with(Role::Text);
-    let lines = attributes.iter().map(|column| column.cell(row).lines().next());
-    found.cells = String::from_iter(lines.flat_map(|line| [line.unwrap_or_default(), "\n"])).into();
+    found.cells = cells(attributes.iter().map(|column| column.cell(row)));
     let cell = |column: Option<&Column>| Some(column?.cell(row)).filter(|cell| !cell.is_empty());
     found.person = cell(table.person.as_ref()).and_then(person);
     found.weight = cell(table.weight.as_ref()).and_then(sample_weight);
-    found.site = cell(table.site.as_ref()).and_then(site);
+    found.site = cell(table.site.as_ref()).and_then(|cell| site(cell, has_nulls(&table.path)));
     found.print = cell(text).map(print);
     found.text = cell(text).and_then(kept);
 }
@@ -285,11 +295,11 @@ pub(super) fn predictions_note(predicted: &Predicted<'_>) -> String {
     let name = &predicted.target.column.name;
     if predicted.is_regression {
         return format!(
-            "The model columns are read as predictions of `{name}` and scored by absolute error."
+            "The model columns are read as predictions of `{name}` and scored by absolute error. For classes, use `--target class`."
         );
     }
     let hint = match predicted.target.is_numeric() {
-        true => " For regression, use `--metric absolute_error`.",
+        true => " For regression, use `--target value`.",
         false => "",
     };
     format!("The model columns are read as predictions, which are correct if they equal `{name}`.{hint}")
@@ -358,7 +368,7 @@ fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Ve
     let ignored: Vec<&Column> = table.columns.iter().filter(is_ignored).collect();
     if !ignored.is_empty() {
         let tested = match content
-            .attributes(table)
+            .attributes(table, keys)
             .iter()
             .any(|column| ignored.contains(column))
         {

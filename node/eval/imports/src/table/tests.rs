@@ -100,62 +100,128 @@ fn rows_without_ids_are_known_by_their_number() {
     assert_refused("model,accuracy a,0.9 b,0.8", "", &["aggregate"]);
 }
 
-#[test]
-fn inputs_with_the_values_of_the_label_are_not_models() {
-    let summary_with = |period: usize| {
-        let word = |is_set: bool| if is_set { "Yes" } else { "No" };
-        let row = |at: usize| {
-            let (label, other) = (word(at.is_multiple_of(5)), word(at.is_multiple_of(period)));
-            format!(" {at},{label},{label},{other},{other},{other},north,card,female")
-        };
-        let rows = String::from_iter((0..40).map(row));
-        summary(&table(
-            &format!("id,label,prediction,a,b,c,area,payment,gender{rows}"),
-            "--label label",
-        ))
-    };
-    assert_eq!(summary_with(2), "prediction 100 of 40");
-    assert_eq!(summary_with(10), "prediction 100, a 90, b 90, c 90 of 40");
+/// 60 rows of a table with this header.
+fn generated(header: &str, row: fn(usize) -> String) -> String {
+    format!("{header} {}", Vec::from_iter((0..60).map(row)).join(" "))
+}
+
+fn attributes(samples: &Samples) -> String {
+    Vec::from_iter(samples.columns.iter().flatten().cloned()).join(",")
 }
 
 #[test]
-fn a_named_prediction_is_a_model_beside_other_binary_columns() {
-    assert_read(
-        "id,y,gpt2_pred,a 1,Yes,Yes,No 2,No,No,No",
+fn only_named_predictions_are_models() {
+    let features = "flag,children,credit_score,risk_score,marital_status,lead_time,work_class,timestamp";
+    let rows = generated(&format!("{features},y_pred_proba,y_pred,y"), |at| {
+        let (label, predicted) = (at % 2, (at + usize::from(at < 6)) % 2);
+        format!(
+            "{label},{},{},0.{at}1,single,{at},{label},2026-01-{at},0.{}5,{predicted},{label}",
+            at % 3,
+            300 + at,
+            1 + 7 * predicted
+        )
+    });
+    for flags in [
+        "",
         "--label y",
-        "gpt2_pred 100, a 50 of 2",
-    );
-    assert_read(
-        "id,y,prediction,a 1,Yes,1,No 2,No,0,No",
-        "--label y",
-        "prediction 100, a 50 of 2",
-    );
-}
-
-#[test]
-fn inputs_are_recognised_by_their_accuracy_on_the_rows_that_count() {
-    fn word(at: usize, period: usize) -> &'static str {
-        if at.is_multiple_of(period) { "Yes" } else { "No" }
+        "--prediction y_pred",
+        "--prediction y_pred,y_pred_proba",
+    ] {
+        let read = table(&rows, flags);
+        assert_eq!(summary(&read), "y_pred 90 of 60", "{flags}");
+        assert_eq!(attributes(&read), features);
+        assert_eq!(read.sample.score_classes, ["0", "1"]);
+        assert_noted(&read, "records: `flag`, `children`, `risk_score`, `work_class`.");
     }
-    let summary_with = |others: fn(usize) -> [&'static str; 3]| {
-        let row = |at: usize| {
-            let label = if at < 40 { word(at, 5) } else { "" };
-            let (predicted, others) = (u8::from(at.is_multiple_of(5)), others(at).join(","));
-            format!(" {at},{label},{predicted},{others},north,card,female")
-        };
-        let rows = String::from_iter((0..200).map(row));
-        summary(&table(
-            &format!("id,y,gpt2_pred,a,b,c,area,payment,gender{rows}"),
-            "--label y",
-        ))
-    };
-    // A rare flag is nearly as accurate as the majority class.
-    assert_eq!(
-        summary_with(|at| [word(at, 2), word(at, 2), word(at + 1, 40)]),
-        "gpt2_pred 100 of 40"
+    assert_read(&rows, "--metric accuracy", "y_pred 90 of 60");
+    assert_read(&rows, "--prediction flag,y_pred", "flag 100, y_pred 90 of 60");
+    assert_read(&rows, "--prediction y_pred_proba", "y_pred_proba 90 of 60");
+    assert_refused(&rows, "--prediction y --label y", &["another option"]);
+    assert_refused(&rows, "--prediction z", &["--prediction", "not found"]);
+    assert_refused(&rows.replace(",y ", ",cancelled "), "", &["`y_pred`", "--label"]);
+    for name in ["gpt2_pred", "y_pred_xgb", "gpt2_answer", "prediction"] {
+        let rows = format!("id,y,{name},a 1,Yes,Yes,No 2,No,No,No");
+        assert_read(&rows, "--label y", &format!("{name} 100 of 2"));
+    }
+    assert_refused(
+        "y,y_pred,a 1,fraud,1 0,legit,0",
+        "",
+        &["no value in `y_pred` is a class of `y`"],
     );
-    let unfinished = summary_with(|at| [if at < 20 { word(at, 5) } else { "" }; 3]);
-    assert!(unfinished.contains(", c "), "{unfinished}");
+}
+
+#[test]
+fn a_column_for_each_class_accompanies_a_named_prediction() {
+    let header = "income,app_score,is_customer,y_pred_proba_gift_card,y_pred_proba_gold,y_pred_proba_basic,y_pred,y_true";
+    let read = table(
+        &generated(header, |at| {
+            let outputs = ["0.8,0.1,0.1,gift_card", "0.1,0.7,0.2,gold", "0.2,0.2,0.6,basic"][at % 3];
+            format!(
+                "{at}00,-0.{at},True,{outputs},{}",
+                ["gift_card", "gold", "basic"][at % 3 * usize::from(at >= 9)]
+            )
+        }),
+        "",
+    );
+    assert_eq!(summary(&read), "y_pred 90 of 60");
+    assert_eq!(attributes(&read), "income,app_score,is_customer");
+    assert_eq!(read.sample.score_classes, ["gift_card", "gold", "basic"]);
+}
+
+#[test]
+fn whole_prices_are_a_regression_target() {
+    let rows = generated("price_new,door_count,y_true,y_pred", |at| {
+        format!("{},4,{}.0,{}.0", 90 * at, 100 + at, 102 + at)
+    });
+    let read = table(&rows, "");
+    assert_eq!(
+        (&*summary(&read), &*read.metric),
+        ("y_pred 200 of 60", "absolute_error")
+    );
+    assert_eq!(attributes(&read), "price_new,door_count");
+    assert_read(&rows, "--target class", "y_pred 0 of 60");
+    assert_read(
+        &rows.replace("y_pred", "predicted_price"),
+        "",
+        "predicted_price 200 of 60",
+    );
+    let stars = "id,label,a,b 1,5,5,4 2,1,1,3";
+    assert_read(stars, "--target value", "a 0, b 150 of 2");
+    assert_refused("id,label,a 1,low,1", "--target value", &["`low`", "a number"]);
+    assert_noted(&table("id,a 1,1", "--target value"), "--target has no effect");
+}
+
+#[test]
+fn stated_attributes_are_not_models() {
+    let rows = generated("id,label,a,b,smoker", |at| {
+        format!("{at},{0},{0},1,{1}", at % 2, at / 30)
+    });
+    assert_read(&rows, "--label label", "a 100, b 50, smoker 50 of 60");
+    for (flags, expected) in [
+        ("--label label", "a 100, b 50 of 60"),
+        ("--metric accuracy", "a 50, b 100 of 60"),
+    ] {
+        let read = table(&rows, &format!("--attributes smoker {flags}"));
+        assert_eq!((&*summary(&read), &*attributes(&read)), (expected, "smoker"));
+    }
+}
+
+#[test]
+fn predictions_beside_their_scores_do_not_replace_them() {
+    assert_read(
+        "id,label,prediction,correct 1,x,x,1 2,y,y,0",
+        "",
+        "scores 50 of 2",
+    );
+    assert_read("id,label,a_pred,a_f1 1,x,x,0.5 2,y,y,0.7", "", "a_f1 60 of 2");
+    assert_read("id,reference,a_pred,judge 1,x,u,1 2,y,v,0", "", "judge 50 of 2");
+}
+
+#[test]
+fn a_label_with_decimal_zeros_is_the_same_class() {
+    let read = table("id,label,a 1,1.0,1 2,1,1.00 3,0.0,1", "--label label");
+    let labels = Vec::from_iter(read.records.iter().filter_map(|record| record.truth.as_deref()));
+    assert_eq!((&*summary(&read), labels), ("a 67 of 3", vec!["1", "1", "0"]));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use fieldmark_node_data::is_gap;
+use fieldmark_node_data::{is_gap, whole_number};
 use fieldmark_results::SampleWarning;
 
 use super::columns::{Column, names_of};
@@ -46,6 +46,17 @@ pub(super) fn clear_missing(table: &mut Table) {
             }
             let cells = table.rows.iter_mut().filter_map(|row| row.get_mut(target.at));
             cells.filter(|cell| cell.trim() == marker).for_each(String::clear);
+        }
+    }
+}
+
+/// Makes the labels `1.0` and `1` one class. pandas writes the first in a column with missing values.
+pub(super) fn drop_decimal_zeros(table: &mut Table) {
+    for at in Vec::from_iter(table.all(Role::Target).map(|column| column.at)) {
+        for cell in table.rows.iter_mut().filter_map(|row| row.get_mut(at)) {
+            if let Some(whole) = whole_number(cell.trim()) {
+                *cell = whole.to_owned();
+            }
         }
     }
 }

@@ -41,7 +41,7 @@ fn probabilities_are_matched_to_classes_by_name() {
             "p_not_fraud 100",
         ),
         ("label,legit,fraud fraud,0.1,0.9 legit,0.8,0.2", "fraud", "t 100"),
-        ("label,p1,p0 1.0,0.9,0.1 0.0,0.2,0.8", "1.0", "t 100"),
+        ("label,p1,p0 1.0,0.9,0.1 0.0,0.2,0.8", "1", "t 100"),
         (
             "label,a_p_no,b_p_yes yes,0.1,0.4 no,0.8,0.3",
             "yes",
