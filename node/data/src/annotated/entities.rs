@@ -85,7 +85,7 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
         ANNOTATIONS.split_at(TAGS.len()).1
     };
     let annotations = input.require(options.label.as_deref(), usual)?;
-    let mut columns = Columns {
+    let columns = Columns {
         tokens,
         text: input.require(stated, TEXT).ok(),
         annotations,
