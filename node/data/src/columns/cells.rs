@@ -433,7 +433,6 @@ impl Columns {
         let cell = mapped.map_or(cell, Cell::Text);
         let mut text = self.word_in(cell, buffer);
         let column = self.names.get(self.roles.label).map_or("label", String::as_str);
-        let known = &self.options.labels;
         if mapped.is_none_or(str::is_empty)
             && !self.released
             && !self.is_free_form()
@@ -463,16 +462,9 @@ impl Columns {
                         class.ok_or_else(|| wrong(&text, "a class index defined in the file", fix))?,
                     );
                 }
-                if !known.is_empty() && !known.contains(&text) {
-                    let whole = whole_number(&text).unwrap_or(&text);
-                    let stated = known
-                        .iter()
-                        .find(|label| whole_number(label).unwrap_or(label) == whole);
-                    let fix = "correct the label, remove the record, or add the label to --labels";
-                    let unknown = || wrong(&text, "one of the labels given in --labels", fix);
-                    return stated.cloned().map(Target::Class).ok_or_else(unknown);
-                }
-                Ok(Target::Class(text))
+                let fix = "correct the label, remove the record, or add the label to --labels";
+                let class = self.stated_class(text).map(Target::Class);
+                class.map_err(|text| wrong(&text, "one of the labels given in --labels", fix))
             }
             TargetKind::Value => {
                 let number = match cell {
@@ -497,6 +489,19 @@ impl Columns {
                     .ok_or_else(|| wrong(&text, "'a', 'b' or 'tie'", fix))
             }
         }
+    }
+
+    /// A label as `--labels` spells it, where `1.0` and `1` are the same. The error is the label if it is not listed.
+    fn stated_class(&self, label: String) -> Result<String, String> {
+        let known = &self.options.labels;
+        if known.is_empty() || known.contains(&label) {
+            return Ok(label);
+        }
+        let whole = whole_number(&label).unwrap_or(&label);
+        let stated = known
+            .iter()
+            .find(|class| whole_number(class).unwrap_or(class) == whole);
+        stated.cloned().ok_or(label)
     }
 
     fn value(
