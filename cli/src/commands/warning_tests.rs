@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use fieldmark_api::boards::{Board, BoardWithSpeed, Disclosures, Fixed, Unvetted};
+use fieldmark_api::boards::{Board, BoardWithSpeed, Disclosures, Fixed, Omissions, RecordShare, Unvetted};
 use fieldmark_api::marketplace::LeaderboardSummary;
 use fieldmark_api::traffic::{TrafficReport, TrafficStorage};
 use fieldmark_node::http::export;
@@ -44,8 +44,11 @@ fn every_warning_reaches_every_output() {
         return;
     }
     for board in boards_with_warnings() {
-        assert_eq!(board.conclusion().winner, None);
         let warnings = board.conclusion().warnings;
+        assert_eq!(
+            board.conclusion().winner.is_none(),
+            warnings.iter().any(Warning::is_serious)
+        );
         assert_shown(&warnings, &of_board(&board));
         for warning in warnings {
             let badge = pages::badge(&board, board.models.last());
@@ -138,7 +141,36 @@ fn boards_with_warnings() -> Vec<Board> {
             board.sites.as_mut().unwrap().winner = Some(board.models[0].name.clone());
         },
         RestsOnHonesty => |board| board.influence = Some(Fixed(250_000)),
+        UnmatchedLabels => |board| omit(board, |all| all.unmatched = SIGNIFICANT),
+        UnusableTargets => |board| omit(board, |all| (all.unmatched, all.error_cap) = (SIGNIFICANT, Some(Fixed(1)))),
+        ClippedErrors => |board| omit(board, |all| (all.models[0].clipped, all.error_cap) = (Some(SIGNIFICANT), Some(Fixed(1)))),
+        TargetsOutOfRange => |board| omit(board, |all| all.out_of_range = Some(SIGNIFICANT)),
+        LowConditionCap => |board| omit(board, |all| all.models[0].low_condition_cap = Some(Fixed(1))),
+        FailedRecords => |board| omit(board, |all| all.models[0].failed = Some(SIGNIFICANT)),
+        BestBelowChance => |board| omit(board, |all| all.models[0].is_below_chance = true),
+        ModelBelowChance => |board| omit(board, |all| all.models[1].is_below_chance = true),
     }
+}
+
+const SIGNIFICANT: RecordShare = RecordShare {
+    value: Fixed(270_000),
+    lo: Fixed(250_000),
+    hi: Fixed(290_000),
+    is_significant: true,
+};
+
+/// Gives a leaderboard omissions, of which only the changed ones are significant.
+fn omit(board: &mut Board, change: fn(&mut Omissions)) {
+    let models = Vec::from_iter(
+        board
+            .models
+            .iter()
+            .map(|row| json!({"name": row.name, "is_below_chance": false})),
+    );
+    let none = json!({"value": 0, "lo": 0, "hi": 0, "is_significant": false});
+    let mut omissions = serde_json::from_value(json!({"unmatched": none, "models": models})).unwrap();
+    change(&mut omissions);
+    board.omissions = Some(omissions);
 }
 
 /// Compares letters and digits only, because outputs wrap and escape text in their own ways.

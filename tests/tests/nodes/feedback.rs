@@ -19,6 +19,7 @@ mod banks;
 mod chats;
 mod companies;
 mod corrections;
+mod differential;
 mod errors;
 mod findings;
 mod identifiers;

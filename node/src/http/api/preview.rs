@@ -391,6 +391,8 @@ fn words(name: &str) -> &'static str {
             "labelled and unlabelled requests by prediction, and labels by class, which shows your label rate"
         }
         ("conditions", _) => "record counts and scores by condition, which show the mix of your traffic",
+        ("unmatched", _) => "how many records have a label that no model can predict",
+        ("clipped", _) => "how many errors exceed the cap, and for R² how many labels are outside the range",
         ("views", _) => "record count per slice",
         (_, Some(Statistic::Confusion)) => "confusion matrix: counts by true and predicted class",
         (_, Some(Statistic::CalibrationBins)) => "accuracy by confidence bin",

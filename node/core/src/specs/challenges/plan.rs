@@ -560,6 +560,8 @@ pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
             "conditions",
             &Vec::from_iter(conditions.map(|(family, _)| Family::Conditions(family))),
         ),
+        group("unmatched", &[Family::Unmatched]),
+        group("clipped", &[Family::Clipped]),
     ];
     let further = guide::costs(schema);
     let further = further.iter().map(|collected| {
