@@ -235,10 +235,7 @@ async fn the_prompts_of_a_graph_never_repeat_its_prefix() {
             ..Start::default()
         };
         let started = starter::start(&start, None).await.unwrap();
-        let manifest = fieldmark_package::Package::read(&started.folder)
-            .unwrap()
-            .manifest()
-            .clone();
+        let manifest = Package::read(&started.folder).unwrap().manifest().clone();
         assert_eq!(manifest.tokenizer.unwrap().prefix, prefix);
         assert_eq!(manifest.retrieval.query_prompt.as_deref(), query);
         assert_eq!(manifest.retrieval.document_prompt.as_deref(), document);
