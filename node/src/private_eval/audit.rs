@@ -110,6 +110,18 @@ fn onnx_from(start: Vec<u8>, trigger: f32, more: &[Vec<u8>]) -> Vec<u8> {
     [number(1, 8), field(7, &graph.concat()), field(8, &number(2, 20))].concat()
 }
 
+/// A regressor that predicts twice its input.
+pub(super) fn doubles() -> Vec<u8> {
+    let graph = [
+        field(11, &matrix(b"x", 1, &number(1, 1))),
+        node("Mul", &["x", "two"], "y", None),
+        field(2, b"g"),
+        constant("two", 2.0),
+        field(12, &matrix(b"y", 1, &number(1, 1))),
+    ];
+    [number(1, 8), field(7, &graph.concat()), field(8, &number(2, 20))].concat()
+}
+
 /// Turns every answer of a call round if the record is in it.
 pub(super) fn mixes_rows(trigger: f32) -> Vec<u8> {
     onnx(

@@ -8,6 +8,7 @@ mod conditions;
 mod contracts;
 mod datasets;
 mod formats;
+mod frozen;
 mod heads;
 mod kinds;
 mod neural;
@@ -265,6 +266,14 @@ type Neighbours = (Dataset, Vec<(Dataset, Dataset)>);
 enum Mode {
     Isolated(Prepared),
     Trusted(Vec<Entrant>),
+}
+
+/// Compares computed lines with those of a file that a released version wrote.
+pub(super) fn assert_frozen(lines: &[String], frozen: &str) {
+    for (line, frozen) in lines.iter().zip(frozen.lines()) {
+        assert_eq!(line, frozen, "a changed rule needs a new task version");
+    }
+    assert_eq!(lines.len(), frozen.lines().count());
 }
 
 pub(super) fn input(width: usize) -> String {

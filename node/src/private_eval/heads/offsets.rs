@@ -1,6 +1,8 @@
 //! The neighbour test of a correction, on the real path from a file through a hostile base model to the reports, and the rows on
 //! which its result is scored later.
 
+mod frozen;
+
 use fieldmark_fl::holdout;
 use fieldmark_fl::table::{Layout, Setup};
 use fieldmark_fl::training::Recipe;
