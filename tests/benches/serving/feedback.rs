@@ -41,10 +41,7 @@ struct Company {
 
 impl Company {
     fn start(models: &[PathBuf], options: &[&str]) -> Result<Self> {
-        Self::with(&Programs::beside_this_test()?, models, options)
-    }
-
-    fn with(programs: &Programs, models: &[PathBuf], options: &[&str]) -> Result<Self> {
+        let programs = &Programs::beside_this_test()?;
         let scratch = tempfile::tempdir()?;
         // `Server` uses the data directory `data`.
         let operator = Participant::init(programs, scratch.path(), "data", &["contributor"])?;

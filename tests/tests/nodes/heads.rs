@@ -371,7 +371,7 @@ fn compressed_and_ranked(network: &Consortium) -> Result<()> {
 }
 
 /// Runs a regression campaign to its end, and verifies its result.
-fn train_on_rents(network: &Consortium, planner: &str) -> Result<()> {
+fn train_on_rents(network: &Consortium, planner: &str, keys: &[&str]) -> Result<()> {
     symlink(
         format!("{PROJECT}/tests/fixtures/compress/rents"),
         network.path("fixture"),
@@ -385,7 +385,7 @@ fn train_on_rents(network: &Consortium, planner: &str) -> Result<()> {
     )?;
     // Without targets, the base predicts the middle of the range.
     let options = "./rents --dataset public.csv --target value --target-range -4..8";
-    create(network, planner, options, table.lines().count() - 1, &[])?;
+    create(network, planner, options, table.lines().count() - 1, keys)?;
     for company in COMPANIES {
         fs::write(network.path(&format!("{company}.csv")), &table)?;
         join(network, company, "--target value", "--trust-models")?;
@@ -403,7 +403,7 @@ fn train_on_rents(network: &Consortium, planner: &str) -> Result<()> {
 #[ignore = "slow: waits for windows"]
 fn a_regression_head_lowers_the_error_of_its_base() -> Result<()> {
     let network = Consortium::start()?;
-    train_on_rents(&network, OPERATOR)?;
+    train_on_rents(&network, OPERATOR, &[])?;
     // A radius needs task version 9, in which a result has its own card.
     network.ask(TRUSTED, &format!("pull {RESULT} --out result"))?;
     let card = fs::read_to_string(network.path("result/README.md"))?;

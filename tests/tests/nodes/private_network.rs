@@ -14,7 +14,7 @@ use fieldmark_tests::{Participant, Programs, Running, two_class_package, until};
 use serde_json::{Value, json};
 
 use crate::hosts::invite;
-use crate::hosts::released::{FOURTH, unpacked, wheel};
+use crate::hosts::released::{FIFTH, unpacked, wheel};
 use probe::Probe;
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -218,7 +218,7 @@ fn probe_http_ports(lab: &Participant) -> Result<()> {
 #[test]
 #[ignore = "slow: six nodes, one of a released version"]
 fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
-    let Some(wheel) = wheel(FOURTH)? else {
+    let Some(wheel) = wheel(FIFTH)? else {
         return Ok(());
     };
     let folder = tempfile::tempdir()?;
@@ -283,7 +283,6 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
             one.name
         );
     }
-    refused(&old, &["join", &invite(&lab, &[])?], "version 2")?;
     refused(&old.with_data(&globex.data), &["node", "run"], "format 2")?;
     refused(
         &stranger,

@@ -15,7 +15,7 @@ use fieldmark_node_core::series::restore;
 use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3, until};
 use serde_json::Value;
 
-use crate::hosts::released::{FIFTH, SIXTH, shared, unpacked, wheel};
+use crate::hosts::released::{FIFTH, SEVENTH, SIXTH, shared, unpacked, wheel};
 use crate::proofs;
 
 /// What a version left in an archive of its name.
@@ -31,11 +31,11 @@ struct Release {
     common: &'static [(&'static str, &'static str)],
     /// Its further commands, and the file with each output.
     asked: &'static [(&'static str, &'static str)],
-    /// A proof in the archive, of the leaderboard in `expected/board.json`.
-    proof: Option<&'static str>,
+    /// A proof in the archive, and the file with its leaderboard.
+    proof: Option<(&'static str, &'static str)>,
 }
 
-const RELEASES: [Release; 6] = [
+const RELEASES: [Release; 7] = [
     Release {
         name: "bbcf12a",
         folders: ["released", "", ""],
@@ -98,7 +98,7 @@ const RELEASES: [Release; 6] = [
             ("trust list", "atlas-trust"),
             ("list", "atlas-held"),
         ],
-        proof: Some("site/digits-in-the-field/board.proof"),
+        proof: Some(("site/digits-in-the-field/board.proof", "board")),
     },
     Release {
         name: "932cbb1d",
@@ -122,7 +122,7 @@ const RELEASES: [Release; 6] = [
             ("members list", "members"),
             ("trust list", "trust"),
         ],
-        proof: Some("lab/public/fraud-2027/board.proof"),
+        proof: Some(("lab/public/fraud-2027/board.proof", "board")),
     },
     Release {
         name: "765e1638",
@@ -133,7 +133,7 @@ const RELEASES: [Release; 6] = [
             r#""known_source":true"#,
         ),
         common: &[],
-        // `model.json` is left out, because it has an invite with the node's addresses.
+        // `model.json` is left out, because later versions omit the placeholders in its card.
         asked: &[
             ("audit --verify", "audit"),
             ("leaderboard fraud", "board"),
@@ -147,9 +147,54 @@ const RELEASES: [Release; 6] = [
             ("list", "held"),
             ("trust list", "trust"),
         ],
-        proof: Some("researcher/public/fraud/board.proof"),
+        proof: Some(("researcher/public/fraud/board.proof", "board")),
+    },
+    Release {
+        name: "539495ca",
+        folders: ["539495ca", "", "node"],
+        company: "acme",
+        table: ("acme/customers.csv", r#""known_source":true"#),
+        common: &[],
+        asked: &[
+            ("audit --verify", "audit"),
+            ("leaderboard churn-in-use", "board"),
+            ("leaderboard churn-in-use-v1", VERSION_BOARD),
+            ("budget", "budget"),
+            ("campaign show churn-improved", "campaign"),
+            ("campaign verify churn-improved", "campaign-verify"),
+            ("consents", "consents"),
+            ("dataset list", "datasets"),
+            ("feedback windows", "windows"),
+            ("list", "held"),
+            ("show churn@1.0.0", "model"),
+            ("trust list", "trust"),
+        ],
+        proof: Some(("researcher/public/churn-in-use/board.proof", VERSION_BOARD)),
     },
 ];
+
+/// The leaderboard of the version window in `539495ca`, from its static site.
+const VERSION_BOARD: &str = "../researcher/public/churn-in-use/board";
+
+/// What version 0.5.0 made of a regressor whose labels exceed its range. Only the repository has this archive.
+const REGRESSION: Release = Release {
+    name: "539495ca-regression",
+    folders: ["539495ca-regression", "nodes", ""],
+    company: "acme",
+    table: ("acme.csv --target value", r#""known_source":true"#),
+    common: &[],
+    asked: &[
+        ("leaderboard demand-in-use", "board"),
+        ("leaderboard demand-in-use-v1", "board-version"),
+        ("leaderboard demand-in-use --trend", "trend"),
+        ("budget", "budget"),
+        ("campaign show demand-improved", "campaign"),
+        ("campaign verify demand-improved", "campaign-verify"),
+        ("show demand@1.0.0", "model"),
+        ("show demand@1.1.0", "model-improved"),
+    ],
+    proof: None,
+};
 
 /// What the companies of the first four releases were asked, and how its file with the answer ends.
 const ASKED: [(&str, &str); 5] = [
@@ -220,8 +265,8 @@ impl Release {
             ensure!(kept(&home)? == before, "{} has other keys", person.name);
             is_migrated_whole(&home)?;
         }
-        if let Some(proof) = self.proof {
-            proofs::both_accept(&programs, &root.join(proof), &expected(&root, "board")?)?;
+        if let Some((proof, board)) = self.proof {
+            proofs::both_accept(&programs, &root.join(proof), &expected(&root, board)?)?;
         }
         Ok(())
     }
@@ -313,7 +358,7 @@ fn expected(root: &Path, name: &str) -> Result<Value> {
 /// delete served requests and the models of closed challenges, and skip open windows.
 fn clock_of(root: &Path) -> Result<PathBuf> {
     let made = root.join("expected/board.json").metadata()?.modified()?;
-    clock_at(root, SystemTime::now().min(made + Duration::from_hours(1)))
+    clock_at(root, made + Duration::from_hours(1))
 }
 
 /// Compiles a library that shifts the clock so that it shows `time` now.
@@ -351,8 +396,11 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => before.iter().try_for_each(|(name, value)| {
             let place = format!("{place}/{name}");
+            // A report's warnings, connections and running models do not outlast a restart.
+            if place.ends_with("/report/warnings") {
+                return Ok(());
+            }
             let now = now.get(name).with_context(|| format!("{place} is gone"))?;
-            // Connections and running models do not outlast a restart.
             if name == "peers" || *value == serde_json::json!(["its runner"]) {
                 Ok(())
             } else {
@@ -362,6 +410,14 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
         (Value::Array(before), Value::Array(now)) if before.len() == now.len() => {
             let mut pairs = before.iter().zip(now).enumerate();
             pairs.try_for_each(|(at, (before, now))| still_told(before, now, &format!("{place}/{at}")))
+        }
+        // An invite has the node's addresses, which change with each start.
+        (Value::String(before), Value::String(now))
+            if [before, now]
+                .iter()
+                .all(|text| text.contains("fieldmark://join/")) =>
+        {
+            Ok(())
         }
         // Traffic is converted to a smaller encoding.
         _ if place.ends_with("/storage/bytes") && (Some(1)..=before.as_u64()).contains(&now.as_u64()) => {
@@ -382,7 +438,10 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
 #[ignore = "slow: released versions"]
 fn folders_of_released_versions_open_and_tell_what_they_told() -> Result<()> {
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/released");
-    RELEASES.iter().try_for_each(|release| release.opens(&archives))
+    RELEASES
+        .iter()
+        .chain([&REGRESSION])
+        .try_for_each(|release| release.opens(&archives))
 }
 
 #[test]
@@ -400,7 +459,9 @@ fn a_released_backup_is_restored_with_its_identity_and_spending() -> Result<()> 
     let persons = serde_json::json!({"epsilon": 8.0, "limit": 8.0, "source": "persons"});
     let served = serde_json::json!({"epsilon": 2.460_236_312_729_739_5, "limit": 4.0, "source": "served.polarity-in-use"});
     is_restored(FIFTH, "only for this tutorial", std::slice::from_ref(&persons))?;
-    is_restored(SIXTH, "only for this test", &[persons, served])
+    is_restored(SIXTH, "only for this test", &[persons, served])?;
+    let customers = serde_json::json!({"epsilon": 6.0, "limit": 6.0, "source": "customers"});
+    is_restored(SEVENTH, "only for this test", &[customers])
 }
 
 /// Restores the backup of the company `acme` in a release's archive, which has `spent` this much.
@@ -410,8 +471,11 @@ fn is_restored(release: &str, passphrase: &str, spent: &[Value]) -> Result<()> {
     };
     let folder = tempfile::tempdir()?;
     unpack(&archive, folder.path())?;
-    let acme = folder.path().join(release).join("acme");
-    let programs = Programs::beside_this_test()?.with_env("FIELDMARK_PASSPHRASE", passphrase);
+    let root = folder.path().join(release);
+    let acme = root.join("acme");
+    let programs = Programs::beside_this_test()?
+        .with_env("FIELDMARK_PASSPHRASE", passphrase)
+        .with_env("LD_PRELOAD", clock_of(&root)?);
     let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
     let restored = someone.with_data(&folder.path().join("restored"));
     let output = restored.ask(&["restore", &acme.join("acme.backup").to_string_lossy()])?;

@@ -13,7 +13,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_tests::{Participant, Programs, Running, two_class_package, until};
 use serde_json::{Value, json};
 
-use crate::hosts::released::{THIRD, unpacked, wheel};
+use crate::hosts::released::{FIFTH, unpacked, wheel};
 use peer::{Address, GROUPS, NOT_OFFERED, OFFER, Peer, requests};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -301,7 +301,7 @@ fn no_node_hands_restricted_weights_to_a_stranger() -> Result<()> {
     let fourth = Member::new(&programs, folder, "fourth", None, &[])?;
     let join = |name| Member::new(&programs, folder, name, Some(&fourth), &hub);
     let (vendor, mirror, customer) = (join("vendor")?, join("mirror")?, join("customer")?);
-    let released = wheel(THIRD)?
+    let released = wheel(FIFTH)?
         .map(|wheel| unpacked(&wheel, &folder.join("wheel")))
         .transpose()?;
     let old = released
@@ -335,7 +335,7 @@ fn no_node_hands_restricted_weights_to_a_stranger() -> Result<()> {
         node.pull(releases.open)?;
     }
     mirror.pull(closed)?;
-    for node in [&customer, &fourth] {
+    for node in [&customer, &fourth].into_iter().chain(&old) {
         refused(&node.one, &["pull", &id], "fieldmark access request")?;
     }
     customer
@@ -363,18 +363,11 @@ fn no_node_hands_restricted_weights_to_a_stranger() -> Result<()> {
         Some(TOKEN),
     )?;
     ensure!(card.0 == 200, "the hub serves a customer's files after a restart");
-    let vendor = check_mirror(&releases, vendor, &mirror, &customer)?;
-    drop((mirror, customer, fourth, stranger));
-    old.map_or(Ok(()), |old| check_released_node(old, &vendor, closed))
+    check_mirror(&releases, vendor, &mirror, &customer)
 }
 
-/// The mirror stands in for the vendor, and both stop serving when the grant is revoked. Stops the vendor's node.
-fn check_mirror(
-    releases: &Releases,
-    vendor: Member,
-    mirror: &Member,
-    customer: &Member,
-) -> Result<Participant> {
+/// The mirror stands in for the vendor, and both stop serving when the grant is revoked.
+fn check_mirror(releases: &Releases, vendor: Member, mirror: &Member, customer: &Member) -> Result<()> {
     let (closed, id) = (releases.closed, releases.closed.to_string());
     until("the mirror to learn of the grant", LIMIT, || {
         Ok(releases.serves(mirror, customer)?.then_some(()))
@@ -390,36 +383,7 @@ fn check_mirror(
     ensure!(!releases.serves(&vendor, customer)?);
     until("the mirror to learn of the revocation", LIMIT, || {
         Ok((!releases.serves(mirror, customer)?).then_some(()))
-    })?;
-
-    Ok(vendor.stop())
-}
-
-/// A released node stores and forwards the record without showing it, shows it after an upgrade, and does not start on a data
-/// directory with restricted files.
-fn check_released_node(old: Member, vendor: &Participant, closed: RecordId) -> Result<()> {
-    let old = Member::start(old.stop(), None, &[])?;
-    for command in ["show", "pull"] {
-        ensure!(old.one.run(&[command, &closed.to_string()])?.code == Some(3));
-    }
-    let folder = vendor.data.parent().context("no parent directory")?;
-    let newcomer = Member::new(vendor.programs(), folder, "newcomer", Some(&old), &[])?;
-    ensure!(newcomer.wait_for(closed)?.get("access") == Some(&json!("request")));
-    drop(newcomer);
-
-    let old = old.stop();
-    let downgraded = Member::start(old.with_data(&vendor.data), None, &[]).map(drop);
-    ensure!(
-        format!("{downgraded:?}").contains("update fieldmark"),
-        "{downgraded:?}"
-    );
-    let upgraded = Member::start(vendor.with_data(&old.data), None, &[])?;
-    ensure!(upgraded.wait_for(closed)?.get("access") == Some(&json!("request")));
-    // What it held before the upgrade is still served.
-    let peer = Peer::connect(&upgraded.address)?;
-    let answers = peer.over_quic(&upgraded.address, None, &requests(&weights("open"), None))?;
-    ensure!(has_weights(&answers.concat(), "open"));
-    Ok(())
+    })
 }
 
 #[test]

@@ -63,7 +63,7 @@ pub(crate) fn rows(options: &Options) -> Result<Vec<Row>> {
 }
 
 /// Sends random rows, which the store cannot compress away, and waits whenever the spool is over half full.
-pub(super) fn send(company: &Company, requests: usize) -> Result<()> {
+fn send(company: &Company, requests: usize) -> Result<()> {
     let url = format!("http://{}/v2/models/{MODEL}/infer", company.server.http);
     let (agent, mut random) = (ureq::agent(), blake3::Hasher::new().finalize_xof());
     for first in (0..requests).step_by(BATCH) {

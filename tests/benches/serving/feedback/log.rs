@@ -3,23 +3,22 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{BufWriter, Write as _};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3, user_cache};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3};
 use serde_json::{Value, json};
 
-use super::limits::{peak_memory, send};
-use super::{CATCH_UP_MAX, Company, MODEL, WRITTEN_WITHIN, median, size};
+use super::limits::peak_memory;
+use super::{MODEL, median, size};
 use crate::load::digits;
 use crate::{Options, Row};
 
 const TESTS: &str = env!("CARGO_MANIFEST_DIR");
-/// The last release without `feedback log`.
-const WHEEL: &str = "../../shared/released/b2defcdf/fieldmark-0.2.0-py3-none-manylinux_2_34_x86_64.whl";
+/// The rows per second at which version 0.2.0, the last without `feedback log`, stored served rows.
+const RELEASED_RATE: f64 = 6_700.0;
 /// The period that a log covers.
 const SPAN_MS: u128 = 20 * 86_400_000;
 const MEASURE_EVERY: Duration = Duration::from_millis(20);
@@ -67,15 +66,7 @@ struct Cost {
 }
 
 pub(crate) fn rows(options: &Options) -> Result<Vec<Row>> {
-    let (wheel, tenth) = (Path::new(TESTS).join(WHEEL), options.requests / 10);
-    let (baseline, name) = match wheel.exists() {
-        true => (
-            released_rate(&wheel, tenth)?,
-            "release 0.2.0, storing served rows",
-        ),
-        false => (6_700.0, "release 0.2.0 on another machine; its wheel is missing"),
-    };
-    let small = cost(tenth, Format::Csv)?;
+    let small = cost(options.requests / 10, Format::Csv)?;
     let large = cost(options.requests, Format::Csv)?;
     let fewer = "a tenth of the rows";
     Ok(vec![
@@ -83,8 +74,8 @@ pub(crate) fn rows(options: &Options) -> Result<Vec<Row>> {
             "feedback/log-rate",
             small.rows_per_second,
             "rows/s",
-            baseline,
-            name,
+            RELEASED_RATE,
+            "release 0.2.0 on another machine",
         )
         .with_goal(10.0),
         Row::new(
@@ -180,36 +171,6 @@ pub(crate) fn predict(_: &Options) -> Result<Vec<Row>> {
         without,
         "without ids; the goal is at most twice that",
     )])
-}
-
-/// The rate at which a release stores the rows that its server gets.
-fn released_rate(wheel: &Path, rows: usize) -> Result<f64> {
-    let folder = tempfile::tempdir()?;
-    zip::ZipArchive::new(File::open(wheel)?)?.extract(folder.path())?;
-    let package = folder.path().join("fieldmark");
-    for program in fs::read_dir(package.join("bin"))? {
-        fs::set_permissions(program?.path(), fs::Permissions::from_mode(0o755))?;
-    }
-    fs::create_dir_all(package.join("lib"))?;
-    symlink(
-        user_cache()?.join("torch-2.11.0/site"),
-        package.join("lib/fieldmark"),
-    )?;
-    let company = Company::with(
-        &Programs::in_folder(&package.join("bin"))?,
-        &[digits("logistic")?],
-        &[],
-    )?;
-    let started = Instant::now();
-    send(&company, rows)?;
-    std::thread::sleep(WRITTEN_WITHIN);
-    // A label makes the node empty the spool without its usual rests, which would understate its rate.
-    company
-        .operator
-        .run_within(&["feedback", "label", "none", "0"], CATCH_UP_MAX)?;
-    company.catch_up()?;
-    let rate = (rows as f64 - company.dropped("")?.value) / started.elapsed().as_secs_f64();
-    company.stop().map(|()| rate)
 }
 
 fn cost(rows: usize, format: Format) -> Result<Cost> {

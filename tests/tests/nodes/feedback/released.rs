@@ -12,7 +12,7 @@ use super::{
     EPSILON, LIMIT, Series, ensure_before, ensure_contains, list, sleep_until, text, wait_until_counted,
 };
 use crate::hosts::model;
-use crate::hosts::released::{FIFTH, FOURTH, SIXTH, THIRD, unpacked, wheel};
+use crate::hosts::released::{FIFTH, RELEASED_RULES, SEVENTH, SIXTH, unpacked, wheel};
 use crate::modes::at;
 
 /// Predictions of each company, of which one in eight is incorrect.
@@ -26,7 +26,7 @@ const SERIES: Series<'static> = Series {
     period_seconds: 72,
     ..Series::DEFAULT
 };
-/// With a label delay, which the third release lacks, reports are made when the window opens.
+/// With a label delay, reports are made when the window opens.
 const DELAYED: Series<'static> = Series {
     period_seconds: 30,
     feedback: "label_delay = 1",
@@ -83,12 +83,7 @@ impl Member {
 }
 
 /// Joins the series, makes predictions with `infer` before its first window opens, and labels them.
-fn predict_and_label(
-    company: &Participant,
-    folder: &Path,
-    opening: SystemTime,
-    can_import: bool,
-) -> Result<()> {
+fn predict_and_label(company: &Participant, folder: &Path, opening: SystemTime) -> Result<()> {
     company.ask_until_found(
         &["feedback", "join", SERIES.name, "--epsilon", EPSILON],
         LIMIT,
@@ -102,43 +97,49 @@ fn predict_and_label(
     for (number, id) in list(&predicted, "/request_ids")?.iter().enumerate() {
         let label = if number.is_multiple_of(8) { "left" } else { "right" };
         let id = id.as_str().unwrap_or_default();
-        if can_import && number > 0 {
+        if number > 0 {
             rows.push(format!("{id},{label}"));
         } else {
             company.ask(&["feedback", "give", id, label])?;
         }
     }
     // With a label delay, the labels are due when the window opens. On a busy machine, a command for each takes longer.
-    if can_import {
-        let file = file.with_extension("csv");
-        fs::write(&file, rows.join("\n"))?;
-        company.ask(&[
-            "feedback",
-            "import",
-            &file.to_string_lossy(),
-            "--id",
-            "id",
-            "--label",
-            "label",
-        ])?;
-    }
+    let file = file.with_extension("csv");
+    fs::write(&file, rows.join("\n"))?;
+    let import = ["feedback", "import", &file.to_string_lossy()];
+    company.ask(&[&import[..], &["--id", "id", "--label", "label"]].concat())?;
     Ok(())
 }
 
 /// The binary of the operator.
 #[derive(Clone, Copy, PartialEq)]
 enum Operator {
+    /// With the rules of the released versions.
     New,
     Released,
     /// Upgraded together with a company, whose labelled predictions wait for their window.
     Upgraded,
 }
 
+impl Operator {
+    const fn series(self) -> Series<'static> {
+        match self {
+            Self::New => Series {
+                keys: RELEASED_RULES,
+                ..DELAYED
+            },
+            Self::Released => DELAYED,
+            Self::Upgraded => SERIES,
+        }
+    }
+}
+
 /// One aggregator and one company have the released binary throughout. The other company reports with the new one.
-fn report_together(release: &str, operator: Operator, series: &Series<'_>) -> Result<()> {
+fn report_together(release: &str, operator: Operator) -> Result<()> {
     let Some(wheel) = wheel(release)? else {
         return Ok(());
     };
+    let series = operator.series();
     let scratch = tempfile::tempdir()?;
     let folder = scratch.path();
     let released = unpacked(&wheel, &folder.join("wheel"))?;
@@ -174,7 +175,7 @@ fn report_together(release: &str, operator: Operator, series: &Series<'_>) -> Re
     )?;
     let opening = SystemTime::now() + Duration::from_secs(series.opens_in_seconds);
     together(&[&acme.user, &globex.user], |company| {
-        predict_and_label(company, folder, opening, release != THIRD)
+        predict_and_label(company, folder, opening)
     })?;
     if is_upgrade {
         lab = lab.upgraded(folder, [&two, &globex])?;
@@ -217,48 +218,48 @@ fn stop_reaches(operator: &Participant, released: &Participant) -> Result<()> {
 
 #[test]
 #[ignore = "slow: released versions"]
-fn the_fourth_release_reports_to_a_new_operators_series() -> Result<()> {
-    report_together(FOURTH, Operator::New, &DELAYED)
-}
-
-#[test]
-#[ignore = "slow: released versions"]
-fn a_new_node_reports_to_a_series_of_the_fourth_release() -> Result<()> {
-    report_together(FOURTH, Operator::Released, &DELAYED)
-}
-
-#[test]
-#[ignore = "slow: released versions"]
-fn predictions_that_wait_for_a_window_are_reported_after_an_upgrade() -> Result<()> {
-    report_together(THIRD, Operator::Upgraded, &SERIES)
-}
-
-#[test]
-#[ignore = "slow: released versions"]
-fn a_released_node_reports_to_a_new_series_of_one_model() -> Result<()> {
-    report_together(THIRD, Operator::New, &SERIES)
-}
-
-#[test]
-#[ignore = "slow: released versions"]
 fn the_fifth_release_reports_to_a_new_operators_series() -> Result<()> {
-    report_together(FIFTH, Operator::New, &DELAYED)
+    report_together(FIFTH, Operator::New)
 }
 
 #[test]
 #[ignore = "slow: released versions"]
 fn a_new_node_reports_to_a_series_of_the_fifth_release() -> Result<()> {
-    report_together(FIFTH, Operator::Released, &DELAYED)
+    report_together(FIFTH, Operator::Released)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn predictions_of_the_fifth_release_are_reported_after_an_upgrade() -> Result<()> {
+    report_together(FIFTH, Operator::Upgraded)
 }
 
 #[test]
 #[ignore = "slow: released versions"]
 fn the_sixth_release_reports_to_a_new_operators_series() -> Result<()> {
-    report_together(SIXTH, Operator::New, &DELAYED)
+    report_together(SIXTH, Operator::New)
 }
 
 #[test]
 #[ignore = "slow: released versions"]
 fn a_new_node_reports_to_a_series_of_the_sixth_release() -> Result<()> {
-    report_together(SIXTH, Operator::Released, &DELAYED)
+    report_together(SIXTH, Operator::Released)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_seventh_release_reports_to_a_new_operators_series() -> Result<()> {
+    report_together(SEVENTH, Operator::New)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn a_new_node_reports_to_a_series_of_the_seventh_release() -> Result<()> {
+    report_together(SEVENTH, Operator::Released)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn predictions_of_the_seventh_release_are_reported_after_an_upgrade() -> Result<()> {
+    report_together(SEVENTH, Operator::Upgraded)
 }

@@ -1,4 +1,4 @@
-//! A node of release 0.2.0 meets a head campaign. Runs where its wheel lies beside the project (`../shared/released`).
+//! Nodes of released versions meet a head campaign. Runs where their wheels lie beside the project (`../shared/released`).
 
 use std::fs;
 
@@ -6,23 +6,36 @@ use anyhow::{Result, ensure};
 use fieldmark_tests::{COMPANIES, Consortium, OPERATOR, Programs};
 
 use super::{CAMPAIGN, CLASSES, create_for_patterns, csv, finished, images, newcomer, train_on_rents};
-use crate::hosts::released::{FOURTH, THIRD, unpacked, wheel};
-use crate::modes::mentions;
+use crate::hosts::released::{FIFTH, RELEASED_RULES, SEVENTH, unpacked, wheel};
+use crate::modes::{at, mentions};
 
 #[test]
 #[ignore = "slow: released versions"]
-fn the_fourth_release_finishes_a_campaign_as_operator_and_as_contributor() -> Result<()> {
-    let Some(wheel) = wheel(FOURTH)? else {
+fn the_fifth_release_finishes_a_campaign_as_operator_and_as_contributor() -> Result<()> {
+    finished_together(FIFTH)
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn the_seventh_release_finishes_a_campaign_as_operator_and_as_contributor() -> Result<()> {
+    finished_together(SEVENTH)
+}
+
+fn finished_together(release: &str) -> Result<()> {
+    let Some(wheel) = wheel(release)? else {
         return Ok(());
     };
     let folder = tempfile::tempdir()?;
     let (old, new) = (unpacked(&wheel, folder.path())?, Programs::beside_this_test()?);
     // A round needs both companies, one of each version.
-    for released in [[OPERATOR, COMPANIES[0]], ["two", COMPANIES[1]]] {
+    for (released, keys) in [
+        ([OPERATOR, COMPANIES[0]], &[][..]),
+        (["two", COMPANIES[1]], &[RELEASED_RULES]),
+    ] {
         let programs_of = |name: &str| Programs::clone(if released.contains(&name) { &old } else { &new });
         let network = Consortium::mixed(programs_of, &COMPANIES)?;
-        // The released version plans, because it cannot read a head with a radius.
-        train_on_rents(&network, released[0])?;
+        // The released version plans, so that the file has no key that it lacks.
+        train_on_rents(&network, released[0], keys)?;
         finished(&network, COMPANIES[0])?;
     }
     Ok(())
@@ -30,8 +43,8 @@ fn the_fourth_release_finishes_a_campaign_as_operator_and_as_contributor() -> Re
 
 #[test]
 #[ignore = "slow: released versions"]
-fn a_released_node_refuses_a_head_campaign_and_a_model_with_a_head() -> Result<()> {
-    let Some(wheel) = wheel(THIRD)? else {
+fn the_seventh_release_refuses_a_default_campaign() -> Result<()> {
+    let Some(wheel) = wheel(SEVENTH)? else {
         return Ok(());
     };
     let network = Consortium::start()?;
@@ -53,15 +66,10 @@ fn a_released_node_refuses_a_head_campaign_and_a_model_with_a_head() -> Result<(
         "--epsilon-max",
         "12",
     ];
-    let refusals = [
-        (&join[..], "update-fieldmark-to-join-this-campaign"),
-        // It must not run the backbone without its head.
-        (&["run", CAMPAIGN][..], "unknown field `head`"),
-    ];
-    for (words, phrase) in refusals {
-        let refused = old.run(words)?;
-        ensure!(refused.code.is_some_and(|code| code != 0), "{refused:?}");
-        mentions(&refused, &[phrase])?;
-    }
+    let refused = old.run(&join)?;
+    ensure!(refused.code.is_some_and(|code| code != 0), "{refused:?}");
+    mentions(&refused, &["update-fieldmark-to-join-this-campaign"])?;
+    let budget = old.ask(&["budget"])?;
+    ensure!(at(&budget, "/budgets/0/charges")? == 0, "{budget}");
     node.stop()
 }

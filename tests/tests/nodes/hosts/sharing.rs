@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use fieldmark_tests::{Crowd, Host, Hosts, Programs, or_skip};
 
-use super::released::{THIRD, unpacked, wheel};
+use super::released::{FIFTH, unpacked, wheel};
 
 /// A model that one link carries in six seconds: long enough for the nodes to find each other on a busy machine.
 const WEIGHTS_BYTES: usize = 6_000_000;
@@ -27,7 +27,7 @@ fn sent_during<T>(hosts: &Hosts, work: impl FnOnce() -> Result<T>) -> Result<Vec
 
 /// Four hosts, of which one has the programs of a released version.
 fn with_a_released_node(released: usize, test: impl FnOnce(&Hosts, &Crowd) -> Result<()>) -> Result<()> {
-    let Some(wheel) = wheel(THIRD)? else {
+    let Some(wheel) = wheel(FIFTH)? else {
         return Ok(());
     };
     let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 4)) else {
