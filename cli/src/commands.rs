@@ -6,6 +6,7 @@ pub(crate) mod approvers;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod bench;
+mod binding;
 pub(crate) mod budgets;
 pub(crate) mod campaigns;
 pub(crate) mod challenges;

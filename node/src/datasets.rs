@@ -3,7 +3,6 @@
 pub(crate) mod checked;
 pub mod fingerprint;
 pub mod held_out;
-pub mod identifiers;
 pub mod model_inputs;
 pub mod sample;
 pub(crate) mod sketch;
@@ -15,7 +14,7 @@ pub mod trained;
 use std::path::Path;
 
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{DatasetFile, ReadOptions, has_encoded_images, open_with};
+use fieldmark_node_data::{DatasetFile, LabelMap, ReadOptions, has_encoded_images, open_with};
 use fieldmark_pipeline::Registered;
 use fieldmark_prediction::DatasetSchema;
 
@@ -37,6 +36,15 @@ pub fn registered(home: &Path, data: &Dataset) -> Result<Registered, CommandErro
     locate(home, data)
 }
 
+/// How a dataset is read, with the label map of its join; the defaults if its stored options are damaged.
+#[must_use]
+pub fn reading(data: &Dataset) -> ReadOptions {
+    ReadOptions {
+        label_map: LabelMap::new(data.label_map.clone()),
+        ..ReadOptions::of_note(&data.reading).unwrap_or_default()
+    }
+}
+
 fn locate(home: &Path, data: &Dataset) -> Result<Registered, CommandError> {
     let unreadable = |error| {
         let message = format!(
@@ -48,7 +56,10 @@ fn locate(home: &Path, data: &Dataset) -> Result<Registered, CommandError> {
     Ok(Registered {
         name: data.name.clone(),
         path: data.path.clone().into(),
-        options: ReadOptions::of_note(&data.reading).map_err(unreadable)?,
+        options: ReadOptions {
+            label_map: LabelMap::new(data.label_map.clone()),
+            ..ReadOptions::of_note(&data.reading).map_err(unreadable)?
+        },
         version: data.version.clone(),
         snapshot: snapshots::path(home, data),
         sample: fieldmark_results::Sample::default(),

@@ -30,9 +30,9 @@ mod as_requests;
 #[cfg(test)]
 mod audit;
 pub(crate) mod availability;
+pub mod binding;
 pub mod chance;
 pub(crate) mod chat;
-pub mod coded_labels;
 mod comparison;
 mod conditions;
 pub mod conformance;
@@ -164,17 +164,16 @@ pub(crate) fn check_corpus(task: &Task, data: &Dataset) -> Result<(), CommandErr
     structured::Passages::of(data).check(&data.name, &task.statistics.extra)
 }
 
-/// What the owner of a dataset should know before an isolated task is evaluated on it. This never changes the report.
+/// What the owner of a dataset should know before an isolated task is evaluated on it. It reads no record, and never changes the report.
 pub(crate) fn warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> conformance::Findings {
-    let statistics = &task.statistics;
-    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
-    let signatures = statistics
-        .releases
-        .iter()
-        .filter_map(|id| node.runners.signature(*id).ok());
-    let run = signatures.filter(|_| question.needs_models() && statistics.extra.supplied.is_none());
-    let run: Vec<_> = run.collect();
-    declared::label_notes(&question, run.iter().map(|signature| &**signature), data)
+    let file = match crate::datasets::snapshots::path(node.home.path(), data) {
+        Some(path) => DatasetFile::open_snapshot(&path).ok(),
+        None => node.checked.known(&data.path, &crate::datasets::reading(data)),
+    };
+    let mut found = binding::on_node(node, task, data, file.as_ref());
+    // Only the owner's own command is refused for these.
+    found.errors.clear();
+    found
 }
 
 /// Reads a dataset for a dry run, and warns of the values that do not fit the task's models, as far as those are downloaded.

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from fieldmark import exporting
-from fieldmark.connection import Connection, Data, Names, StrPath, mappings, option, options, until, warned
+from fieldmark.connection import Connection, Data, LabelMap, Names, StrPath, mappings, option, options, until, warned
 from fieldmark.series import series_table
 from fieldmark.table import Row, Table
 
@@ -156,7 +156,7 @@ class Challenges(Connection):
         *,
         epsilon: float | None = None,
         trust_models: bool = False,
-        label_map: Mapping[Any, str] | None = None,
+        label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
         dry_run: bool = False,
     ) -> Row:

@@ -62,11 +62,18 @@ def options(**values: object) -> list[str]:
     return words
 
 
-def mappings(label_map: Mapping[Any, str] | None, columns: Mapping[str, str] | None) -> list[str]:
-    """Returns the options that map labels to classes, and rename columns."""
-    pairs = [
-        (name, pair) for name, mapping in (("label-map", label_map), ("column", columns)) for pair in (mapping or {}).items()
-    ]
+LabelMap: TypeAlias = Mapping[Any, Any] | str | os.PathLike[str]
+
+
+def mappings(label_map: LabelMap | None, columns: Mapping[str, str] | None) -> list[str]:
+    """Returns the options that map labels to classes, and rename columns. A label has a class, a list of classes, or None."""
+    if isinstance(label_map, str | os.PathLike):
+        return [f"--label-map={os.path.abspath(label_map)}", *mappings(None, columns)]
+    labels = {
+        label: "|".join(map(str, classes)) if isinstance(classes, list | tuple) else "" if classes is None else classes
+        for label, classes in (label_map or {}).items()
+    }
+    pairs = [(name, pair) for name, mapping in (("label-map", labels), ("column", columns)) for pair in (mapping or {}).items()]
     return ["=".join([f"--{name}", *(re.sub("[,=]", r"\\\g<0>", str(side)) for side in pair)]) for name, pair in pairs]
 
 

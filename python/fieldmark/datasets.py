@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from fieldmark import exporting
-from fieldmark.connection import Connection, Data, Names, mappings, option, options, warned
+from fieldmark.connection import Connection, Data, LabelMap, Names, mappings, option, options, warned
 from fieldmark.program import FieldmarkError
 from fieldmark.table import Row, Table, selected
 
@@ -34,7 +34,7 @@ class Datasets(Connection):
         population: str | None = None,
         no_population: bool = False,
         distinct_persons: bool = False,
-        label_map: Mapping[Any, str] | None = None,
+        label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
     ) -> Row:
         """Registers a DataFrame, an Arrow table or a file as a private dataset, which `join` then takes by `name`.

@@ -11,7 +11,7 @@ from typing import Any, Literal
 from fieldmark import exporting, packages, recording, searching
 from fieldmark.access import Access
 from fieldmark.challenges import Challenges
-from fieldmark.connection import Data, StrPath, mappings, option, options
+from fieldmark.connection import Data, LabelMap, StrPath, mappings, option, options
 from fieldmark.datasets import Datasets
 from fieldmark.evaluation import Evaluation
 from fieldmark.networks import Networks
@@ -178,7 +178,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         where: Mapping[str, Any] | None = None,
         one_model: bool = False,
         replace: bool = False,
-        label_map: Mapping[Any, str] | None = None,
+        label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
         dry_run: bool = False,
     ) -> Row:
@@ -228,7 +228,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         model: str | None = None,
         dry_run: bool = False,
         force: bool = False,
-        label_map: Mapping[Any, str] | None = None,
+        label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
     ) -> Row:
         """Stores labels or ratings for recorded requests, and returns counts such as `accepted`, `unknown` and `empty`.
@@ -301,7 +301,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         metric: str | None = None,
         positive: object = None,
         threshold: float | None = None,
-        label_map: Mapping[Any, str] | None = None,
+        label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
         text_pair: str | None = None,
         query_prompt: str | None = None,
@@ -439,6 +439,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         name: str | None = None,
         version: str | None = None,
         license: str = "unstated",
+        labels: Sequence[str] = (),
         dry_run: bool = False,
         confirm_redistribution: bool = False,
         allow_private_data: bool = False,
@@ -452,6 +453,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         path of a model file. `sample` holds example input rows. Their shape, column names and categorical types are published,
         but no row is. An estimator is rejected if the converted model's probabilities or predictions differ from its own, on
         these rows or on generated ones.
+
+        `labels` names the classes 0, 1, … of a classifier that has no class names.
 
         `card` is a one-sentence description, or a full model card with a YAML header. Without `version`, a new name gets 1.0.0,
         and a changed model gets the next minor version, with your newest release as its parent.
@@ -477,6 +480,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         'irises@1.0.0'
         """
         flags = ["--dry-run"] * dry_run + ["--confirm-redistribution"] * confirm_redistribution
+        flags += [f"--labels={label}" for label in labels]
         with sandboxed(isolation), exporting.scratch() as scratch:
             if isinstance(model, str | os.PathLike) and (Path(model) / "fieldmark.toml").exists():
                 if sample is not None or card or name:
@@ -557,7 +561,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         scores: StrPath | None = None,
         metric: str | None = None,
         label: str | None = None,
-        label_map: Mapping[Any, str] | None = None,
+        label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
         accept_license: bool = False,
         name: str | None = None,

@@ -290,13 +290,18 @@ impl Workload {
             (Action::Join, _) => self.posed.map(|posed| {
                 let dataset = "field".to_owned();
                 match posed.task {
-                    Some(task) => Command::Series(SeriesCommand::Join { task, dataset }),
+                    Some(task) => Command::Series(SeriesCommand::Join {
+                        task,
+                        dataset,
+                        label_map: Default::default(),
+                    }),
                     None => Command::Campaign(Request::Join(Enrolment {
                         campaign: posed.challenge,
                         dataset,
                         epsilon_max: self.plan.budget_epsilon,
                         mode: Default::default(),
                         vendor_trust: false,
+                        label_map: Default::default(),
                     })),
                 }
             }),

@@ -115,7 +115,7 @@ pub(crate) struct CorpusArgs {
 /// How the owner's column names and label values are translated.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MappingArgs {
-    /// Classes of label values, such as 1=fraud,2=fraud,0=legit; VALUE= means an empty label
+    /// Classes of label values, such as 1=fraud,0=legit, or a file with them; A|B allows either class, and VALUE= none
     #[arg(
         long,
         value_name = "VALUE=CLASS",

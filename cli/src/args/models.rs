@@ -127,6 +127,9 @@ pub(crate) struct Publish {
     /// Licence of a model to import, such as apache-2.0 [default: from the model file or card]
     #[arg(long, value_name = "NAME", alias = "licence")]
     pub(crate) license: Option<String>,
+    /// Names of the classes 0, 1, … of a classifier that has none
+    #[arg(long, value_name = "A,B,…", value_delimiter = ',')]
+    pub(crate) labels: Vec<String>,
     /// Do not export a Hugging Face model to ONNX; run it with transformers
     #[arg(long)]
     pub(crate) no_onnx: bool,

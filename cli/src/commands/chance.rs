@@ -29,15 +29,13 @@ pub(super) fn check(
     found: &mut Findings,
     out: &Output,
 ) {
-    let is_usable = chance::applies(check.task) && found.errors.is_empty() && !found.lacks_labels;
+    let is_usable =
+        chance::applies(check.task) && check.runs_models && found.errors.is_empty() && !found.lacks_labels;
     let Some(data) = found.data.as_deref().filter(|_| is_usable) else {
         return;
     };
     match run(global, runner, check, data, out) {
-        Ok(mut scores) => {
-            found.warnings.append(&mut scores.warnings);
-            found.notes.append(&mut scores.notes);
-        }
+        Ok(scores) => found.extend(scores),
         Err(error) => found.notes.push(chance::unchecked("a model", &causes(&error))),
     }
 }

@@ -1,11 +1,14 @@
 //! Data contracts in the terminal, and the comparison of data with a task for `data check --for`, dry runs and joins.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context as _;
+use fieldmark_api::campaigns::CampaignDetail;
 use fieldmark_api::challenges::{ChallengeDetail, Mode, PerSite};
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::datasets::Dataset;
+use fieldmark_node::private_eval::binding::Terms;
 use fieldmark_node::private_eval::conformance::{Findings, large_images, note};
 use fieldmark_node_core::registry::blobs::NO_ACCESS;
 use fieldmark_node_core::series::contributor;
@@ -56,14 +59,6 @@ pub(super) fn task_named(client: &Client, name: &str) -> anyhow::Result<Task> {
         found => Task::decode(&hex::decode(&found?.task_payload)?)
             .context("the running node is older than this command; restart it"),
     }
-}
-
-/// Whether a task that [`task_named`] found is of a campaign on tables, which runs no model on the records.
-pub(super) fn is_table_campaign(global: &Global, name: &str, task: &Task) -> anyhow::Result<bool> {
-    Ok(task.round().is_some()
-        && !campaigns::find(&Client::connect(global)?, name)?
-            .summary
-            .runs_model())
 }
 
 /// How a file is read for a task, as far as `options` leave that open.
@@ -123,12 +118,6 @@ pub(super) fn table_models(global: &Global, task: &Task, out: &Output) -> Vec<Si
     Check::new(task, Mode::Isolated).with_models(global, out).models
 }
 
-/// The columns of a dataset whose missing values were kept without `--fill`.
-pub(super) fn incomplete_columns(dataset: &Dataset) -> Vec<String> {
-    let reading = ReadOptions::of_note(&dataset.reading).unwrap_or_default();
-    reading.incomplete_columns().to_vec()
-}
-
 /// A warning if a served model has the classes 0 and 1, but gets named labels. No positive class is known when labels are stored.
 pub(super) fn unnamed_classes<'l>(
     model: &ServedModel,
@@ -149,6 +138,9 @@ pub(super) fn unnamed_classes<'l>(
 pub(super) struct Check<'a> {
     pub(super) task: &'a Task,
     pub(super) mode: Mode,
+    /// False for a campaign on tables.
+    pub(super) runs_models: bool,
+    trains_network: bool,
     models: Vec<Signature>,
     /// Why the models were not compared.
     skipped: Option<String>,
@@ -160,15 +152,38 @@ impl<'a> Check<'a> {
         Self {
             task,
             mode,
+            runs_models: true,
+            trains_network: false,
             models: Vec::new(),
             skipped: None,
         }
     }
 
+    /// For the rounds of a campaign.
+    pub(super) fn of_campaign(mut self, campaign: &CampaignDetail) -> anyhow::Result<Self> {
+        self.runs_models = campaign.summary.runs_model();
+        self.trains_network = !campaigns::signed(campaign)?.kind().is_table();
+        Ok(self)
+    }
+
+    /// With the models of the task that [`task_named`] found, before any join.
+    pub(super) fn named(global: &Global, name: &str, task: &'a Task, out: &Output) -> anyhow::Result<Self> {
+        let mode = match task.statistics.extra.compares_labels() {
+            true => Mode::Isolated,
+            false => Mode::Trusted,
+        };
+        let mut check = Self::new(task, mode);
+        if task.round().is_some() {
+            check = check.of_campaign(&campaigns::find(&Client::connect(global)?, name)?)?;
+        }
+        Ok(check.with_models(global, out))
+    }
+
     /// With the task's models too.
     pub(super) fn with_models(mut self, global: &Global, out: &Output) -> Self {
         let statistics = &self.task.statistics;
-        if statistics.extra.compares_labels()
+        if self.runs_models
+            && statistics.extra.compares_labels()
             && statistics.releases != [fieldmark_protocol::campaign::NO_RELEASE]
         {
             match signatures(
@@ -196,24 +211,33 @@ impl<'a> Check<'a> {
         &self.models
     }
 
-    /// Of a dataset that is registered in the data directory `home`.
+    /// Calls `work` with the facts of this comparison.
+    pub(super) fn with_terms<T>(&self, work: impl FnOnce(Terms<'_>) -> T) -> T {
+        work(Terms {
+            task: self.task,
+            mode: self.mode,
+            models: &Vec::from_iter(&self.models),
+            trains_network: self.trains_network,
+        })
+    }
+
+    /// Of a dataset that is registered in the data directory `home`, with the label map of its join.
     pub(super) fn dataset(&self, home: &Path, data: &Dataset) -> Findings {
-        let models = Vec::from_iter(&self.models);
-        let mut found = Findings::of((self.task, self.mode), &models, data);
+        let mut found = self.with_terms(|terms| Findings::compare(terms, home, data, false));
         found.warnings.extend(self.skipped.clone());
         found.warnings.extend(large_images(self.task, self.mode, data));
-        if let Err(error) = found.check_values(self.task, &models, (home, data)) {
-            found
-                .warnings
-                .push(format!("the values were not checked: {error}"));
-        }
         found
     }
 
     /// Of a file that has been validated.
-    pub(super) fn file(&self, path: &Path, report: &Report) -> Findings {
+    pub(super) fn file(
+        &self,
+        path: &Path,
+        report: &Report,
+        label_map: &BTreeMap<String, String>,
+    ) -> Findings {
         let path = path.display().to_string();
-        let data = note(&path, &report.summary, &report.profile, &report.reading);
+        let data = note(&path, &report.summary, &report.profile, &report.reading).with_label_map(label_map);
         // It has no snapshot, so it needs no data directory.
         self.dataset(Path::new(""), &Dataset { path, ..data })
     }

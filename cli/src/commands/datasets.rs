@@ -6,22 +6,23 @@ pub(super) mod reading;
 mod report;
 mod waiting;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::{AddedDataset, Dataset as Row, Datasets};
 use fieldmark_api::persons::Period;
-use fieldmark_node::datasets::identifiers;
 use fieldmark_node::datasets::model_inputs::with_missing;
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::conformance::Findings;
-use fieldmark_node_data::{DataKind, Range, ReadOptions, Report, views};
+use fieldmark_node_data::{DataKind, Range, ReadOptions, Report, open_with, views};
+use fieldmark_pipeline::binding::{Binding, Facts, Identifiers, Purpose, bind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
 use serde_json::json;
 
 use self::piped::Piped;
+use super::binding::Review;
 use super::contract::{self, Check};
 use crate::answer::Answer;
 use crate::args::Global;
@@ -30,7 +31,7 @@ use crate::args::models::RunnerArgs;
 use crate::args::scopes::Fact;
 use crate::client::{Client, data_dir, encoded};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 /// Most columns of a schema that are printed.
@@ -54,10 +55,19 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     let kept = data_dir(global)?.join(piped::KEPT);
     let piped = Piped::read(&args.file, &kept)?;
     let path = super::absolute(piped.as_ref().map_or(&args.file, |piped| &piped.path))?;
+    let mut found = None;
     if let Some(name) = &args.task {
         let task = contract::task_named(&client, name)?;
         let models = contract::table_models(global, &task, out);
-        check_for(&task, &models, &path, args, out)?;
+        let review = Review {
+            global,
+            client: &client,
+            out,
+            check: &Check::named(global, name, &task, out)?,
+            runner: None,
+            may_ask: false,
+        };
+        found = Some(check_for(&review, &models, &path, args)?);
         options = with_missing(&task, &models, contract::reading(&task, &path, options)?);
     }
     let copies = piped_copies(&client, &kept)?;
@@ -80,18 +90,25 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     }
     remove_unused(&client, &kept, &copies, out)?;
     super::feedback::warn_of_overlap(global, out);
-    out.result(&added, || added_text(args, &added))
+    let mut value = serde_json::to_value(&added)?;
+    if let Some(found) = &found {
+        add_field(&mut value, "binding", found.binding.to_json());
+    }
+    out.result(&value, || {
+        added_text(args, &added, &found.unwrap_or_default().warnings)
+    })
 }
 
 /// Refuses a file that could not join a task, and warns of values that do not fit it.
 fn check_for(
-    task: &Task,
+    review: &Review<'_>,
     models: &[Signature],
     path: &Path,
     args: &DatasetAdd,
-    out: &Output,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Findings> {
     let choice = joining::DataChoice {
+        task: review.check.task,
+        is_join: false,
         dataset: &args.name,
         registration: &args.registration,
         budget: args.epsilon,
@@ -101,16 +118,9 @@ fn check_for(
         models,
         refreshes: false,
     };
-    let found = joining::findings(&Check::new(task, mode_for(task)), path, &choice);
-    contract::confirm(&found, true, out)
-}
-
-/// The mode in which data is compared with a task before a join.
-fn mode_for(task: &Task) -> Mode {
-    match task.statistics.extra.compares_labels() {
-        true => Mode::Isolated,
-        false => Mode::Trusted,
-    }
+    let found = review.bind(&joining::Named::File(path.to_owned(), args.name.clone()), &choice)?;
+    contract::confirm(&found, true, review.out)?;
+    Ok(found)
 }
 
 /// Reads a dataset's file again, and prints the warnings.
@@ -202,7 +212,8 @@ fn piped_copies(client: &Client, kept: &Path) -> anyhow::Result<Vec<PathBuf>> {
         .collect())
 }
 
-fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
+/// `shown` are the warnings that were printed before.
+fn added_text(args: &DatasetAdd, added: &AddedDataset, shown: &[String]) -> String {
     let dataset = &added.dataset;
     let source = text::plain(&dataset.source);
     let promise = format!("ε = {} at δ = {:e}", added.epsilon, added.delta);
@@ -244,7 +255,7 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
     };
     let warnings = added.warnings.iter();
     let warnings: String = warnings
-        .filter(|warning| !added.profile.warnings.contains(warning))
+        .filter(|warning| !added.profile.warnings.contains(warning) && !shown.contains(warning))
         .map(|warning| format!("\nwarning: {}", text::plain(warning)))
         .collect();
     format!(
@@ -272,13 +283,19 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
     let piped = Piped::read(&args.file, &std::env::temp_dir())?;
     let path = piped.as_ref().map_or(&args.file, |piped| &piped.path);
+    let mut label_map = BTreeMap::new();
     if let Some(task) = &task {
+        label_map = joining::take_join_map(task, &mut options);
         options = with_missing(task, &models, contract::reading(task, path, options)?);
     }
     options.by_row |= options.person.is_some() && options.corruptions.is_empty();
     let options = options.inferring();
     let mut report = fieldmark_node_data::check(path, &options)?;
     let persons = persons(path, &options, &mut report)?;
+    let own = task
+        .is_none()
+        .then(|| bind_alone(path, &mut report))
+        .transpose()?;
     spinner.finish_and_clear();
     out.observe(&Fact::of_data(report.summary.kind));
     // A join drops invalid rows with a warning, but a check fails on them.
@@ -286,7 +303,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let errors: Vec<String> = errors.chain(report.dropped.iter().cloned()).collect();
     report.profile.warnings.retain(|line| !errors.contains(line));
     let compared = args.task.as_deref().zip(task.as_ref());
-    let compared = compared.map(|task| compare(global, task, (path.as_path(), &report), out));
+    let compared = compared.map(|task| compare(global, task, (path.as_path(), &report), &label_map, out));
     let mut found = compared.transpose()?;
     if let Some(found) = &mut found {
         found.warnings.retain(|line| !errors.contains(line));
@@ -298,9 +315,11 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
         "errors": errors,
         "persons": persons,
     });
-    if let Some((fields, found)) = value.as_object_mut().zip(found.as_ref()) {
-        fields.insert("mismatches".to_owned(), json!(found));
+    if let Some(found) = &found {
+        add_field(&mut value, "mismatches", found);
     }
+    let binding = found.as_ref().map(|found| &found.binding).or(own.as_ref());
+    add_field(&mut value, "binding", binding.map(Binding::to_json));
     let comparison = args
         .task
         .as_ref()
@@ -312,14 +331,18 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     if errors.is_empty() && found.is_none_or(|found| found.errors.is_empty()) {
         return Ok(());
     }
-    let what = match report.profile.refused {
+    let message = format!("{}: {}", args.file.display(), failure(&report, &errors));
+    Err(Failure::new("data", message).into())
+}
+
+/// Why a check fails.
+fn failure(report: &Report, errors: &[String]) -> String {
+    match report.profile.refused {
         _ if errors.is_empty() => "the data does not fit the task; see the errors above".to_owned(),
         0 => "some rows cannot be used, and a join would drop them; see the errors above".to_owned(),
         1 => "1 row cannot be used; see the error above".to_owned(),
         rows => format!("{rows} rows cannot be used; see the errors above"),
-    };
-    let message = format!("{}: {what}", args.file.display());
-    Err(Failure::new("data", message).into())
+    }
 }
 
 /// Compares a file with the task of this name, and runs its models on a sample. Unlike a join, this may fail because of the values.
@@ -327,35 +350,59 @@ fn compare(
     global: &Global,
     (name, task): (&str, &Task),
     (path, report): (&Path, &Report),
+    label_map: &BTreeMap<String, String>,
     out: &Output,
 ) -> anyhow::Result<Findings> {
-    let check = Check::new(task, mode_for(task)).with_models(global, out);
-    let mut found = check.file(path, report);
+    let (check, runner) = (Check::named(global, name, task, out)?, RunnerArgs::default());
+    let review = Review {
+        global,
+        client: &Client::connect(global)?,
+        out,
+        check: &check,
+        runner: report.errors.is_empty().then_some(&runner),
+        may_ask: false,
+    };
+    let mut found = review.bind_with(label_map, |map| check.file(path, report, map))?;
     if found.lacks_labels {
         let message = "no record has a usable label, so a report would spend privacy budget and add nothing; choose the label \
             column with --label, or map its values with --label-map VALUE=CLASS";
         found.errors.push(message.to_owned());
     }
-    if report.errors.is_empty() && !contract::is_table_campaign(global, name, task)? {
-        super::chance::check(global, &RunnerArgs::default(), &check, &mut found, out);
-    }
     Ok(found)
 }
 
-/// Counts the persons of a valid file, or warns of a column that seems to identify them. That reads the file again.
+/// Binds a valid file without a task, and adds the warnings to its report. That reads it again if a column may identify persons.
+fn bind_alone(path: &Path, report: &mut Report) -> anyhow::Result<Binding> {
+    if !report.errors.is_empty() || !Identifiers::are_possible(&report.profile) {
+        return Ok(Binding::default());
+    }
+    let binding = bind(&Facts::of(
+        &open_with(path, &report.reading)?,
+        &[],
+        Purpose::Registration,
+    ));
+    let warnings = binding.warnings.iter().map(ToString::to_string);
+    let new = Vec::from_iter(warnings.filter(|line| !report.profile.warnings.contains(line)));
+    report.profile.warnings.extend(new);
+    Ok(binding)
+}
+
+/// Counts the persons of a valid file, which reads it again.
 fn persons(path: &Path, options: &ReadOptions, report: &mut Report) -> anyhow::Result<Option<u64>> {
-    if !report.errors.is_empty() || options.person.is_none() && !identifiers::is_suspected(&report.profile) {
+    if !report.errors.is_empty() || options.person.is_none() {
         return Ok(None);
     }
-    let (counts, warnings) = identifiers::check(path, options)?;
-    report.profile.warnings.extend(warnings);
-    report.profile.notes.extend(counts.map(|counts| {
-        format!(
-            "{} persons; rows without a person: {}",
-            counts.found, counts.rows_without_person
-        )
-    }));
-    Ok(counts.map(|counts| counts.found))
+    let (roster, mut count) = (open_with(path, options)?.roster(&[0; 32])?, 0);
+    let without = roster.rows_without_person;
+    roster.each(|_| {
+        count += 1;
+        Ok::<_, fieldmark_node_data::DataError>(())
+    })?;
+    report
+        .profile
+        .notes
+        .push(format!("{count} persons; rows without a person: {without}"));
+    Ok(Some(count))
 }
 
 fn list(global: &Global, out: &Output) -> anyhow::Result<()> {

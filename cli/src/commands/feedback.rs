@@ -218,7 +218,7 @@ fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
     if outcome.unknown > 0 {
         return Err(not_stored(&args.request_id, ". The feedback is kept until it arrives").into());
     }
-    import::warn(&outcome, false, out);
+    import::warn(&outcome, out);
     out.result(&outcome, || import::outcome_text(&outcome, 0))
 }
 

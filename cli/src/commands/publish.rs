@@ -1,5 +1,6 @@
 //! `publish`, and its dry run.
 
+mod classes;
 mod importing;
 mod versions;
 
@@ -79,6 +80,7 @@ fn prepare(
     let client = Client::connect(global)?;
     let located = importing::package(global, args, out)?;
     let folder = super::absolute(&located.folder)?;
+    classes::name(&folder, &args.labels, out)?;
     if args.next_version || args.dir.exists() && located.folder != args.dir {
         versions::assign(&client, &folder, out)?;
     }

@@ -1,5 +1,7 @@
 //! Joins that wait for an approver, under `approval = "required"` in `policy.toml`.
 
+use std::collections::BTreeMap;
+
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::isolation::IsolationLevel;
@@ -144,6 +146,9 @@ pub struct ApprovedData {
     pub no_population: bool,
     /// The data reader's options as JSON, with the person column and the mapping of columns and labels.
     pub reading: String,
+    /// The label map of the join.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub label_map: BTreeMap<String, String>,
 }
 
 impl From<Dataset> for ApprovedData {
@@ -157,6 +162,7 @@ impl From<Dataset> for ApprovedData {
             persons: data.persons.map(DatasetPersons::declared),
             no_population: data.no_population,
             reading: data.reading,
+            label_map: data.label_map,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Campaigns: a model that gets better on data which stays with its owners.
 
+use std::collections::BTreeMap;
+
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::Warning;
@@ -486,6 +488,10 @@ pub struct JoinCampaign {
     /// Run every check, but do not join.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
+    /// The classes of each label, separated by `|`; none for a label that is not scored. It needs task version 13. Default: the map of
+    /// an earlier join with this data, if it fits.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub label_map: BTreeMap<String, String>,
 }
 
 fn is_isolated(mode: &crate::challenges::Mode) -> bool {

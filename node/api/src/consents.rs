@@ -1,5 +1,7 @@
 //! What a node has agreed to report to, and what withdrawing an agreement stopped.
 
+use std::collections::BTreeMap;
+
 use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -37,6 +39,9 @@ pub struct ConsentRow {
     /// Why the series cannot continue, such as an aggregator's revoked key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
+    /// The label map of its reports.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub label_map: BTreeMap<String, String>,
 }
 
 /// What trusted mode rests on.

@@ -1,5 +1,6 @@
 //! Private datasets that are registered on a node. The data never leaves its machine.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use fieldmark_results::Profile;
@@ -93,6 +94,9 @@ pub struct Dataset {
     /// The privacy warnings of this version's registration.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The label map of one join. Only the copy that its reports read has it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub label_map: BTreeMap<String, String>,
 }
 
 /// A column of a dataset's schema.
@@ -116,6 +120,13 @@ pub struct DatasetSnapshot {
 }
 
 impl Dataset {
+    /// The same dataset as a join with this label map reads it.
+    #[must_use]
+    pub fn with_label_map(mut self, map: &BTreeMap<String, String>) -> Self {
+        self.label_map.clone_from(map);
+        self
+    }
+
     /// Whether a task with this `records_max` takes a sample of its persons or records. That follows from its declared size.
     #[must_use]
     pub fn exceeds(&self, records_max: u32) -> bool {

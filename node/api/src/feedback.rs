@@ -1,5 +1,7 @@
 //! Feedback from real use: what models answered, the truth about it, and the windows that it enters.
 
+use std::collections::BTreeMap;
+
 use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 use fieldmark_results::isolation::IsolationLevel;
 pub use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ServedModel};
@@ -275,6 +277,10 @@ pub struct EnrolRelease {
     /// A dataset or data source whose records overlap with the served requests, which then share its budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
+    /// The classes of each label, separated by `|`; none for a label that is not scored. It needs task version 13. Default: the map of
+    /// an earlier join with this data, if it fits.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub label_map: BTreeMap<String, String>,
 }
 
 /// What to expect of a series, from its public parameters.

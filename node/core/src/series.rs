@@ -12,6 +12,8 @@ pub mod restore;
 pub mod scheduler;
 pub(crate) mod witness;
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::challenge::Challenge;
@@ -53,6 +55,7 @@ pub enum SeriesCommand {
         task: RecordId,
         /// Name of the dataset.
         dataset: String,
+        label_map: BTreeMap<String, String>,
     },
     /// End the consent to the series of a Task or Campaign record, and stop its unsent reports at no cost.
     Leave { task: RecordId },
@@ -119,13 +122,20 @@ impl SeriesCommand {
                 task,
                 one_that_aborted_is_honest,
             } => contributor.refund(ctx, task, one_that_aborted_is_honest),
-            Self::Join { task, dataset } => contributor.join(ctx, blobs, (task, &dataset), None),
+            Self::Join {
+                task,
+                dataset,
+                label_map,
+            } => contributor.join(ctx, blobs, (task, &dataset, label_map), None),
             Self::Leave { task } => approval::leave(ctx, (consents, contributor), task, None),
             Self::RequestApproval(application) => approval::request(ctx, *application),
             Self::DecideApproval(verdict) => approval::decide(ctx, (consents, contributor, blobs), &verdict),
-            Self::JoinScored { dataset, scored } => {
-                contributor.join(ctx, blobs, (scored.task, &dataset), Some(scored))
-            }
+            Self::JoinScored { dataset, scored } => contributor.join(
+                ctx,
+                blobs,
+                (scored.task, &dataset, scored.label_map.clone()),
+                Some(scored),
+            ),
             Self::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode),
             Self::Hold { task, dataset } => contributor::persons::hold(ctx, task, &dataset),
             Self::Reconcile(request) => {

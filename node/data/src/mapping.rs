@@ -45,6 +45,15 @@ impl Mapping {
         entry.map(|(_, class)| class.as_str())
     }
 
+    /// Removes and returns the `wanted` entries of the label map. Those for missing values stay, because they decide which rows are read.
+    pub fn take_labels(&mut self, wanted: impl Fn(&str) -> bool) -> BTreeMap<String, String> {
+        let is_missing = |value: &str| value.is_empty() || crate::is_gap(value) || crate::is_sql_null(value);
+        let taken = self
+            .labels
+            .extract_if(.., |value, class| !is_missing(value) && wanted(class));
+        taken.collect()
+    }
+
     /// Maps a label of a [`crate::RawTable`] in place.
     pub fn replace(&self, label: &mut Value) {
         let class = match &*label {
@@ -134,6 +143,51 @@ impl Mapping {
             ));
         }
         Ok(renamed)
+    }
+}
+
+/// A label map that is applied when labels are matched with classes, and not while a file is read. One dataset can so have a map for
+/// each of its joins. Values are compared as in [`Mapping::label`], in a time that hardly depends on the map's size.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LabelMap {
+    entries: BTreeMap<String, String>,
+    by_value: BTreeMap<String, String>,
+}
+
+impl LabelMap {
+    /// `entries` has the classes of each label, separated by `|`. A label with none is not scored.
+    #[must_use]
+    pub fn new(entries: BTreeMap<String, String>) -> Self {
+        let by_value = entries.iter().rev();
+        let by_value = by_value
+            .map(|(label, classes)| (canonical(label), classes.clone()))
+            .collect();
+        Self { entries, by_value }
+    }
+
+    /// The entries, as they were stated.
+    #[must_use]
+    pub const fn entries(&self) -> &BTreeMap<String, String> {
+        &self.entries
+    }
+
+    /// The classes of a label, if it has an entry.
+    #[must_use]
+    pub fn get(&self, label: &str) -> Option<&str> {
+        if self.entries.is_empty() {
+            return None;
+        }
+        let entry = self.entries.get(label);
+        entry
+            .or_else(|| self.by_value.get(&canonical(label)))
+            .map(String::as_str)
+    }
+}
+
+fn canonical(label: &str) -> String {
+    match boolean(label) {
+        Some(flag) => u8::from(flag).to_string(),
+        None => crate::whole_number(label).unwrap_or(label).to_ascii_lowercase(),
     }
 }
 

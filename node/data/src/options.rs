@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::contract::ContractSchema;
 use crate::layout::Layout;
-use crate::mapping::Mapping;
+use crate::mapping::{LabelMap, Mapping};
 use crate::path_table::PathOptions;
 use crate::source::TargetKind;
 use crate::used::UsedColumns;
@@ -90,6 +90,9 @@ pub struct ReadOptions {
     /// New names of columns and label values. All other options refer to the new names.
     #[serde(skip_serializing_if = "Mapping::is_empty")]
     pub mapping: Mapping,
+    /// What the labels mean to the models at hand. The reader does not apply it.
+    #[serde(skip)]
+    pub label_map: LabelMap,
     /// Labels there may be; empty: any.
     pub labels: Vec<String>,
     /// Classes of the models at hand: a word that also means a missing value is a label if it is one of them.

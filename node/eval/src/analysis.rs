@@ -16,6 +16,7 @@ use crate::scores::MeanScores;
 use crate::sites::SiteTallies;
 use crate::{LabelMargins, MetricPlan};
 
+mod chance;
 mod finish;
 
 /// Most predicted classes that get a code although no label has them.

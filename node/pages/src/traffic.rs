@@ -188,7 +188,7 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
             "unknown labels",
             counted(
                 model.unknown_labels,
-                "not among the model's classes, counted as incorrect",
+                "not among the model's classes, and not scored",
             ),
         ),
         (

@@ -32,5 +32,6 @@ pub use structured::{Breakdown, Mark, MarkedBox, MarkedPassage, MarkedText, Reco
 pub use trial::Trial;
 pub use verdicts::{ConditionChange, ConditionVerdict, Verdicts};
 pub use warning::{
-    AnalysisWarning, BoardWarning, LogWarning, SampleWarning, Severity, TrafficWarning, Warning,
+    AnalysisWarning, BindingWarning, BoardWarning, LogWarning, SampleWarning, Severity, TrafficWarning,
+    Warning,
 };

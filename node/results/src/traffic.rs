@@ -456,7 +456,7 @@ pub struct FeedbackOutcome {
     pub rejected: u64,
     /// Why, by id.
     pub rejected_ids: BTreeMap<String, String>,
-    /// Accepted labels that are not classes of the model, and how often each occurred. They make a prediction incorrect.
+    /// Accepted labels that are not classes of the model, and how often each occurred. They are not scored.
     pub unknown_labels: BTreeMap<String, u64>,
     /// The class of each label that the model spells differently.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

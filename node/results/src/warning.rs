@@ -37,12 +37,14 @@ macro_rules! warnings {
 }
 
 mod analysis;
+mod binding;
 mod board;
 mod log;
 mod sample;
 mod traffic;
 
 pub use analysis::AnalysisWarning;
+pub use binding::BindingWarning;
 pub use board::BoardWarning;
 pub use log::LogWarning;
 pub use sample::SampleWarning;
@@ -89,6 +91,7 @@ impl Warning {
             BoardWarning::fixtures(),
             AnalysisWarning::fixtures(),
             SampleWarning::fixtures(),
+            BindingWarning::fixtures(),
             TrafficWarning::fixtures(),
             LogWarning::fixtures(),
         ]

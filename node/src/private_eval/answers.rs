@@ -10,7 +10,8 @@ use fieldmark_fl::registry::Ranked;
 use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::contributor;
-use fieldmark_node_data::{DatasetFile, Source, View, alike};
+use fieldmark_node_data::{DatasetFile, LabelMap, Source, View, alike};
+use fieldmark_pipeline::binding::{Facts, Purpose, Records, bind};
 use fieldmark_pipeline::{Candidate, Entrant, Fit, Output, Predicted, Reading, Selection};
 use fieldmark_prediction::{DatasetSchema, Decoder};
 use fieldmark_protocol::PersonId;
@@ -53,6 +54,27 @@ pub fn answers<'a>(
     Box::pin(collect_answers(entrants, data, task, secret, advance))
 }
 
+/// The file with the label map that a join would have, and the notes and warnings of its binding.
+fn bound(entrants: &[Entrant], file: DatasetFile, extra: &Extra) -> (DatasetFile, Vec<String>) {
+    let models = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
+    let purpose = Purpose::Task {
+        extra,
+        is_campaign: false,
+        trains_network: false,
+    };
+    let binding = bind(&Facts {
+        purpose,
+        records: Records::Unread,
+        ..Facts::local(&file, &models, None)
+    });
+    let warnings = binding
+        .warnings
+        .iter()
+        .map(|warning| format!("warning: {warning}"));
+    let notes = binding.notes.into_iter().chain(warnings).collect();
+    (file.with_label_map(LabelMap::new(binding.label_map)), notes)
+}
+
 async fn collect_answers(
     entrants: &[Entrant],
     (name, file, column): (&str, DatasetFile, Option<&str>),
@@ -60,6 +82,7 @@ async fn collect_answers(
     secret: &[u8; 32],
     advance: &dyn Fn(usize),
 ) -> Result<(Answers, Vec<String>), CommandError> {
+    let (file, mut notes) = bound(entrants, file, extra);
     let (options, data) = (
         file.reading().clone(),
         note(name, file.summary(), file.profile(), file.reading()),
@@ -114,8 +137,6 @@ async fn collect_answers(
         Ok(())
     };
     reading.predict(&candidates, slices, &|_| {}, take).await?;
-    let mut notes =
-        super::declared::label_notes(&question, entrants.iter().map(|one| &*one.signature), &data).lines();
     for Candidate { fit, .. } in &candidates {
         notes.extend(fit.notes.iter().cloned());
         notes.append(&mut fit.finish()?);
@@ -160,19 +181,20 @@ impl Units {
     }
 }
 
-/// Refuses a label that a classifier does not know, unless the task's contract leaves it out.
+/// Refuses data of which a classifier knows no label. As in a challenge, other labels without a class are not scored.
 fn check_labels(
     question: &Question<'_>,
     fit: &Fit,
     (name, labels): (&str, &[String]),
 ) -> Result<(), CommandError> {
     let (model, classes) = (&fit.name, fit.decoder.classes());
-    let is_unknown = |label: &&String| {
+    let is_unknown = |label: &String| {
         question.extra.contract.is_none() && question.rules().class(label, classes).is_none()
     };
-    match (&fit.decoder, labels.iter().find(is_unknown)) {
-        (Decoder::Class(_), Some(label)) => Err(super::invalid(format!(
-            "dataset '{name}' and {model}: the data has the label '{label}', but the model's labels are {classes:?}"
+    match (&fit.decoder, labels.first()) {
+        (Decoder::Class(_), Some(label)) if labels.iter().all(is_unknown) => Err(super::invalid(format!(
+            "dataset '{name}' and {model}: the data has the label '{label}', but the model's labels are {classes:?}; map it with \
+             --label-map VALUE=CLASS"
         ))),
         _ => Ok(()),
     }

@@ -21,6 +21,7 @@ use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{RecordId, Runtime};
+use fieldmark_results::{BindingWarning, Warning};
 use fieldmark_serving::Servable;
 
 use super::conformance::{self, Findings};
@@ -369,26 +370,31 @@ fn findings(results: Vec<Result<(String, Score), String>>, is_campaign: bool) ->
     }
     let sound = scores.iter().find(|(_, score)| score.side == Side::Above);
     for (name, score) in scores.iter().filter(|(_, score)| score.side == Side::Below) {
-        let cause = match (sound, &score.swap) {
-            (Some((other, _)), _) => format!(
-                "{other} scores above chance on the same labels, so check the units of the columns that {name} reads, or ask its \
-                 vendor about the order of its classes"
-            ),
-            (None, Some(([one, other], swapped))) => {
-                format!("Swapping '{one}' and '{other}' would give {swapped:.2}, so {INVERTED}")
-            }
-            (None, None) => "Check that the label and the columns have the units and codes that the task expects, and that the \
-                             export was not filtered"
-                .to_owned(),
+        let cause = match &score.swap {
+            Some(([one, other], swapped)) => format!("Swapping '{one}' and '{other}' would give {swapped:.2}, so {INVERTED}"),
+            None => "Check that the label and the columns have the units and codes that the task expects, and that the export was \
+                     not filtered".to_owned(),
         };
         let untrained = if is_campaign {
             ". A base model that is not trained yet can also score like this"
         } else {
             ""
         };
-        found.warnings.push(format!(
-            "{name} scores significantly below chance on your data: {score}. {cause}{untrained}"
-        ));
+        let (model, score) = (name.clone(), score.to_string());
+        let warning = Warning::from(match sound {
+            Some((other, _)) => BindingWarning::SingleModelBelowChance {
+                model,
+                score,
+                other: other.clone(),
+            },
+            None => BindingWarning::BelowChance {
+                model,
+                score,
+                cause: cause + untrained,
+            },
+        });
+        found.warnings.push(warning.message.clone());
+        found.binding.warnings.push(warning);
     }
     if let Some((name, _)) = sound.filter(|_| found.warnings.is_empty()) {
         found.notes.push(format!(

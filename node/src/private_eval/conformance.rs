@@ -10,11 +10,13 @@ use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{
     DataError, DatasetFile, Profile, ReadOptions, Source, Summary, View, alike, as_written, boolean, is_gap,
 };
-use fieldmark_prediction::{Decoder, Signature};
+use fieldmark_pipeline::binding::{Binding, Records};
+use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{ColumnKind, Contract, Task};
 use serde::Serialize;
 
-use super::declared::{Declared, label_notes, listed};
+use super::binding::Terms;
+use super::declared::{Declared, listed};
 use super::judge::Question;
 use super::media::{DECODING_MARGIN, planned_pixels};
 use super::structured::Bounds;
@@ -38,56 +40,88 @@ pub struct Findings {
     /// Whether no record has a usable label. That fails `data check`, but never a join, because it depends on the values.
     #[serde(skip)]
     pub lacks_labels: bool,
-    /// Why a registered dataset cannot join without a label map; see [`super::coded_labels`].
-    #[serde(skip)]
-    pub coded_labels: Option<String>,
-    /// The dataset that was compared, for further checks.
+    /// The dataset that was compared, with the label map of its join.
     #[serde(skip)]
     pub data: Option<Box<Dataset>>,
-    /// The notes about labels that were matched with classes by position.
-    #[serde(skip)]
-    pub guesses: Vec<String>,
-    /// The warning that counts the records with a label outside the contract.
+    /// How many records would not be scored, if a data contract rules some out, or none would be.
     #[serde(skip)]
     pub unlabelled: Option<String>,
-    /// Whether some labels are not classes of the contract, which a label map can correct.
+    /// Its columns and labels, and the typed form of some of these findings.
     #[serde(skip)]
-    pub needs_label_map: bool,
+    pub binding: Binding,
 }
 
 impl Findings {
-    /// Compares the columns and labels that a dataset's description lists.
+    /// Binds a dataset to a task's models, and compares it with the task's other terms. `home` is the data directory, if the dataset
+    /// has a snapshot. It reads the records, which blocks.
     #[must_use]
-    pub fn of((task, mode): (&Task, Mode), models: &[&Signature], data: &Dataset) -> Self {
+    pub fn compare(terms: Terms<'_>, home: &Path, data: &Dataset, hides_values: bool) -> Self {
+        let data = data.clone().with_label_map(&terms.complete_map(data));
+        let file = open(home, &data);
+        let opened = file.as_ref().ok();
+        let mut found = terms.bind(&data, opened, opened.map_or(Records::Unread, Records::Readable));
+        found.hides_values = hides_values;
+        found.unlabelled = found
+            .lacks_labels
+            .then(|| "no record has a label that is a class".to_owned());
+        found.check_columns(terms, &data);
+        let again = || {
+            opened
+                .and_then(DatasetFile::again)
+                .map_or_else(|| open(home, &data), Ok)
+        };
+        // No record may decide whether the node joins.
+        if let Err(error) = found.check_values(terms.task, terms.models, &data, again) {
+            let cause = if hides_values {
+                "the file could not be read"
+            } else {
+                &error.message
+            };
+            found
+                .warnings
+                .push(format!("the values were not checked: {cause}"));
+        }
+        found.data = Some(Box::new(data));
+        found
+    }
+
+    /// Adds the warnings and notes of a further check.
+    pub fn extend(&mut self, other: Self) {
+        self.warnings.extend(other.warnings);
+        self.notes.extend(other.notes);
+        self.binding.warnings.extend(other.binding.warnings);
+    }
+
+    /// Compares the columns and slices that a dataset's description lists.
+    fn check_columns(
+        &mut self,
+        Terms {
+            task, mode, models, ..
+        }: Terms<'_>,
+        data: &Dataset,
+    ) {
         let question = question(task);
-        let mut found = label_notes(&question, models.iter().copied(), data);
-        // A series takes served requests, of which a file is only a sample.
-        let unfit = contributor::fitting(task, data, mode)
-            .and_then(|()| super::check_corpus(task, data))
-            .err()
-            .filter(|_| task.recurrence.is_none());
-        found.errors.extend(unfit.map(|error| error.message));
+        // Such a series takes only served requests, of which a file is a sample.
+        let takes_no_dataset = task.recurrence.is_some()
+            && (task.reports_ratings() || !task.statistics.extra.external.is_empty());
+        let unfit = contributor::fitting(task, data, mode).and_then(|()| super::check_corpus(task, data));
+        let mut errors = Vec::from_iter(
+            unfit
+                .err()
+                .filter(|_| !takes_no_dataset)
+                .map(|error| error.message),
+        );
         let stated = DataContract::of(task).map(|contract| contract.columns);
         let taken = models
             .iter()
             .filter(|_| question.kind().is_none())
             .flat_map(|model| ColumnSpec::of_inputs(&model.inputs));
-        let inputs = Vec::from_iter(stated.into_iter().flatten().chain(taken));
-        // A model without column names takes every feature.
-        let features = data.columns.iter().filter(|_| !inputs.is_empty());
-        let unused = features.chain(data.attributes.iter().flatten()).filter(|name| {
-            fieldmark_node_data::looks_like_weights(name)
-                && !inputs.iter().any(|input| alike(&input.name, name))
-        });
-        found
-            .warnings
-            .extend(unused.map(|name| fieldmark_node_data::ignored_weights_warning(name)));
-        let missing: BTreeSet<String> = (inputs.into_iter())
+        let missing: BTreeSet<String> = (stated.into_iter().flatten().chain(taken))
             .filter(|column| !contributor::has_column(data, &column.name, kind(column)))
             .map(|column| column.name)
             .collect();
         for name in &missing {
-            found.errors.push(format!(
+            errors.push(format!(
                 "column '{name}' is missing; if it has another name, map it with --column THEIRS={name}"
             ));
         }
@@ -95,39 +129,25 @@ impl Findings {
             let fits = models
                 .iter()
                 .map(|model| question.fit(model, None, (&data.name, &schema)));
-            found
-                .errors
-                .extend(fits.filter_map(Result::err).map(|error| error.message));
+            errors.extend(fits.filter_map(Result::err).map(|error| error.message));
         }
-        // As when a file is registered, this refuses only the owner's own command: the node's joins pass no models.
-        let reading = ReadOptions::of_note(&data.reading).unwrap_or_default();
-        let refusal = |model: &&Signature| model.missing_refusal(&data.columns, reading.incomplete_columns());
-        found.errors.extend(models.iter().filter_map(refusal));
-        found.lacks_labels = knows_no_label(&question, models, data);
-        found.data = Some(Box::new(data.clone()));
-        found
+        self.errors.splice(0..0, errors);
     }
 
     /// Reads the records if the contract or a model constrains their values, and adds warnings about those that do not fit.
-    ///
-    /// # Errors
-    /// The file cannot be read.
-    pub fn check_values(
+    fn check_values(
         &mut self,
         task: &Task,
         models: &[&Signature],
-        (home, data): (&Path, &Dataset),
+        data: &Dataset,
+        open: impl Fn() -> Result<DatasetFile, CommandError> + Copy,
     ) -> Result<(), CommandError> {
-        let open = || open(home, data);
         // The caller reports a file that cannot be read.
         if let Some(Ok(file)) = task.recurrence.map(|_| open()) {
             self.check_left_out(task, &file);
         }
         if let Some(contract) = DataContract::of(task) {
-            let file = open()?;
-            let refusal = super::coded_labels::check(task, data, &file).err();
-            self.coded_labels = refusal.map(|refusal| refusal.message);
-            self.check_contract(task, &contract.columns, file)
+            self.check_contract(task, &contract.columns, open()?)
                 .map_err(invalid)?;
         }
         if let Some(bounds) = Bounds::of_inputs(&task.statistics.extra).filter(|_| self.errors.is_empty()) {
@@ -252,12 +272,15 @@ impl Findings {
                 check.add(&source, &slices);
             }
         }
-        self.unlabelled = (unlabelled > 0).then(|| {
-            format!(
+        if unlabelled > 0 {
+            let count = format!(
                 "{unlabelled} of {records} records have a label outside the data contract, and are not scored"
-            )
-        });
-        self.warnings.extend(self.unlabelled.clone());
+            );
+            // The binding reports those of classes.
+            self.warnings
+                .extend(self.binding.left_out.is_empty().then(|| count.clone()));
+            self.unlabelled = Some(count);
+        }
         self.lacks_labels |= unlabelled > 0 && unlabelled == records;
         self.warnings
             .extend(expected.and_then(|contract| super::shares::warning(&contract.classes, &counts)));
@@ -267,11 +290,6 @@ impl Findings {
                 .filter_map(|check| check.warning(records, self.hides_values)),
         );
         Ok(())
-    }
-
-    /// Makes coded labels an error, for a new join that reads the labels of a registered dataset.
-    pub fn refuse_coded_labels(&mut self) {
-        self.errors.extend(self.coded_labels.take());
     }
 
     /// All findings, one per line, with their severity.
@@ -334,27 +352,10 @@ pub fn note(name: &str, summary: &Summary, profile: &Profile, reading: &ReadOpti
 
 /// Opens a dataset's snapshot, or else its file, which need not be registered.
 pub(super) fn open(home: &Path, data: &Dataset) -> Result<DatasetFile, CommandError> {
-    let options = ReadOptions::of_note(&data.reading).unwrap_or_default();
     match data.snapshot {
         Some(_) => crate::datasets::open(home, data),
-        None => fieldmark_node_data::open_with(&data.path, &options).map_err(invalid),
+        None => fieldmark_node_data::open_with(&data.path, &crate::datasets::reading(data)).map_err(invalid),
     }
-}
-
-/// Whether the models are classifiers, and none of them has a class for any of the dataset's labels.
-fn knows_no_label(question: &Question<'_>, models: &[&Signature], data: &Dataset) -> bool {
-    let options = ReadOptions::of_note(&data.reading).unwrap_or_default();
-    let rules = question.reading(&options).rules();
-    let knows_none = |model: &&Signature| match question.decoder(model) {
-        Ok(decoder @ Decoder::Class(_)) => {
-            let classes = question.label_classes(decoder.classes());
-            data.labels
-                .iter()
-                .all(|label| rules.class(label, classes).is_none())
-        }
-        _ => false,
-    };
-    !models.is_empty() && !data.labels.is_empty() && models.iter().all(knows_none)
 }
 
 pub(super) fn question(task: &Task) -> Question<'_> {

@@ -168,6 +168,8 @@ impl<'a> Question<'a> {
         if let Some(model) = decoder.structured() {
             return structured::outcome(model, target, said);
         }
+        let credited = target.class().and_then(|label| self.rules.credited(label, said));
+        let said = credited.as_ref().unwrap_or(said);
         Ok(ViewOutcome {
             observation: self.observe(decoder, target, Some(said)),
             is_unmatched: self.is_unmatched(decoder, target),
@@ -182,10 +184,13 @@ impl<'a> Question<'a> {
             .and_then(whole_number)
             .map(|label| Target::Class(label.to_owned()));
         let target = whole.as_ref().unwrap_or(target);
+        // These models have no list of classes, among which the rules would look up a mapped label.
+        let stated = target.class().and_then(|label| self.rules.stated(label));
         let (Some(label), Decoder::Class(_) | Decoder::Labels(_) | Decoder::Word(_)) =
             (target.class(), decoder)
         else {
-            return self.view(target, said);
+            let mapped = stated.map(|label| Target::Class(label.to_owned()));
+            return self.view(mapped.as_ref().unwrap_or(target), said);
         };
         if said.is_invalid() {
             return Err("the model returned NaN".to_owned());
@@ -199,6 +204,7 @@ impl<'a> Question<'a> {
                         |class: &&String| independent.canonical(class).is_ok_and(|other| other == set);
                     self.extra.classes.iter().find(is_same).cloned().unwrap_or(set)
                 };
+                let label = stated.unwrap_or(label);
                 let set = independent.canonical(label).unwrap_or_else(|_| label.to_owned());
                 (spelled(set), Some(spelled(text.into_owned())))
             }
@@ -208,7 +214,7 @@ impl<'a> Question<'a> {
                     .contract
                     .as_ref()
                     .and_then(|_| self.rules.class(label, &self.extra.classes));
-                let label = class.map_or(label, String::as_str);
+                let label = class.map_or(stated.unwrap_or(label), String::as_str);
                 let is_same_number = label
                     .parse::<f64>()
                     .is_ok_and(|number| text.parse() == Ok(number));
@@ -217,7 +223,12 @@ impl<'a> Question<'a> {
             }
             _ => {
                 let class = self.rules.class(label, self.label_classes(decoder.classes()));
-                (class.map_or(label, String::as_str).to_owned(), None)
+                (
+                    class
+                        .map_or(stated.map_or(label, |_| ""), String::as_str)
+                        .to_owned(),
+                    None,
+                )
             }
         };
         let view = self.view(

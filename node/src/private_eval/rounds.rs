@@ -273,11 +273,7 @@ async fn read(
         .evaluations
         .begin(Some(batch.task.to_string()), file.summary().records);
     let options = file.reading().clone();
-    // Released nodes ignore the class order that a file declares.
-    let rules = LabelRules {
-        order: &[],
-        ..LabelRules::of(&options).under(&statistics.extra)
-    };
+    let rules = LabelRules::of(&options).under(&statistics.extra).in_rounds();
     let (mut reading, mut read) = (Reading::in_turn(file, &node.home.dataset_secret), Vec::new());
     while let Some(chunk) = reading.next().await {
         for source in &chunk {
@@ -307,7 +303,10 @@ async fn kept(
     lesson: &Lesson,
 ) -> Result<Arc<Kept>, CommandError> {
     // The same file has other labels once it is added with another mapping, and other drawn records with another bound.
-    let version = format!("{} {} {:?}", data.version, data.reading, data.stated_max);
+    let version = format!(
+        "{} {} {:?} {:?}",
+        data.version, data.reading, data.stated_max, data.label_map
+    );
     if let Some(kept) = node.state::<Learners>().get(&lesson.campaign, &version) {
         return Ok(kept);
     }

@@ -9,7 +9,7 @@ use fieldmark_node_core::specs::challenges::{Draft, collect_failures};
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
-use fieldmark_prediction::{Decoder, Settings, Signature, Unfit, class_of, conditions};
+use fieldmark_prediction::{Decoder, LabelRules, Settings, Signature, Unfit, conditions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ScoreKind, Statistic, TASK_VERSION_MAX, Task};
 
@@ -238,7 +238,12 @@ fn decoder(
             "it reads {names}, which the data contract lacks; add a [[column]] for each"
         ));
     }
-    let is_known = |label: &String| class_of(label, decoder.classes(), &[]).is_some();
+    let is_known = |label: &String| {
+        LabelRules::default()
+            .under(extra)
+            .class(label, decoder.classes())
+            .is_some()
+    };
     match (prompt.map(SignedPrompt::labels), &decoder) {
         (Some(labels), Decoder::Class(own)) if !own.assumed && !labels.iter().any(is_known) => {
             refuse(&format!(

@@ -11,7 +11,7 @@ use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::entry::Members;
 use fieldmark_node_core::{series::feedback, served};
-use fieldmark_node_data::{Source, Target};
+use fieldmark_node_data::{LabelMap, ReadOptions, Source, Target};
 use fieldmark_prediction::conditions::RequestConditions;
 use fieldmark_prediction::{Decoder, Prediction, Request, Signature};
 use fieldmark_protocol::ServedId;
@@ -58,6 +58,19 @@ pub(super) fn members(store: &dyn Read, batch: BatchId) -> Result<Option<Members
     Ok(records.map(|records| Members { records, unlabelled }))
 }
 
+/// Options with the label map under which this node's traffic has joined the series of a task.
+fn label_reading(store: &dyn Read, task: &Task) -> Result<ReadOptions, CommandError> {
+    let mut reading = ReadOptions::default();
+    if super::binding::takes_label_map(task) {
+        let mut consents = fieldmark_node_core::series::consent::list(store)
+            .map_err(storage)?
+            .into_iter();
+        let own = consents.find(|row| row.name == task.name && feedback::is_served(task, &row.dataset));
+        reading.label_map = LabelMap::new(own.map(|row| row.label_map).unwrap_or_default());
+    }
+    Ok(reading)
+}
+
 /// The predictions for a member of a window; none if it was erased or cannot be read.
 fn member(store: &dyn Read, id: &ServedId) -> Result<Vec<served::Prediction>, CommandError> {
     match served::entry::member(store, id) {
@@ -72,8 +85,11 @@ fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) 
         let default = (question.extra.default_label.clone()).filter(|_| !kept.is_too_large())?;
         return Some(source_of(&kept.request_id, Target::Class(default)));
     };
+    // From version 13, a label that was stored by its position is the index that it was given as.
+    let is_index = truth.by_position && question.extra.counts_omissions;
     let target = match question.extra.target_range {
         Some(_) => Target::Value(logs::number(&truth.label)?),
+        None if is_index => Target::Class(own.iter().position(|class| *class == truth.label)?.to_string()),
         // The label is stored in the served model's spelling, which may be 0 or 1.
         None if kept.is_logged() => respelled(
             &truth.label,
@@ -82,8 +98,8 @@ fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) 
         ),
         None => respelled(&truth.label, own, question.names_for(own)),
     };
-    let is_outside =
-        question.is_unlabelled(&target) || truth.by_position && question.extra.contract.is_some();
+    let is_outside = question.is_unlabelled(&target)
+        || truth.by_position && !is_index && question.extra.contract.is_some();
     (!is_outside).then(|| source_of(&kept.request_id, target))
 }
 
@@ -189,8 +205,10 @@ pub(super) async fn window(
     prepared: Option<&Prepared>,
     members: &Members,
 ) -> Result<Sums, CommandError> {
-    let scorer = Scorer::new(node, task, models, prepared)?;
-    let question = scorer.question;
+    let reading = label_reading(&node.store, task)?;
+    let mut scorer = Scorer::new(node, task, models, prepared)?;
+    let question = scorer.question.reading(&reading);
+    scorer.question = question;
     let (mut sums, mut known) = (empty_sums(node, task)?, Models::default());
     let (mut scored, mut logged, mut unscored) = (0, 0, 0);
     for chunk in members.records.chunks(scorer.chunk()) {

@@ -42,11 +42,7 @@ pub fn draft_shares(
         );
         return Err(CommandError::new("refused", message));
     }
-    // As under a contract: matching by position could invert the ranges themselves.
-    let rules = LabelRules {
-        by_name: true,
-        ..LabelRules::of(file.reading())
-    };
+    let rules = LabelRules::of(file.reading());
     let count = |class: &String| -> u64 {
         let labels = file.profile().labels.iter();
         let own = labels.filter(|(label, _)| rules.class(label, classes) == Some(class));

@@ -22,7 +22,7 @@ use fieldmark_node_core::series::contributor::Sample;
 use fieldmark_node_data::{DatasetFile, PERSON_RECORDS_MAX};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Extra, Task};
 
 use super::comparison::{self, Comparison};
 use super::declared::Declared;
@@ -71,7 +71,7 @@ pub fn time_table_round(file: DatasetFile, setup: &Setup) -> Result<TableTimes, 
         setup.steps,
     );
     let started = Instant::now();
-    let parts = Parts::read(file, setup, &[0; 32])?;
+    let parts = Parts::read(file, setup, &[0; 32], &Extra::default())?;
     let read = started.elapsed();
     let histograms = Vec::from_iter(parts.report(setup, &[], shape)?.into_iter().map(i128::from));
     let started = Instant::now();
@@ -89,19 +89,23 @@ pub fn time_table_round(file: DatasetFile, setup: &Setup) -> Result<TableTimes, 
 pub(crate) async fn prepare(
     node: &NodeHandle,
     view: &CampaignView,
-    dataset: &str,
+    (dataset, label_map): (&str, &BTreeMap<String, String>),
     is_dry_run: bool,
 ) -> Result<(), CommandError> {
     if view.campaign.runs_model() {
         return Ok(());
     }
-    let (setup, data) = (Setup::of(&view.campaign).map_err(invalid)?, find(node, dataset)?);
+    let (setup, data) = (
+        Setup::of(&view.campaign).map_err(invalid)?,
+        find(node, dataset)?.with_label_map(label_map),
+    );
     check(&setup, &data)?;
     if is_dry_run || data.persons.is_some() {
         return Ok(());
     }
     let (node, sample) = (node.clone(), Sample::of_campaign(view.id, setup.records_max));
     let (stamp, mut file) = (Stamp::new(&data, None), file(&node, &data).await?);
+    let extra = view.campaign.round.statistics.extra.clone();
     blocking(move || {
         let secret = &node.home.dataset_secret;
         if sample::is_needed(&data, sample.size) {
@@ -111,7 +115,7 @@ pub(crate) async fn prepare(
             );
             file = file.restricted_to(drawing.draw(&node.store, &roster, 1)?.0);
         }
-        let parts = Arc::new(Parts::read(file, &setup, secret)?);
+        let parts = Arc::new(Parts::read(file, &setup, secret, &extra)?);
         lock(&node.state::<Caches>().0).insert(
             sample.scope,
             Cached {
@@ -130,7 +134,10 @@ pub(crate) async fn prepare(
 pub(crate) fn prune(node: &NodeHandle) {
     let needed = availability::needed(&node.store).unwrap_or_default();
     lock(&node.state::<Caches>().0).retain(|campaign, cached| {
-        matches!(campaigns::enrolment(&node.store, campaign), Ok(Some(_))) && needed.contains(&cached.data)
+        matches!(campaigns::enrolment(&node.store, campaign), Ok(Some(_)))
+            && needed
+                .iter()
+                .any(|data| data.clone().with_label_map(&cached.data.label_map) == cached.data)
     });
 }
 
@@ -264,7 +271,8 @@ impl Step {
         let (stamp, file) = (Stamp::new(&data, Some(self.batch)), file(node, &data).await?);
         let file =
             persons::restrict(node, (self.batch, &self.task), (&data, file), PERSON_RECORDS_MAX).await?;
-        let parts = Arc::new(blocking(move || Parts::read(file, &setup, &secret)).await?);
+        let extra = self.task.statistics.extra.clone();
+        let parts = Arc::new(blocking(move || Parts::read(file, &setup, &secret, &extra)).await?);
         let cached = Cached {
             data,
             admission: self.admission(node)?,
@@ -318,8 +326,13 @@ struct Parts {
 }
 
 impl Parts {
-    fn read(file: DatasetFile, setup: &Setup, secret: &[u8; 32]) -> Result<Self, CommandError> {
-        let table = table::read(file, &setup.layout, secret)?;
+    fn read(
+        file: DatasetFile,
+        setup: &Setup,
+        secret: &[u8; 32],
+        extra: &Extra,
+    ) -> Result<Self, CommandError> {
+        let table = table::read_for(Some(extra), file, &setup.layout, secret)?;
         let (rounds, held_out) = match setup.rounds {
             1 => (table.all(), Rows::new(&setup.layout)),
             _ => (table.training(), table.held_out()),

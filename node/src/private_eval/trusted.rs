@@ -9,6 +9,7 @@ use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{DatasetFile, RecordSet, Source, alike};
+use fieldmark_pipeline::binding::Records;
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{
     Candidate, Context, Entrant, Grade, Graded, Output, Predicted, Reading, Request, SCORE_AGAIN, Selection,
@@ -18,11 +19,12 @@ use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Task;
 
+use super::binding::Terms;
 use super::conditions::SourceConditions;
 use super::judge::Question;
 use super::structured::{self, Bounds};
 use super::sums::Sums;
-use super::{answers, declared, invalid, supplied};
+use super::{answers, invalid, supplied};
 use crate::datasets::held_out::{self, Split};
 use crate::datasets::sample::Drawn;
 
@@ -94,6 +96,7 @@ impl Trusted<'_> {
             version: self.dataset.version.clone(),
             values,
             counts,
+            label_map: self.dataset.label_map.clone(),
         };
         Ok((scored, notes))
     }
@@ -300,8 +303,13 @@ impl Trusted<'_> {
         for candidate in &candidates {
             notes.extend(candidate.complete()?);
         }
-        let signatures = entrants.iter().map(|entrant| &*entrant.signature);
-        notes.extend(declared::label_notes(&question, signatures, self.dataset).lines());
+        let terms = Terms {
+            task: self.task,
+            mode: Mode::Trusted,
+            models: &Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature)),
+            trains_network: false,
+        };
+        notes.extend(terms.bind(self.dataset, Some(file), Records::Unread).lines());
         Ok((sums, notes))
     }
 }

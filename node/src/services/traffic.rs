@@ -145,17 +145,21 @@ async fn store_content(
     Ok((outcome, store(node, feedback, was_queued).await?))
 }
 
-/// The class that a label means, as in `evaluate`.
-pub(crate) fn matching_class(label: &str, classes: &[String], rules: LabelRules<'_>) -> Option<Matched> {
-    if let Some(class) = classes::one_vs_rest(label, rules.column[0], classes) {
+/// The class that a label in a `column` means. Unless it is matched `by_name` alone, a code may be stored as the class at its position,
+/// with a flag that makes results warn and that keeps it out of a task from version 13.
+pub(crate) fn matching_class(
+    label: &str,
+    classes: &[String],
+    column: &str,
+    by_name: bool,
+) -> Option<Matched> {
+    let rules = LabelRules::of_column(column);
+    if let Some(class) = rules.class(label, classes) {
         return Some(class.as_str().into());
     }
-    let Some(class) = rules.class(label, classes) else {
-        return fieldmark_prediction::class_of_synonym(label, classes).map(|class| class.as_str().into());
-    };
     Some(Matched {
-        class: class.clone(),
-        by_position: rules.is_by_position(label, classes),
+        class: rules.by_position(label, classes).filter(|_| !by_name)?.clone(),
+        by_position: true,
         is_mark: false,
     })
 }
@@ -169,12 +173,8 @@ pub(crate) fn label_of_item(item: &Feedback, model: &ServedModel) -> Result<Opti
 }
 
 fn class_of_item(item: &Feedback, classes: &[String]) -> Option<Matched> {
-    let rules = LabelRules {
-        order: &[],
-        column: [item.column.as_deref().unwrap_or_default(); 2],
-        by_name: item.by_name,
-    };
-    matching_class(item.label.as_ref()?.trim(), classes, rules)
+    let column = item.column.as_deref().unwrap_or_default();
+    matching_class(item.label.as_ref()?.trim(), classes, column, item.by_name)
 }
 
 /// Stores labels and ratings, after the requests that were served before them.

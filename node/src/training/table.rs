@@ -9,6 +9,7 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{DatasetFile, Target, TargetKind};
 use fieldmark_prediction::{ColumnReader, DatasetSchema, LabelRules};
 use fieldmark_protocol::PersonId;
+use fieldmark_protocol::task::Extra;
 
 use crate::datasets::split::{CLEAN, RowSplit};
 use crate::support::invalid;
@@ -111,6 +112,16 @@ impl Table {
 /// # Errors
 /// The file lacks that slice or a column, has the wrong kind of label, or has changed since it was opened.
 pub fn read(file: DatasetFile, layout: &Layout, secret: &[u8; 32]) -> Result<Table, CommandError> {
+    read_for(None, file, layout, secret)
+}
+
+/// As [`read`], with the labels matched as in a `task`.
+pub(crate) fn read_for(
+    task: Option<&Extra>,
+    file: DatasetFile,
+    layout: &Layout,
+    secret: &[u8; 32],
+) -> Result<Table, CommandError> {
     file.check_slices([CLEAN]).map_err(invalid)?;
     let (readers, options) = (
         readers(layout, &DatasetSchema::of(&file))?,
@@ -127,10 +138,8 @@ pub fn read(file: DatasetFile, layout: &Layout, secret: &[u8; 32]) -> Result<Tab
             "the campaign's label is a class, but the dataset's labels are read as numbers; omit --target",
         ));
     }
-    let rules = LabelRules {
-        by_name: true,
-        ..LabelRules::of(&options)
-    };
+    let rules = LabelRules::of(&options).by_name();
+    let rules = task.map_or(rules, |extra| rules.under(extra));
     let categorical = layout
         .columns()
         .iter()

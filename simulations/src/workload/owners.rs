@@ -101,6 +101,7 @@ impl Owners {
                 commands.push(SeriesCommand::Join {
                     task: view.id,
                     dataset: dataset_for(&view.task.name).to_owned(),
+                    label_map: Default::default(),
                 });
             }
         }

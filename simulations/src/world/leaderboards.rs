@@ -186,7 +186,14 @@ impl World {
             .unwrap();
         for company in COMPANIES {
             let (task, dataset) = (view.challenge.task, "field".to_owned());
-            self.command(company, Command::Series(SeriesCommand::Join { task, dataset }));
+            self.command(
+                company,
+                Command::Series(SeriesCommand::Join {
+                    task,
+                    dataset,
+                    label_map: Default::default(),
+                }),
+            );
         }
         self.advance(WINDOW_SECONDS * 1_000 + 4 * SPREAD_MS);
     }

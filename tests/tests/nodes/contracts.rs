@@ -83,7 +83,7 @@ fn join_with_corrected_map(network: &Consortium, acme: &str, join: &str, mapping
     Ok(())
 }
 
-/// `data add --for` refuses codes whatever the other labels are, and drops invalid rows alone, also in a refresh.
+/// `data add --for` names the codes that have no class, and drops invalid rows alone, also in a refresh.
 fn add_under_contract(network: &Consortium, who: &str) -> Result<()> {
     let (add, header) = ("data add o.csv --name o --for fraud", "label,amount,channel");
     write(
@@ -92,7 +92,10 @@ fn add_under_contract(network: &Consortium, who: &str) -> Result<()> {
         header,
         ["1,500,web", "2,300,web", "0,5,shop", "legit,7,shop"],
     )?;
-    refused(network, who, add, &["most labels are numbers"])?;
+    mentions(
+        &network.run(who, add)?.success()?,
+        &["750 of 1000", "--label-map"],
+    )?;
     for (line, invalid) in [(add, "legit,many,shop"), ("data refresh o", "legit,few,web")] {
         write(
             network,
@@ -134,7 +137,7 @@ fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> 
     let expected = [
         "'amount' is missing",
         "'channel' is missing",
-        "1000 of 1000 records",
+        "is a class of the data contract",
     ];
     refused(&network, acme, "data check a.csv --for fraud", &expected)?;
     let join = "challenge join fraud --dataset a.csv --trust-models";
@@ -144,7 +147,8 @@ fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> 
     assert_eq!(dry_run.json()?["refused"]["code"], "refused");
 
     let renamed = format!("{join} --column betrag=amount,kanal=channel");
-    refused(&network, acme, &renamed, &["no record would count"])?;
+    let dry_run = network.ask(acme, &format!("{renamed} --dry-run"))?;
+    assert_eq!(dry_run["binding"]["warnings"][0]["code"], "no-matching-label");
 
     let mapping = "--column betrag=amount,kanal=channel --label-map 1=fraud,2=fraud,0=legit";
     let checked = network
@@ -155,7 +159,7 @@ fn mismatches_are_listed_before_any_charge_and_mapped_labels_mean_the_same() -> 
         &[
             "'-5'; expected: number at least 0 EUR",
             "'Web'",
-            "labelled '9'",
+            "another label ('9')",
             "250 of 1000",
         ],
     )?;

@@ -4,6 +4,7 @@ mod access;
 mod admission;
 mod approval;
 mod audit;
+mod binding;
 mod browser;
 mod console;
 mod contracts;

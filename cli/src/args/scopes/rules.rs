@@ -53,7 +53,7 @@ pub(super) const RULES: &[Rule] = &[
         "with a MODEL", |run| run.has("MODEL")),
     rule("campaign plan", &["--slice"], "with --dataset", |run| run.has("--dataset")),
     rule("evaluate", &["--scale --prediction"], "with --scores", |run| run.has("--scores")),
-    rule("feedback join", &[DATA, FORMAT, COLUMNS, "--slice --person --order --distinct-persons --persons-max --rows-max --in-place --candidates --public-corpus"],
+    rule("feedback join", &["--target --attributes --labels --range --fill --size --channels --base --severity-of --column", FORMAT, COLUMNS, "--slice --person --order --distinct-persons --persons-max --rows-max --in-place --candidates --public-corpus"],
         "with --dataset", |run| run.has("--dataset")),
     rule("challenge join", &["--metric"], "with --scores", |run| run.has("--scores")),
     rule("challenge join", &[RUNNER, SERVER, "--python --no-cache"],

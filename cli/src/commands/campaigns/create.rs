@@ -35,6 +35,7 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
         let request = args::Publish {
             dir: directory,
             license: None,
+            labels: Vec::new(),
             no_onnx: false,
             next_version: false,
             dry_run: false,

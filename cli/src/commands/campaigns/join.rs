@@ -7,24 +7,23 @@ use fieldmark_api::datasets::Dataset;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::home::{Home, read_policy};
-use fieldmark_node::private_eval::conformance::{Findings, large_images};
+use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node::training::features::{self, Features};
 use fieldmark_node_core::privacy::exposure;
-use fieldmark_node_data::ReadOptions;
-use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::task::Task;
 use serde_json::{Value, json};
 
-use super::{futile_comparison, improve, invalid, listed, oversize, registered, signed};
+use super::{futile_comparison, improve, oversize, registered, signed};
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::campaigns::Join;
 use crate::client::{Client, data_dir, encoded};
+use crate::commands::binding::Review;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
 use crate::commands::sample::{self, Draw};
-use crate::commands::{approvers, chance, host, preview};
+use crate::commands::{approvers, host, preview};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -41,8 +40,6 @@ struct Joining<'a> {
     task: Task,
     /// The base release of a head campaign, if this node knows it.
     base: Option<ReleaseDetail>,
-    /// The classes of any campaign's base release.
-    classes: Vec<String>,
 }
 
 /// `campaign join`
@@ -72,51 +69,38 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
         crate::commands::isolation::check_device(&joining.client, args.runner.device)?;
     }
-    let mut check = Check::new(&joining.task, mode);
-    if summary.improvement || args.dry_run && summary.runs_model() {
-        check = check.with_models(global, out);
-    }
+    let check = Check::new(&joining.task, mode)
+        .of_campaign(&joining.campaign)?
+        .with_models(global, out);
     let data = joining.data(&check);
-    if data.may_remap {
+    if data.may_remap && !args.dry_run {
         dataset::state_bounds(&joining.client, &data, out)?;
     }
     let named = dataset::find(&joining.client, &data, out)?;
     if args.dry_run {
         return joining.dry_run(&named, &check);
     }
-    if matches!(named, Named::File(..)) && joining.checks_data() {
-        contract::refuse_errors(&named.findings(&joining.client, &check, &data))?;
-    }
-    let dataset = named.register(&joining.client, &joining.task, &data, out)?;
+    // The models run only for a user who can be asked, and for a campaign that the node would join.
+    let may_run = out.can_ask() && !args.yes && joining.verdict(&named, &check, None).is_ok();
+    let mut found = joining.bind(&named, &check, may_run)?;
+    contract::warn_of_own_totals(&joining.task, &mut found);
+    contract::confirm(&found, args.yes, out)?;
+    let dataset = named.register(&joining.client, &found, &data, out)?;
     let dataset = dataset.map_or_else(|| registered(&joining.client, named.name()), Ok)?;
-    if let Some(column) = contract::incomplete_columns(&dataset)
-        .first()
-        .filter(|_| !joining.kind.is_table())
-    {
-        let message = format!(
-            "column '{column}' has missing values, on which this campaign cannot train; add the dataset again with --fill NUMBER"
-        );
-        return Err(Failure::new("refused", message).into());
-    }
-    submit(&joining, &dataset, &check)
+    submit(&joining, &dataset, &found, mode)
 }
 
-/// Checks the data, joins or requests approval, and prints the result.
-fn submit(joining: &Joining<'_>, dataset: &Dataset, check: &Check<'_>) -> anyhow::Result<()> {
-    let mode = check.mode;
+/// Joins or requests approval, and prints the result.
+fn submit(joining: &Joining<'_>, dataset: &Dataset, found: &Findings, mode: Mode) -> anyhow::Result<()> {
     let Joining {
         global, args, out, ..
     } = joining;
-    let found = joining.check_data(dataset, check)?;
     let mut warnings = found.warnings.clone();
     warnings.extend(joining.confirm_sample(dataset, mode)?);
     let features = (mode == Mode::Trusted)
         .then(|| joining.features(dataset))
         .transpose()?;
-    let mut more = match &features {
-        Some(features) => self::warnings(features),
-        None => joining.unknown_labels(dataset)?.into_iter().collect(),
-    };
+    let mut more = features.as_ref().map(self::warnings).unwrap_or_default();
     more.extend(futile_comparison(&joining.campaign));
     more.iter().for_each(|warning| out.warning(warning));
     warnings.append(&mut more);
@@ -131,13 +115,14 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, check: &Check<'_>) -> anyhow
     let Some(joined) = approvers::joined::<CampaignDetail>(global, &response, out)? else {
         return Ok(());
     };
-    if let Some(advice) = dataset::label_advice(dataset, JoinKind::Campaign, &args.campaign.reference, &found)
+    if let Some(advice) = dataset::label_advice(dataset, JoinKind::Campaign, &args.campaign.reference, found)
     {
         out.warning(&advice);
         warnings.push(advice);
     }
     let mut value = serde_json::to_value(&joined)?;
     add_field(&mut value, "mode", mode);
+    add_field(&mut value, "binding", found.binding.to_json());
     add_field(&mut value, "warnings", warnings);
     if let Some(features) = &features {
         add_field(&mut value, "features", counts(features));
@@ -192,7 +177,6 @@ impl<'a> Joining<'a> {
             client,
             kind: signed.kind(),
             task: signed.round,
-            classes: base.as_ref().map(|base| base.labels.clone()).unwrap_or_default(),
             base: base.filter(|_| campaign.summary.head).map(Answer::into_read),
             campaign,
         })
@@ -226,21 +210,18 @@ impl<'a> Joining<'a> {
         self.args.epsilon_max.or(known).unwrap_or(improve::LIMIT_DEFAULT)
     }
 
-    /// Whether a contract, or else the model that is improved, states what the data must hold.
-    const fn checks_data(&self) -> bool {
-        self.campaign.summary.contract.is_some() || self.campaign.summary.improvement
-    }
-
     fn data<'c>(&'c self, check: &'c Check<'_>) -> DataChoice<'c> {
         let (args, summary) = (self.args, &self.campaign.summary);
         DataChoice {
+            task: &self.task,
+            is_join: true,
             dataset: &args.dataset,
             registration: &args.registration,
             budget: args.epsilon_max,
             // The total is a rounded upper bound; the node compares exactly.
             cost: (summary.epsilon_total * 100.0).floor() / 100.0,
             has_scores: false,
-            may_remap: !args.dry_run && self.campaign.own.is_none(),
+            may_remap: self.campaign.own.is_none(),
             models: if summary.improvement { check.models() } else { &[] },
             refreshes: false,
         }
@@ -249,6 +230,7 @@ impl<'a> Joining<'a> {
     fn post(&self, dataset: &Dataset, mode: Mode, dry_run: bool) -> anyhow::Result<String> {
         let body = JoinCampaign {
             dataset: dataset.name.clone(),
+            label_map: dataset.label_map.clone(),
             epsilon_max: self.limit(),
             mode,
             vendor_trust: mode == Mode::Trusted && !self.args.trust_models,
@@ -265,12 +247,9 @@ impl<'a> Joining<'a> {
             Named::File(..) => None,
             _ => Some(registered(&self.client, named.name())?),
         };
-        let mut found = named.findings(&self.client, check, &self.data(check));
-        let outcome = self.verdict(&found, dataset.as_ref(), check);
+        let mut found = self.bind(named, check, self.verdict(named, check, None).is_ok())?;
+        let outcome = contract::refuse_errors(&found).and_then(|()| self.verdict(named, check, Some(&found)));
         let refused = outcome.as_ref().err().map(crate::output::causes);
-        if refused.is_none() && self.has_scores() {
-            chance::check(self.global, &self.args.runner, check, &mut found, self.out);
-        }
         let campaign = &self.campaign.summary;
         let path = format!("campaigns/{}", campaign.id);
         let mut terms = match preview::fetch(&self.client, &path, named.name(), mode) {
@@ -297,7 +276,7 @@ impl<'a> Joining<'a> {
                     .map(|it| format!("the cost shown is the campaign's budget. {it}")),
             );
         }
-        let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms });
+        let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms, "binding": found.binding.to_json() });
         self.out.result(&value, || {
             let comparison = if self.kind == CampaignKind::Statistics || campaign.improvement {
                 ""
@@ -322,55 +301,30 @@ impl<'a> Joining<'a> {
         })
     }
 
-    /// Whether the join would succeed. The node decides only about a registered `dataset`.
-    fn verdict(&self, found: &Findings, dataset: Option<&Dataset>, check: &Check<'_>) -> anyhow::Result<()> {
-        contract::refuse_errors(found)?;
-        if let Some(data) = &found.data {
-            self.unknown_labels(data)?;
-        }
-        let Some(dataset) = dataset else {
+    /// Whether the node would join, with the label map that was `found` or else the stated one. It decides only about a registered dataset.
+    fn verdict(&self, named: &Named, check: &Check<'_>, found: Option<&Findings>) -> anyhow::Result<()> {
+        let data = self.data(check);
+        if matches!(named, Named::File(..)) {
             anyhow::ensure!(!self.campaign.summary.has_ended(), "the campaign has ended");
-            return dataset::check_options(&self.task, &self.data(check));
+            return named.check_options(&data);
+        }
+        let stated = data.label_map()?;
+        let map = found.map_or(&stated, |found| &found.binding.label_map);
+        let dataset = registered(&self.client, named.name())?.with_label_map(map);
+        self.post(&dataset, check.mode, true).map(drop)
+    }
+
+    /// Binds the data, for a join or its dry run. A file is not registered for that.
+    fn bind(&self, named: &Named, check: &Check<'_>, may_run: bool) -> anyhow::Result<Findings> {
+        let review = Review {
+            global: self.global,
+            client: &self.client,
+            out: self.out,
+            check,
+            runner: may_run.then_some(&self.args.runner),
+            may_ask: !self.args.yes && !self.args.dry_run && self.campaign.own.is_none(),
         };
-        self.post(dataset, check.mode, true).map(drop)
-    }
-
-    /// Prints how the labels are mapped, and checks the dataset against the contract.
-    fn check_data(&self, dataset: &Dataset, check: &Check<'_>) -> anyhow::Result<Findings> {
-        let &Check { task, mode, .. } = check;
-        let mut found = Findings::default();
-        if self.checks_data() {
-            found = check.dataset(self.client.home(), dataset);
-            if self.campaign.own.is_none() {
-                found.refuse_coded_labels();
-            }
-        } else {
-            self.note_labels(dataset);
-            found.warnings.extend(large_images(task, mode, dataset));
-        }
-        // Only for a user who can be asked, and for a campaign that the node would join.
-        if self.has_scores() && self.out.can_ask() && !self.args.yes && self.post(dataset, mode, true).is_ok()
-        {
-            chance::check(self.global, &self.args.runner, check, &mut found, self.out);
-        }
-        contract::warn_of_own_totals(task, &mut found);
-        contract::confirm(&found, self.args.yes, self.out)?;
-        Ok(found)
-    }
-
-    /// Whether the base model can be compared with chance: a campaign on tables runs no model.
-    fn has_scores(&self) -> bool {
-        self.campaign.summary.contract.is_some() && !self.kind.is_table()
-    }
-
-    /// Prints how the labels are mapped without a contract.
-    fn note_labels(&self, dataset: &Dataset) {
-        let options = ReadOptions::of_note(&dataset.reading).unwrap_or_default();
-        let (rules, classes) = (LabelRules::of(&options), &self.classes);
-        let mapped = rules.describe("the campaign", classes, &rules.classes(&dataset.labels, classes));
-        for note in options.mapping.describe().iter().chain(&mapped) {
-            self.out.note(&text::plain(note));
-        }
+        review.bind(named, &self.data(check))
     }
 
     /// Says who is in the reports and what that costs, and returns the warning about an oversized dataset. Joining reports a
@@ -408,16 +362,7 @@ impl<'a> Joining<'a> {
             &campaign,
             (dataset, draw.as_ref().map(Draw::drawn)),
         );
-        let features = computed.context("nothing was charged or sent")?;
-        if self.campaign.summary.contract.is_none()
-            // With persons, this would be a refusal that depends on who is admitted.
-            && dataset.persons.is_none()
-            && features.unknown_labels > 0
-            && features.training.iter().all(|example| example.label.is_none())
-        {
-            return Err(self.no_known_label(dataset));
-        }
-        Ok(features)
+        computed.context("nothing was charged or sent")
     }
 
     /// An approver accepts the node's isolation level, so this command must not run the model at a weaker one.
@@ -439,38 +384,6 @@ impl<'a> Joining<'a> {
             "an approval covers the node's isolation level, {level}, but this command has {own}; run it as the node runs"
         );
         Err(Failure::new("policy", message).into())
-    }
-
-    fn no_known_label(&self, dataset: &Dataset) -> anyhow::Error {
-        invalid(format!(
-            "no training record of dataset '{}' has one of the campaign's classes ({}), so it would spend privacy budget and \
-             add nothing; check its label column",
-            dataset.name,
-            listed(&self.classes)
-        ))
-    }
-
-    /// A warning about the dataset's labels that are not classes of a head campaign; an error if none is.
-    fn unknown_labels(&self, dataset: &Dataset) -> anyhow::Result<Option<String>> {
-        let base = self
-            .base
-            .as_ref()
-            .filter(|base| !base.labels.is_empty() && self.campaign.summary.contract.is_none());
-        let (Some(base), Ok(options)) = (base, ReadOptions::of_note(&dataset.reading)) else {
-            return Ok(None);
-        };
-        let classes = &base.labels;
-        let is_unknown = |label: &&String| LabelRules::of(&options).class(label, classes).is_none();
-        let unknown: Vec<&String> = dataset.labels.iter().filter(is_unknown).collect();
-        if !unknown.is_empty() && unknown.len() == dataset.labels.len() {
-            return Err(self.no_known_label(dataset));
-        }
-        Ok((!unknown.is_empty()).then(|| {
-            format!(
-                "records with these labels add nothing, because the campaign has no such class: {}",
-                listed(unknown)
-            )
-        }))
     }
 }
 

@@ -37,13 +37,12 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
         .clone()
         .unwrap_or_else(|| format!("{}-{written}", campaign.name()).into());
     releases::check_free(directory)?;
-    let dataset = &registered(&client, &args.dataset)?;
+    let joined = |name: &str| {
+        crate::commands::binding::as_joined(&client, &campaign.round, registered(&client, name)?)
+    };
+    let dataset = &joined(&args.dataset)?;
     refit::check_records(&dataset.name, dataset.records)?;
-    let other = args
-        .score_on
-        .as_ref()
-        .map(|name| registered(&client, name))
-        .transpose()?;
+    let other = args.score_on.as_deref().map(joined).transpose()?;
     if other
         .as_ref()
         .is_some_and(|other| other.version == dataset.version)

@@ -13,7 +13,7 @@ use fieldmark_node::datasets::held_out::Split;
 use fieldmark_node::datasets::sample::is_needed;
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::Trusted;
-use fieldmark_node::private_eval::conformance::{Findings, large_images};
+use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::{Prompting, Request};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
@@ -27,10 +27,11 @@ use crate::args::challenges::Join;
 use crate::args::scopes::Fact;
 use crate::client::{Client, encoded};
 use crate::commands::audit::events;
+use crate::commands::binding::Review;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
 use crate::commands::sample::{self, Draw};
-use crate::commands::{access, approvers, chance, host, isolation, policy, series};
+use crate::commands::{access, approvers, host, isolation, policy, series};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -66,24 +67,21 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     if args.dry_run {
         return preview::preview(&joining, &named);
     }
-    // Before it costs anything.
-    let found = joining.review(&named)?;
     if matches!(named, Named::File(..)) {
         // The mode decides how the file is read.
         fieldmark_node_core::series::contributor::supports(&joining.task, joining.mode)?;
     }
-    let dataset = named.register(&joining.client, &joining.task, &joining.data(), out)?;
-    let mut shown = found.lines();
-    if let Some(unchecked) = dataset
-        .as_ref()
-        .filter(|_| found.data.is_none() && joining.is_new())
-        && let Some(warning) = large_images(&joining.task, joining.mode, unchecked)
+    // Before it costs anything.
+    let mut found = joining.review(&named)?;
+    let mut dataset = named.register(&joining.client, &found, &joining.data(), out)?;
+    if let Some(dataset) = dataset
+        .as_mut()
+        .filter(|_| args.accept_license && joining.is_new())
     {
-        out.warning(&warning);
-        contract::ask("Join anyway?", args.yes, out)?;
-        shown.push(format!("warning: {warning}"));
+        found = joining.with_access(dataset, found)?;
+        dataset.label_map.clone_from(&found.binding.label_map);
     }
-    submit(&joining, dataset.as_ref(), shown)?;
+    submit(&joining, dataset.as_ref(), &found)?;
     let reference = &args.challenge.reference;
     let advice =
         dataset.and_then(|data| dataset::label_advice(&data, JoinKind::Challenge, reference, &found));
@@ -93,22 +91,18 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     Ok(())
 }
 
-/// Joins or requests approval, and prints the result. `shown` are the lines about the data that were printed before.
-fn submit(joining: &Joining<'_>, dataset: Option<&Dataset>, mut shown: Vec<String>) -> anyhow::Result<()> {
+/// Joins or requests approval, and prints the result. What was `found` about the data has been printed before.
+fn submit(joining: &Joining<'_>, dataset: Option<&Dataset>, found: &Findings) -> anyhow::Result<()> {
+    let mut shown = found.lines();
     let (global, args, out) = (joining.global, joining.args, joining.out);
     let name = dataset.map_or(&args.dataset, |dataset| &dataset.name);
     let is_new = joining.is_new();
     if let Some(dataset) = dataset.filter(|_| is_new) {
-        if args.accept_license {
-            let releases = &joining.task.statistics.releases;
-            access::challenges::obtain(&joining.client, joining.challenge.row.id, releases, out)?;
-        }
-        joining.check_missing(dataset)?;
         shown.extend(joining.confirm_sample(dataset)?);
     }
     let remote = joining.remote_scoring()?.filter(|_| is_new);
     if remote.is_some() {
-        let pending = Answer::<PendingJoin>::parse(&joining.post(name, None, remote.clone())?)?;
+        let pending = Answer::<PendingJoin>::parse(&joining.post(name, found, None, remote.clone())?)?;
         if pending.approval.state == ApprovalState::Waiting {
             return approvers::print_waiting(global, &pending, out);
         }
@@ -121,23 +115,25 @@ fn submit(joining: &Joining<'_>, dataset: Option<&Dataset>, mut shown: Vec<Strin
     };
     let (scored, warnings) = scored.unzip();
     let warnings = warnings.or_else(|| (!shown.is_empty()).then(|| shown.clone()));
-    let response = joining.post(name, scored, remote)?;
+    let response = joining.post(name, found, scored, remote)?;
     let Some(joined) = approvers::joined(global, &response, out)? else {
         return Ok(());
     };
-    print_joined(joining, &joined, warnings, &shown)
+    print_joined(joining, &joined, found, warnings, &shown)
 }
 
 /// Prints the result of a join. `shown` are the lines about the data that were printed before it.
 fn print_joined(
     joining: &Joining<'_>,
     joined: &Answer<JoinedChallenge>,
+    found: &Findings,
     warnings: Option<Vec<String>>,
     shown: &[String],
 ) -> anyhow::Result<()> {
     let (out, name) = (joining.out, &joined.dataset);
     let own = joining.outcome(joined)?;
     let mut value = serde_json::to_value(joined)?;
+    add_field(&mut value, "binding", found.binding.to_json());
     if let Some(own) = &own {
         add_field(&mut value, "contribution", own);
     }
@@ -220,12 +216,14 @@ impl<'a> Joining<'a> {
     fn post(
         &self,
         dataset: &str,
+        found: &Findings,
         scored: Option<ScoredSums>,
         remote: Option<RemoteScoring>,
     ) -> anyhow::Result<String> {
         let args = self.args;
         let body = JoinChallenge {
             dataset: dataset.to_owned(),
+            label_map: found.binding.label_map.clone(),
             scored,
             remote,
             epsilon_max: args.epsilon_max.or(args.budget).filter(|_| args.follow),
@@ -247,39 +245,59 @@ impl<'a> Joining<'a> {
         Ok(Some(RemoteScoring { hosts, isolation }))
     }
 
-    /// Reports mismatches with the data contract or the largest record, scores below chance, and `per_site`.
+    /// Prints how the data fits the challenge, and `per_site`. A user at a terminal is asked.
     fn review(&self, named: &Named) -> anyhow::Result<Findings> {
-        let has_terms = self.challenge.contract.is_some() || self.task.statistics.extra.structure().is_some();
-        let tries_models = self.tries_models(named);
-        let check = Check::new(&self.task, self.mode);
-        let mut found = match has_terms || tries_models {
-            true => self.findings(&check, named),
-            false => Findings::default(),
-        };
-        if tries_models {
-            chance::check(self.global, &self.args.runner, &check, &mut found, self.out);
-        }
-        if !has_terms {
-            // The node reports those, as it does for a script.
-            found.errors.clear();
+        // Restricted models are compared once their licence is signed.
+        let loads_models = self.challenge.protected && self.is_new() && !self.args.accept_license;
+        let mut found = self.bind(named, loads_models, self.tries_models(named))?;
+        if !found.errors.is_empty()
+            && self.challenge.contract.is_none()
+            && let Named::Registered(dataset) = named
+        {
+            // As in a dry run, the node's own refusal comes first.
+            if !self.is_new() {
+                found.errors.clear();
+            } else if let Some(refused) = self.preview(&dataset.name)?.into_read().refused {
+                return Err(Failure::from(refused).into());
+            }
         }
         contract::warn_of_own_totals(&self.task, &mut found);
         contract::confirm(&found, self.args.yes, self.out)?;
         Ok(found)
     }
 
-    /// Refuses missing values that a model does not accept, unless the dataset's owner asked to pass them.
-    fn check_missing(&self, dataset: &Dataset) -> anyhow::Result<()> {
-        let incomplete = contract::incomplete_columns(dataset);
-        if incomplete.is_empty() || !self.challenge.protected {
-            return Ok(());
+    /// Binds the data, for a join or its dry run. No model is downloaded unless `loads_models`, and none runs unless `may_run`.
+    pub(super) fn bind(&self, named: &Named, loads_models: bool, may_run: bool) -> anyhow::Result<Findings> {
+        let (args, mut check) = (self.args, Check::new(&self.task, self.mode));
+        if loads_models && args.scores.is_empty() {
+            check = check.with_models(self.global, self.out);
+        }
+        let review = Review {
+            global: self.global,
+            client: &self.client,
+            out: self.out,
+            check: &check,
+            runner: (may_run && args.scores.is_empty()).then_some(&args.runner),
+            may_ask: !args.yes && !args.dry_run && self.is_new(),
+        };
+        review.bind(named, &self.data())
+    }
+
+    /// Obtains the restricted models, and adds what they show about the data to what was `found` without them.
+    fn with_access(&self, dataset: &Dataset, mut found: Findings) -> anyhow::Result<Findings> {
+        let releases = &self.task.statistics.releases;
+        access::challenges::obtain(&self.client, self.challenge.row.id, releases, self.out)?;
+        if !self.challenge.protected || !self.args.scores.is_empty() {
+            return Ok(found);
         }
         let check = Check::new(&self.task, self.mode).with_models(self.global, self.out);
-        let refusal = check
-            .models()
-            .iter()
-            .find_map(|model| model.missing_refusal(&dataset.columns, &incomplete));
-        refusal.map_or(Ok(()), |refusal| Err(Failure::new("refused", refusal).into()))
+        let mut more = check.dataset(self.client.home(), dataset);
+        more.notes.retain(|line| !found.notes.contains(line));
+        more.warnings.retain(|line| !found.warnings.contains(line));
+        contract::confirm(&more, self.args.yes, self.out)?;
+        found.binding = std::mem::take(&mut more.binding);
+        found.extend(more);
+        Ok(found)
     }
 
     /// Whether the models first run on a sample: only for a user who can be asked, and for a challenge that the node would join.
@@ -295,22 +313,15 @@ impl<'a> Joining<'a> {
         self.out.can_ask() && !self.args.yes && self.args.scores.is_empty() && self.is_new() && is_admitted()
     }
 
-    /// Compares the data with the task. A file is not registered for that.
-    pub(super) fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
-        let mut found = named.findings(&self.client, check, &self.data());
-        if matches!(named, Named::Registered(_)) && self.is_new() && self.args.scores.is_empty() {
-            found.refuse_coded_labels();
-        }
-        found
-    }
-
     /// Whether this node has no report for the window, sent or under way.
     fn is_new(&self) -> bool {
         (self.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed")
     }
 
-    fn data(&self) -> DataChoice<'_> {
+    pub(super) fn data(&self) -> DataChoice<'_> {
         DataChoice {
+            task: &self.task,
+            is_join: true,
             dataset: &self.args.dataset,
             registration: &self.args.registration,
             budget: self.args.budget,

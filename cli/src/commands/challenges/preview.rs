@@ -13,8 +13,7 @@ use serde_json::{Value, json};
 
 use super::join::Joining;
 use super::{run_time, tell};
-use crate::commands::chance;
-use crate::commands::contract::{self, Check};
+use crate::commands::contract;
 use crate::commands::datasets::joining::Named;
 use crate::commands::preview::{describe, indented, own_totals, unregistered, verdict};
 use crate::commands::sample::Draw;
@@ -27,10 +26,6 @@ const TIMED_RECORDS: u32 = 16;
 
 pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()> {
     let name = named.name();
-    let dataset = match named {
-        Named::Registered(dataset) => Some(&**dataset),
-        _ => None,
-    };
     let answer = joining.preview(name)?;
     let (mut value, mut found) = (serde_json::to_value(&answer)?, answer.into_read());
     let is_uncertified = found
@@ -49,23 +44,27 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     if joining.mode == Mode::Trusted {
         found.isolation = joining.own_isolation()?;
     }
-    let mut mismatches = mismatches(joining, named, &mut found);
+    let mismatches = mismatches(joining, named, &mut found)?;
+    let dataset = mismatches
+        .data
+        .as_deref()
+        .filter(|_| matches!(named, Named::Registered(_)));
+    // The node's warnings are about the dataset without this join's label map.
+    if matches!(named, Named::Remapped(..)) || dataset.is_some() && !mismatches.binding.label_map.is_empty() {
+        found.warnings.clear();
+        add_field(&mut value, "warnings", &found.warnings);
+    }
     let estimate = found
         .refused
         .is_none()
         .then(|| estimate(joining, dataset, &mut found))
         .flatten();
-    // After the estimate, which a slow model would disturb.
-    if found.refused.is_none() && joining.args.scores.is_empty() {
-        let check = Check::new(&joining.task, joining.mode);
-        let runner = &joining.args.runner;
-        chance::check(joining.global, runner, &check, &mut mismatches, joining.out);
-    }
     if let Some(refused) = &mut found.refused {
         refused.message = crate::advice::advised(&refused.message, refused.remedy.as_deref());
     }
     add_field(&mut value, "isolation", found.isolation);
     add_field(&mut value, "mismatches", &mismatches);
+    add_field(&mut value, "binding", mismatches.binding.to_json());
     add_field(&mut value, "refused", &found.refused);
     add_field(&mut value, "run_time", estimate.as_ref().map(|(value, _)| value));
     joining.out.result(&value, || {
@@ -103,9 +102,6 @@ fn apply_options(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview, 
         add_field(value, "reveals", &found.reveals);
     }
     if let Named::Remapped(dataset, _) = named {
-        // The node's warnings are about the earlier map; the mismatches replace them.
-        found.warnings.clear();
-        add_field(value, "warnings", &found.warnings);
         joining.out.note(&format!(
             "joining would replace the label map of dataset '{}'",
             dataset.name
@@ -122,17 +118,19 @@ fn refusal(code: &str, message: &str) -> Refusal {
 }
 
 /// Compares the data with the contract and the models. What would fail becomes the preview's refusal.
-fn mismatches(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview) -> Findings {
-    let mut check = Check::new(&joining.task, joining.mode);
+fn mismatches(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview) -> anyhow::Result<Findings> {
     // No model is downloaded for a challenge that this node refuses.
-    if found.refused.is_none() && joining.args.scores.is_empty() {
-        check = check.with_models(joining.global, joining.out);
-    }
-    let mismatches = joining.findings(&check, named);
+    let is_admitted = found.refused.is_none();
+    let mismatches = joining.bind(named, is_admitted, is_admitted)?;
     if let Some(error) = mismatches.errors.first() {
         found.refused.get_or_insert_with(|| refusal("refused", error));
     }
-    mismatches
+    if let Err(error) = named.check_options(&joining.data()) {
+        found
+            .refused
+            .get_or_insert_with(|| refusal(classify(&error).1, &causes(&error)));
+    }
+    Ok(mismatches)
 }
 
 /// The run time on this machine, as JSON and as text. What this shows to fail becomes the preview's refusal.

@@ -1,12 +1,13 @@
 //! The dataset that a join names with `--dataset`: a registered one, or a file, which is registered as the task needs it.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::{fingerprint, model_inputs};
-use fieldmark_node::private_eval::coded_labels;
+use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
@@ -27,6 +28,9 @@ use crate::text;
 
 /// What the command line of a join says about the data.
 pub(in crate::commands) struct DataChoice<'a> {
+    pub(in crate::commands) task: &'a Task,
+    /// Whether this is a join, which can have its own label map.
+    pub(in crate::commands) is_join: bool,
     /// A registered dataset's name, or a path.
     pub(in crate::commands) dataset: &'a str,
     pub(in crate::commands) registration: &'a Registration,
@@ -54,13 +58,34 @@ impl DataChoice<'_> {
         }
     }
 
+    /// The entries of `--label-map` that belong to the join.
+    pub(in crate::commands) fn label_map(&self) -> Result<BTreeMap<String, String>, Failure> {
+        Ok(self.split()?.1)
+    }
+
+    /// How the file is read.
     fn options(&self) -> Result<ReadOptions, Failure> {
+        Ok(self.split()?.0)
+    }
+
+    fn split(&self) -> Result<(ReadOptions, BTreeMap<String, String>), Failure> {
         let mut options = self.registration.options()?;
         if self.has_scores {
             (options.id, options.label) = (None, None);
         }
-        Ok(options)
+        let map = if self.is_join {
+            take_join_map(self.task, &mut options)
+        } else {
+            BTreeMap::new()
+        };
+        Ok((options, map))
     }
+}
+
+/// Removes the entries of the label map that a join of this task would keep for itself. The reader needs all to check `--labels`.
+pub(in crate::commands) fn take_join_map(task: &Task, options: &mut ReadOptions) -> BTreeMap<String, String> {
+    let is_own = takes_label_map(task) && options.labels.is_empty();
+    options.mapping.take_labels(|_| is_own)
 }
 
 /// What `--dataset` names.
@@ -89,29 +114,45 @@ impl Named {
         client: &Client,
         check: &Check<'_>,
         args: &DataChoice<'_>,
+        label_map: &BTreeMap<String, String>,
     ) -> Findings {
         match self {
-            Self::Registered(data) => check.dataset(client.home(), data),
-            Self::Remapped(known, options) => remapped_findings(check, known, options),
-            Self::File(path, _) => findings(check, path, args),
+            Self::Registered(data) if args.refreshes && fingerprint::has_changed(data) => {
+                let known = ReadOptions::of_note(&data.reading).unwrap_or_default();
+                reread(check, data, &known.clone().fresh().following(&known), label_map)
+            }
+            Self::Registered(data) => {
+                check.dataset(client.home(), &Dataset::clone(data).with_label_map(label_map))
+            }
+            Self::Remapped(known, options) => reread(check, known, options, label_map),
+            Self::File(path, _) => findings(check, path, args, label_map),
             Self::Unknown(_) => Findings::default(),
         }
     }
 
-    /// Registers the file or its new label map, and returns the dataset unless it is unknown.
+    /// Refuses what would keep a file from joining once it is registered.
+    pub(in crate::commands) fn check_options(&self, args: &DataChoice<'_>) -> anyhow::Result<()> {
+        match self {
+            Self::File(..) => check_options(args.task, args),
+            _ => Ok(()),
+        }
+    }
+
+    /// Registers the file or its new options, and returns the dataset with the label map that it was `found` to join with.
     pub(in crate::commands) fn register(
         &self,
         client: &Client,
-        task: &Task,
+        found: &Findings,
         args: &DataChoice<'_>,
         out: &Output,
     ) -> anyhow::Result<Option<Dataset>> {
-        match self {
-            Self::Registered(data) => Ok(Some(Dataset::clone(data))),
-            Self::Remapped(known, options) => remap(client, known, options, out).map(Some),
-            Self::File(path, name) => register(client, path, name, task, args, out).map(Some),
-            Self::Unknown(_) => Ok(None),
-        }
+        let dataset = match self {
+            Self::Registered(data) => Dataset::clone(data),
+            Self::Remapped(known, options) => remap(client, known, options, out)?,
+            Self::File(path, name) => register(client, (path, name), found, args, out)?,
+            Self::Unknown(_) => return Ok(None),
+        };
+        Ok(Some(dataset.with_label_map(&found.binding.label_map)))
     }
 }
 
@@ -204,18 +245,26 @@ fn free_name(path: &Path, known: &[Dataset]) -> String {
 
 /// A registered dataset, if the stated options agree with it or only correct its label map.
 fn reuse(dataset: &Dataset, args: &DataChoice<'_>, may_remap: bool) -> anyhow::Result<Named> {
-    let (mut options, labels) = (
-        ReadOptions::of_note(&dataset.reading)?,
-        args.options()?.mapping.labels,
-    );
-    let is_remapped = may_remap
-        && labels
-            .iter()
-            .any(|(value, class)| options.mapping.labels.get(value) != Some(class));
-    if is_remapped {
-        options.mapping.labels = labels;
+    let mut options = ReadOptions::of_note(&dataset.reading)?;
+    let (mut stated, of_join) = args.split()?;
+    let stored = &options.mapping.labels;
+    // The reader has replaced these values already, so no map of the join can.
+    if of_join
+        .iter()
+        .any(|(value, class)| stored.get(value).is_some_and(|own| own != class))
+    {
+        stated.mapping.labels.extend(of_join);
     }
-    refuse_contradictions(dataset, &options, args)?;
+    let is_remapped = may_remap
+        && stated
+            .mapping
+            .labels
+            .iter()
+            .any(|(value, class)| stored.get(value) != Some(class));
+    if is_remapped {
+        options.mapping.labels.clone_from(&stated.mapping.labels);
+    }
+    refuse_contradictions(dataset, &options, &stated, args)?;
     let dataset = Box::new(dataset.clone());
     if !is_remapped {
         return Ok(Named::Registered(dataset));
@@ -290,7 +339,12 @@ fn add_again(client: &Client, body: &AddDataset, out: &Output) -> anyhow::Result
 }
 
 /// Compares a file with the task, without registering it.
-pub(in crate::commands) fn findings(check: &Check<'_>, path: &Path, args: &DataChoice<'_>) -> Findings {
+fn findings(
+    check: &Check<'_>,
+    path: &Path,
+    args: &DataChoice<'_>,
+    label_map: &BTreeMap<String, String>,
+) -> Findings {
     let task = check.task;
     let checked = read_for(path, (task, args), |options| {
         let report = fieldmark_node_data::check(path, options)?;
@@ -301,12 +355,7 @@ pub(in crate::commands) fn findings(check: &Check<'_>, path: &Path, args: &DataC
         Ok((report, advice)) => (Ok(report), advice),
         Err(error) => (Err(error), None),
     };
-    let mismatch = report
-        .as_ref()
-        .ok()
-        .and_then(|report| coded_labels::of_file(task, report));
-    let mut found = compare(check, path, report);
-    found.errors.extend(mismatch.filter(|_| !args.has_scores));
+    let mut found = compare(check, path, report, label_map);
     // A dry run's verdict is the first error.
     if let Some(advice) = advice {
         found.errors.insert(0, advice);
@@ -315,20 +364,26 @@ pub(in crate::commands) fn findings(check: &Check<'_>, path: &Path, args: &DataC
 }
 
 /// Compares a registered file with the task, as it is read with these options.
-pub(in crate::commands) fn remapped_findings(
+fn reread(
     check: &Check<'_>,
     dataset: &Dataset,
     options: &ReadOptions,
+    label_map: &BTreeMap<String, String>,
 ) -> Findings {
     let path = Path::new(&dataset.path);
     let report = fieldmark_node_data::check(path, &options.clone().inferring()).map_err(anyhow::Error::from);
-    compare(check, path, report)
+    compare(check, path, report, label_map)
 }
 
-fn compare(check: &Check<'_>, path: &Path, report: anyhow::Result<Report>) -> Findings {
+fn compare(
+    check: &Check<'_>,
+    path: &Path,
+    report: anyhow::Result<Report>,
+    label_map: &BTreeMap<String, String>,
+) -> Findings {
     let (mut found, errors) = match report {
         Ok(report) => (
-            check.file(path, &report),
+            check.file(path, &report, label_map),
             report.errors.iter().map(ToString::to_string).collect(),
         ),
         Err(error) => (Findings::default(), vec![crate::output::causes(&error)]),
@@ -341,11 +396,12 @@ fn compare(check: &Check<'_>, path: &Path, report: anyhow::Result<Report>) -> Fi
 fn refuse_contradictions(
     dataset: &Dataset,
     reading: &ReadOptions,
+    stated: &ReadOptions,
     args: &DataChoice<'_>,
 ) -> anyhow::Result<()> {
     let (known, default) = (fields(reading)?, fields(&ReadOptions::default())?);
     let mut flags = Vec::new();
-    for (key, stated) in fields(&args.options()?)? {
+    for (key, stated) in fields(stated)? {
         // The layout has what the reader detected by itself, such as the label column.
         let values = [
             known.get(&key),
@@ -430,7 +486,7 @@ pub(in crate::commands) fn label_advice(
 ) -> Option<String> {
     let warning = found.unlabelled.as_ref()?;
     let leave = format!("fieldmark {} leave {}", kind.name(), quoted(reference));
-    let repair = match found.needs_label_map {
+    let repair = match !found.binding.left_out.is_empty() {
         true => format!(
             "join again with `--dataset {} --label-map VALUE=CLASS,...`",
             quoted(&dataset.path)
@@ -505,7 +561,7 @@ fn read_for<T>(
 }
 
 /// Refuses options with which a file could not join once it is registered.
-pub(in crate::commands) fn check_options(task: &Task, args: &DataChoice<'_>) -> anyhow::Result<()> {
+fn check_options(task: &Task, args: &DataChoice<'_>) -> anyhow::Result<()> {
     if task.statistics.extra.per_person && args.registration.reading.person.is_none() {
         let message = format!(
             "'{}' requires one contribution per person; name the column of {} that identifies them with --person COLUMN",
@@ -528,18 +584,16 @@ pub(in crate::commands) fn check_options(task: &Task, args: &DataChoice<'_>) -> 
 /// Registers a file, with the label column and type that the task needs.
 fn register(
     client: &Client,
-    path: &Path,
-    name: &str,
-    task: &Task,
+    (path, name): (&PathBuf, &str),
+    found: &Findings,
     args: &DataChoice<'_>,
     out: &Output,
 ) -> anyhow::Result<Dataset> {
+    let task = args.task;
     check_options(task, args)?;
     let add = |options: &ReadOptions| {
         let post = |epsilon| {
-            let body = args
-                .registration
-                .request(path.to_owned(), name, epsilon, options)?;
+            let body = args.registration.request(path.clone(), name, epsilon, options)?;
             waiting::explained(client.home(), out, || {
                 client.post::<AddedDataset>("datasets", &body)
             })
@@ -575,7 +629,11 @@ fn register(
         out.note("it shares that budget with earlier data; `fieldmark budget` shows what remains");
         args.warn_above(added.epsilon, out);
     }
-    for warning in &added.warnings {
+    for warning in added
+        .warnings
+        .iter()
+        .filter(|warning| !found.warnings.contains(warning))
+    {
         out.note(&format!("warning: {}", text::plain(warning)));
     }
     Ok(added.dataset)

@@ -1,13 +1,14 @@
 //! From the options of the command line to those of the reader.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use fieldmark_api::datasets::AddDataset;
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node_data::{
     CorruptionRule, Decimal, ImageShape, Mapping, Range, ReadOptions, SliceRule, TargetKind,
 };
+use fieldmark_prediction::CLASS_SEPARATOR;
 use serde_json::{Map, Value};
 
 use crate::args::datasets::{CorpusArgs, MappingArgs, Reading, Registration};
@@ -110,13 +111,95 @@ impl MappingArgs {
                 "invalid --column: both names are required, as in Betrag=amount",
             ));
         }
-        let labels = pairs(
+        let (files, entries): (Vec<String>, Vec<String>) = self
+            .label_map
+            .iter()
+            .cloned()
+            .partition(|text| Path::new(text).is_file());
+        let mut labels = BTreeMap::new();
+        for file in files {
+            let read = map_file(Path::new(&file));
+            labels.extend(
+                read.map_err(|error| Failure::usage(format!("invalid --label-map {file}: {error}")))?,
+            );
+        }
+        labels.extend(pairs(
             "--label-map",
-            "VALUE=CLASS, such as 1=fraud,2=fraud,0=legit",
-            &self.label_map,
-        )?;
+            "an existing file or VALUE=CLASS, such as 1=fraud,2=fraud,0=legit",
+            &entries,
+        )?);
         Ok(Mapping { columns, labels })
     }
+}
+
+/// Reads a label map from a JSON object, or from CSV or TSV rows of a label and its classes. A label can have several rows.
+fn map_file(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let text = std::fs::read_to_string(path)?;
+    let text = text.trim_start_matches('\u{feff}');
+    let rows = if text.trim_start().starts_with('{') {
+        json_rows(text)?
+    } else {
+        table_rows(text)?
+    };
+    anyhow::ensure!(!rows.is_empty(), "it has no entries");
+    let mut lists = BTreeMap::<String, Vec<String>>::new();
+    for (label, classes) in rows {
+        lists
+            .entry(label)
+            .or_default()
+            .extend(classes.into_iter().filter(|class| !class.is_empty()));
+    }
+    let separator = CLASS_SEPARATOR.to_string();
+    Ok(lists
+        .into_iter()
+        .map(|(label, classes)| (label, classes.join(&separator)))
+        .collect())
+}
+
+fn json_rows(text: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
+    let name = |value: &Value| match value {
+        Value::Null => Ok(String::new()),
+        Value::String(name) => Ok(name.clone()),
+        Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
+        _ => Err(anyhow::anyhow!(
+            "expected a class, a list of classes or null, found {value}"
+        )),
+    };
+    let row = |(label, classes): (String, Value)| {
+        let classes = classes
+            .as_array()
+            .map_or(std::slice::from_ref(&classes), Vec::as_slice);
+        Ok((label, classes.iter().map(name).collect::<anyhow::Result<_>>()?))
+    };
+    serde_json::from_str::<Map<String, Value>>(text)?
+        .into_iter()
+        .map(row)
+        .collect()
+}
+
+/// The header `label,class` is optional.
+fn table_rows(text: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
+    let delimiter = if text.contains('\t') { b'\t' } else { b',' };
+    let mut builder = csv::ReaderBuilder::new();
+    builder
+        .has_headers(false)
+        .flexible(true)
+        .trim(csv::Trim::All)
+        .delimiter(delimiter);
+    let mut rows = Vec::new();
+    for (at, row) in builder.from_reader(text.as_bytes()).into_records().enumerate() {
+        let cells = Vec::from_iter(row?.iter().map(str::to_owned));
+        let [label, class, others @ ..] = cells.as_slice() else {
+            anyhow::bail!(
+                "row {} needs a label and a class; leave the class empty for a label that is not scored",
+                at + 1
+            );
+        };
+        let is_header =
+            at == 0 && label.eq_ignore_ascii_case("label") && class.to_lowercase().starts_with("class");
+        rows.extend((!is_header).then(|| (label.clone(), [std::slice::from_ref(class), others].concat())));
+    }
+    Ok(rows)
 }
 
 /// Parses `a=b,c=d`. A backslash makes the next comma or equals sign part of a name.
@@ -216,6 +299,31 @@ pub(in crate::commands) fn corruption(text: &str) -> Result<CorruptionRule, Fail
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_label_map_can_be_a_file_with_several_classes_for_a_label() {
+        let folder = tempfile::tempdir().unwrap();
+        let parse = |text: &str| {
+            let path = folder.path().join("map");
+            std::fs::write(&path, text).unwrap();
+            let label_map = vec![path.display().to_string(), "0=legit".to_owned()];
+            let column = Vec::new();
+            MappingArgs { label_map, column }
+                .parse()
+                .map(|mapping| serde_json::json!(mapping.labels))
+        };
+        let expected = serde_json::json!({ "0": "legit", "open": "", "pc": "laptop, portable|notebook" });
+        for text in [
+            "label,class\npc,\"laptop, portable\"\npc,notebook\nopen,\n",
+            "pc\tlaptop, portable\tnotebook\nopen\t\n",
+            r#"{"pc": ["laptop, portable", "notebook"], "open": null}"#,
+        ] {
+            assert_eq!(parse(text).unwrap(), expected, "{text}");
+        }
+        for text in ["", "pc=laptop\n", r#"{"pc": {}}"#] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn mappings_allow_escapes_and_refuse_ambiguity() {

@@ -1,12 +1,15 @@
 //! `feedback import`: labels and ratings from a table go to the node, or into its spool if it is not running.
 
+use std::collections::BTreeSet;
+
 use fieldmark_api::feedback::{Feedback, FeedbackOutcome};
 use fieldmark_node::home::Home;
-use fieldmark_node::services::traffic::classes::is_negative;
 use fieldmark_node::services::traffic::import::{self, Columns};
 use fieldmark_node_core::served::{self, labels::Preview};
 use fieldmark_node_data::{ReadOptions, boolean};
-use fieldmark_results::Sample;
+use fieldmark_pipeline::binding::{Classes, bind_log};
+use fieldmark_results::traffic::ServedModel;
+use fieldmark_results::{Sample, Warning};
 use serde::Serialize;
 
 use crate::args::Global;
@@ -61,10 +64,11 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         .for_each(|note| out.note(&text::plain(note)));
     let (spinner, mut known) = (out.spinner(&format!("reading {}", args.file.display())), None);
     let mut is_class = |label: &str| {
-        known
-            .get_or_insert_with(|| classes(global))
+        let mut classes = known
+            .get_or_insert_with(|| models(global))
             .iter()
-            .any(|class| class == label)
+            .flat_map(|model| &model.labels);
+        classes.any(|class| class == label)
     };
     let mut imported = import::read(&args.file, &columns, reading, &mut is_class)?;
     spinner.finish_and_clear();
@@ -81,8 +85,13 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         outcome.merge(send(global, &imported.items, out)?);
     }
     sample.unmatched_labels = args.label.as_ref().map_or(0, |_| outcome.unknown);
+    if let Some(model) = labelled_model(global, args, &outcome, &preview.classes) {
+        sample
+            .warnings
+            .extend(label_warnings(&model, args.label.as_ref(), &outcome));
+    }
     for warning in &sample.warnings {
-        out.warning(&warning.message);
+        out.warning(&text::plain(&warning.message));
     }
     out.result(
         &Summary {
@@ -92,43 +101,64 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         },
         || outcome_text(&outcome, empty),
     )?;
-    let has_label_map = !args.mapping.label_map.is_empty();
-    warn(&outcome, has_label_map, out);
-    warn_of_codes(&outcome, args.label.as_ref().filter(|_| !has_label_map), out);
+    warn(&outcome, out);
     verdict(global, args, &outcome, out)
 }
 
-/// Warns of feedback that may have gone to the wrong prediction or class.
-pub(super) fn warn(outcome: &FeedbackOutcome, has_label_map: bool, out: &Output) {
+/// Warns of feedback that may have gone to the wrong prediction.
+pub(super) fn warn(outcome: &FeedbackOutcome, out: &Output) {
     if outcome.ambiguous > 0 {
         out.warning(&format!(
             "feedback on an id with several predictions went to the latest ({} of {}); choose another with --time",
             outcome.ambiguous, outcome.accepted
         ));
     }
-    let is_inverted =
-        |(label, class): &(&String, &String)| boolean(label) == Some(true) && is_negative(class);
-    if let Some((label, class)) = outcome
-        .mapped_labels
-        .iter()
-        .find(is_inverted)
-        .filter(|_| !has_label_map)
-    {
-        out.warning(&format!("the label {label} was read as '{class}'; if that is wrong, import the labels with --label-map VALUE=CLASS"));
-    }
 }
 
-/// Warns if 0 was read as the class that its column seems to be named after, such as `churn` in `churned`.
-pub(super) fn warn_of_codes(outcome: &FeedbackOutcome, column: Option<&String>, out: &Output) {
-    let Some(column) = column else { return };
-    for (label, class) in &outcome.mapped_labels {
-        if boolean(label) == Some(false)
-            && class.len() > 2
-            && column.to_lowercase().contains(&class.to_lowercase())
-        {
-            out.warning(&format!("the label {label} in the column '{column}' was read as '{class}', by its position; if that is wrong, repeat the command with --label-map VALUE=CLASS"));
-        }
+/// The classifier whose requests got the labels, given the `classes` of those that were compared.
+fn labelled_model(
+    global: &Global,
+    args: &Import,
+    outcome: &FeedbackOutcome,
+    classes: &BTreeSet<String>,
+) -> Option<ServedModel> {
+    if outcome.mapped_labels.is_empty() && outcome.unknown_labels.is_empty() {
+        return None;
     }
+    models(global).into_iter().find(|model| {
+        args.model
+            .as_ref()
+            .is_none_or(|name| served::report::is_named(model, name))
+            && !model.labels.is_empty()
+            && outcome
+                .mapped_labels
+                .values()
+                .all(|class| model.labels.contains(class))
+            && model
+                .labels
+                .iter()
+                .all(|class| classes.is_empty() || classes.contains(class))
+    })
+}
+
+/// The warnings of the binding of the labels in a `column`, as they were stored.
+pub(super) fn label_warnings(
+    model: &ServedModel,
+    column: Option<&String>,
+    outcome: &FeedbackOutcome,
+) -> Vec<Warning> {
+    let (classes, column) = (
+        Classes::new(&model.title(), &model.labels),
+        column.map_or("", String::as_str),
+    );
+    bind_log(
+        classes,
+        column,
+        &outcome.mapped_labels,
+        &outcome.unknown_labels,
+        outcome.accepted,
+    )
+    .warnings
 }
 
 /// Fails if no row could be used. Ids that match none of the stored traffic suggest the wrong column.
@@ -205,7 +235,7 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
     let classes = Vec::from_iter(preview.classes.iter().take(CLASSES_MAX).cloned());
     let message = format!(
         "{}: {} of {} checked values in the column '{}' are classes of the model ({}{}); nothing was imported. Choose another \
-         column, map its values with --label-map VALUE=CLASS, or pass --force to count the other predictions as incorrect",
+         column, map its values with --label-map VALUE=CLASS, or pass --force to store the other labels, which are not scored",
         args.file.display(),
         preview.matched,
         preview.labels,
@@ -220,16 +250,12 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
     Err(Failure::new("invalid", message).into())
 }
 
-/// The classes of the served models, as far as they are known.
-fn classes(global: &Global) -> Vec<String> {
+/// The served models, as far as they are known.
+fn models(global: &Global) -> Vec<ServedModel> {
     // A stopped node has only what it stored earlier.
     let _ = Client::connect(global).and_then(|client| super::catch_up(&client));
     let models = super::stored(global).and_then(|(_, store)| Ok(served::traffic::models(&store)?));
-    models
-        .unwrap_or_default()
-        .into_iter()
-        .flat_map(|model| model.labels)
-        .collect()
+    models.unwrap_or_default()
 }
 
 /// `None` in place of the error that the node is not running.
@@ -349,7 +375,7 @@ pub(super) fn outcome_text(outcome: &FeedbackOutcome, empty: u64) -> String {
             "unknown labels",
             line(
                 outcome.unknown_labels.values().sum(),
-                &format!(" not among the model's classes, counted as incorrect: {frequent}"),
+                &format!(" not among the model's classes, and not scored: {frequent}"),
             ),
         ),
     ])

@@ -1,12 +1,14 @@
 //! `feedback join`: shows the terms, asks, and joins with a dataset or with the node's traffic.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, Mode, Stage};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::fingerprint;
 use fieldmark_node::private_eval::conformance::Findings;
-use fieldmark_node_data::ReadOptions;
+use fieldmark_pipeline::binding::describe_map;
 use fieldmark_protocol::task::Task;
 
 use super::series::{PERSON_SCOPE, cost_scope, precision};
@@ -14,7 +16,9 @@ use super::terms::Terms;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::feedback::JoinWindows;
+use crate::args::models::RunnerArgs;
 use crate::client::{Client, encoded};
+use crate::commands::binding::Review;
 use crate::commands::challenges::run_time;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
@@ -44,6 +48,9 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         .transpose()?;
     out.warn_unused();
     let name = named.as_ref().map(Named::name);
+    if let Some(note) = describe_map(&joining.label_map()?).filter(|_| name.is_none()) {
+        out.note(&text::plain(&note));
+    }
     if args.dry_run {
         return joining.preview(named.as_ref());
     }
@@ -58,7 +65,10 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         }
     }
     let (registered, found) = named.map(|named| joining.register(named)).transpose()?.unzip();
-    let response = joining.post(registered.as_ref().map(|data| data.name.as_str()), false)?;
+    let response = match &registered {
+        Some(data) => joining.post_with(Some(&data.name), data.label_map.clone(), false)?,
+        None => joining.post(None, false)?,
+    };
     let Some(enrolled) = approvers::joined::<EnrolledRelease>(global, &response, out)? else {
         return Ok(());
     };
@@ -120,30 +130,43 @@ impl<'a> Joining<'a> {
 
     fn data<'c>(&'c self, check: &'c Check<'_>) -> DataChoice<'c> {
         DataChoice {
+            task: &self.task,
+            is_join: true,
             dataset: self.args.dataset.as_deref().unwrap_or_default(),
             registration: &self.args.registration,
             budget: self.args.epsilon,
             cost: self.task.privacy.epsilon(),
             has_scores: false,
-            may_remap: !self.args.dry_run,
+            may_remap: true,
             models: check.models(),
             refreshes: self.args.new_records,
         }
     }
 
-    /// Compares the data with the series and its models. A file is not registered for that.
-    fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
-        let mut found = match named {
-            Named::Registered(data) if self.is_stale(data) => {
-                let known = ReadOptions::of_note(&data.reading).unwrap_or_default();
-                dataset::remapped_findings(check, data, &known.clone().fresh().following(&known))
-            }
-            _ => named.findings(&self.client, check, &self.data(check)),
+    /// The stated label map, as far as it belongs to the join. That of traffic always does.
+    fn label_map(&self) -> anyhow::Result<BTreeMap<String, String>> {
+        Ok(match self.args.dataset {
+            Some(_) => self.data(&Check::new(&self.task, Mode::Isolated)).label_map()?,
+            None => self.args.registration.options()?.mapping.labels,
+        })
+    }
+
+    /// Binds the data and prints the findings, for a join or its dry run. A file is not registered for that.
+    fn review(&self, check: &Check<'_>, named: &Named) -> anyhow::Result<Findings> {
+        let (args, runner) = (self.args, RunnerArgs::default());
+        let may_ask = self.out.can_ask() && !args.yes && !args.dry_run;
+        let review = Review {
+            global: self.global,
+            client: &self.client,
+            out: self.out,
+            check,
+            runner: (may_ask || args.dry_run).then_some(&runner),
+            may_ask,
         };
-        // The report leaves soon, so a guess about the labels is worth a question.
-        let guesses = found.notes.extract_if(.., |note| found.guesses.contains(note));
-        found.warnings.extend(guesses);
-        found
+        let found = review.bind(named, &self.data(check))?;
+        contract::confirm(&found, !may_ask, self.out)?;
+        named.check_options(&self.data(check))?;
+        Ok(found)
     }
 
     /// Checks the data, and registers it if it is a file. A series that takes no dataset is refused before that.
@@ -152,8 +175,7 @@ impl<'a> Joining<'a> {
             self.post(Some(name), true)?;
         }
         let check = Check::new(&self.task, Mode::Isolated).with_models(self.global, self.out);
-        let found = self.findings(&check, &named);
-        contract::confirm(&found, self.args.yes, self.out)?;
+        let found = self.review(&check, &named)?;
         let data = match named {
             Named::Registered(data) if self.is_stale(&data) => {
                 let data = datasets::refreshed(&self.client, &data.name, self.out)?
@@ -163,21 +185,31 @@ impl<'a> Joining<'a> {
                     "refreshed dataset '{}': {} records",
                     data.name, data.records
                 ));
-                data
+                data.with_label_map(&found.binding.label_map)
             }
             named => named
-                .register(&self.client, &self.task, &self.data(&check), self.out)?
+                .register(&self.client, &found, &self.data(&check), self.out)?
                 .ok_or_else(|| Failure::not_found("the dataset was not found"))?,
         };
         Ok((data, found))
     }
 
     fn post(&self, dataset: Option<&str>, dry_run: bool) -> anyhow::Result<String> {
+        self.post_with(dataset, self.label_map()?, dry_run)
+    }
+
+    fn post_with(
+        &self,
+        dataset: Option<&str>,
+        label_map: BTreeMap<String, String>,
+        dry_run: bool,
+    ) -> anyhow::Result<String> {
         let (args, data) = (self.args, &self.args.registration);
         let common = EnrolRelease {
             epsilon: args.epsilon,
             dry_run,
             force: args.force,
+            label_map,
             ..EnrolRelease::default()
         };
         let body = match dataset {
@@ -228,10 +260,9 @@ impl<'a> Joining<'a> {
         let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named.map(Named::name), true)?)?;
         let found = named.map(|named| {
             let check = Check::new(&self.task, Mode::Isolated).with_models(self.global, self.out);
-            self.findings(&check, named)
+            self.review(&check, named)
         });
-        let found = found.unwrap_or_default();
-        contract::confirm(&found, true, self.out)?;
+        let found = found.transpose()?.unwrap_or_default();
         self.print(&enrolled, &found, &[], || self.preview_text(&enrolled))
     }
 
@@ -251,6 +282,9 @@ impl<'a> Joining<'a> {
             "warnings",
             Vec::from_iter(found.warnings.iter().chain(own.iter().copied())),
         );
+        if found.data.is_some() {
+            add_field(&mut value, "binding", found.binding.to_json());
+        }
         self.out.result(&value, text)?;
         for warning in own.into_iter().filter(|warning| !shown.contains(warning)) {
             self.out.note(&format!("warning: {}", text::plain(warning)));

@@ -73,15 +73,22 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
         delivered.context("not all rows were logged; the command is safe to repeat")
     });
     spinner.finish_and_clear();
+    let delivered = delivered?;
+    let of_labels =
+        super::import::label_warnings(reader.model(), args.label.as_ref(), &delivered.outcome.labels);
     let summary = Summary {
         model: reader.model().title(),
         classes: &reader.model().labels,
         prediction: reader.describe(),
         inputs: reader.inputs(),
-        warnings: reader.warnings(),
+        warnings: reader
+            .warnings()
+            .into_iter()
+            .chain(of_labels.into_iter().map(|own| own.message))
+            .collect(),
         sample: &reader.sample,
         progress: &reader.progress,
-        delivered: delivered?,
+        delivered,
     };
     for note in &reader.sample.notes {
         out.note(&text::plain(note));
@@ -293,11 +300,6 @@ impl Summary<'_> {
         for (count, what) in warnings.into_iter().filter(|(count, _)| *count > 0) {
             out.warning(&format!("{count} of {rows} rows {what}"));
         }
-        super::import::warn_of_codes(
-            labels,
-            args.label.as_ref().filter(|_| args.mapping.label_map.is_empty()),
-            out,
-        );
     }
 
     /// Fails if a row was invalid, or none was selected, so that a scheduler notices.

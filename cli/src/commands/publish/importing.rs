@@ -39,6 +39,7 @@ pub(super) fn package(global: &Global, args: &args::Publish, out: &Output) -> an
     let import = Import {
         from: args.dir.clone(),
         license: args.license.clone(),
+        labels: args.labels.clone(),
         no_onnx: args.no_onnx,
         ..Import::default()
     };
@@ -94,6 +95,7 @@ fn import_again(
         from: args.dir.clone(),
         dir: Some(scratch.path().join(&old.name)),
         license: args.license.clone(),
+        labels: args.labels.clone(),
         no_onnx: args.no_onnx,
         ..Import::default()
     };
@@ -203,7 +205,7 @@ fn import_failure(error: anyhow::Error, from: &Path) -> anyhow::Error {
     }
     let model = shell_word(from);
     let message = format!(
-        "{model} is not a package, and importing it failed: {}\nTo pass import options other than --license, run \
+        "{model} is not a package, and importing it failed: {}\nTo pass import options other than --license and --labels, run \
          `fieldmark import --from {model}` with them, and publish the directory that it creates.",
         causes(&error)
     );

@@ -1,5 +1,7 @@
 //! The two modes of a contribution, what each reports to its owner, and how long isolated mode takes.
 
+use std::collections::BTreeMap;
+
 use fieldmark_protocol::RecordId;
 use fieldmark_results::isolation::IsolationLevel;
 use serde::{Deserialize, Serialize};
@@ -119,6 +121,9 @@ pub struct ScoredSums {
     pub vendor_trust: bool,
     /// Counts for the owner.
     pub counts: LocalCounts,
+    /// The label map that they were scored with.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub label_map: BTreeMap<String, String>,
 }
 
 /// Request for the run time of a challenge.

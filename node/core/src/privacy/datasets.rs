@@ -16,6 +16,8 @@
 //! added: it could be that source's.
 
 pub use fieldmark_api::datasets::Dataset;
+use std::collections::BTreeMap;
+
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
@@ -50,6 +52,8 @@ pub struct Pinned {
     pub split: Option<ContentHash>,
     /// The dataset as it was charged, which later versions do not replace.
     pub charged: Option<Box<Dataset>>,
+    /// The label map of the join.
+    pub label_map: BTreeMap<String, String>,
 }
 
 impl Pinned {
@@ -63,7 +67,12 @@ impl Pinned {
 pub(crate) fn split_key(data: &Dataset) -> ContentHash {
     // Another bound keeps other rows, among which equal ones can change sides.
     let bound = data.stated_max.map(|most| format!(" {most}")).unwrap_or_default();
-    ContentHash::of(format!("{} {} {}{bound}", data.name, data.version, data.reading).as_bytes())
+    // A table's split reads each row's class.
+    let map = Some(&data.label_map).filter(|map| !map.is_empty());
+    let map = map
+        .map(|map| format!(" {}", serde_json::json!(map)))
+        .unwrap_or_default();
+    ContentHash::of(format!("{} {} {}{bound}{map}", data.name, data.version, data.reading).as_bytes())
 }
 
 const DATASETS: Table<Dataset> = Table::new(Column::Datasets, b"");
@@ -98,7 +107,8 @@ pub fn pinned(store: &dyn Read, joined: &Pinned) -> Checked<Dataset> {
         return Ok(Ok(Dataset::clone(charged)));
     }
     let name = &joined.name;
-    Ok(match dataset(store, name)? {
+    let found = dataset(store, name)?.map(|found| found.with_label_map(&joined.label_map));
+    Ok(match found {
         Some(found) if joined.is(&found) => Ok(found),
         Some(_) => Err(CommandError::new(
             "conflict",

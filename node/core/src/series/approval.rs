@@ -62,8 +62,8 @@ impl Row {
         let own = own.filter(|own| (&own.version, own.mode) == (&terms.data.version, terms.mode));
         let consents = consent::of_series(store, &terms.record)?;
         let is_in_force = consents.iter().any(|one| is_standing(terms, one, u64::MAX));
-        let is_current =
-            datasets::dataset(store, &terms.data.name)?.is_some_and(|data| terms.data == data.into());
+        let is_current = datasets::dataset(store, &terms.data.name)?
+            .is_some_and(|data| terms.data == data.with_label_map(&terms.data.label_map).into());
         match own {
             _ if is_in_force && is_current => {
                 let failed = own.filter(|own| own.state == State::Failed);
@@ -118,6 +118,7 @@ fn is_standing(terms: &ApprovalTerms, consent: &Consent, window: u64) -> bool {
         && consent.follows()
         && terms.record == consent.terms_of(window)
         && (&terms.data.name, terms.epsilon_max) == (&choice.dataset, choice.epsilon_max)
+        && terms.data.label_map == choice.label_map
         && covers_mode(terms, consent, choice.mode)
         && consent.version_windows() <= terms.version_windows.unwrap_or(0)
         && consent.enrolment().is_none_or(|own| own.traffic == terms.traffic)
@@ -142,14 +143,17 @@ pub(super) fn check(
     // The dataset of a feedback series is created with its consent, and compared for each window.
     let is_enrolling = dataset.is_none() && consent.enrolment().is_some();
     // A charged report keeps its version, whatever has been registered since.
-    let charged = contributor::kept(&ctx.view, view.batch())?
-        .filter(contributor::Contribution::waits)
-        .and_then(|own| own.charged_data);
-    let data = match charged.filter(|data| dataset == Some(data.name.as_str())) {
+    let own = contributor::kept(&ctx.view, view.batch())?;
+    let own = own.filter(|own| own.waits() && dataset == Some(own.dataset.as_str()));
+    let label_map = own
+        .as_ref()
+        .map_or(consent.label_map(), |own| &own.label_map)
+        .clone();
+    let data = match own.and_then(|own| own.charged_data) {
         Some(charged) => Some(*charged),
         None => datasets::dataset(&ctx.view, dataset.unwrap_or(&consent.choice.dataset))?,
     };
-    let data = data.map(ApprovedData::from);
+    let data = data.map(|data| ApprovedData::from(data.with_label_map(&label_map)));
     let covers = |Row { request, .. }: &Row| {
         let terms = &request.terms;
         let has_window = match terms.follows {

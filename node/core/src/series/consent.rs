@@ -6,7 +6,7 @@
 //! Whether and when a window is joined depends on public records, the clock and `contributor::may_report`; no record of the
 //! dataset is read. Layout in `Column::Meta`: `consents/` ‖ first record of the series → JSON.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::consents::TrustBasis;
@@ -57,6 +57,7 @@ pub enum Request {
         dataset: String,
         /// Upper bound on the total ε of the series per record.
         epsilon_max: f64,
+        label_map: BTreeMap<String, String>,
     },
 }
 
@@ -108,6 +109,9 @@ pub(super) struct Choice {
     pub(super) basis: Option<TrustBasis>,
     /// Upper bound on the total ε of the series per record.
     pub(super) epsilon_max: Option<f64>,
+    /// What the labels mean in every window or round.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) label_map: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -138,6 +142,9 @@ pub(super) struct Consent {
     replaces: Vec<RecordId>,
     #[serde(skip)]
     pub(super) occasion: Occasion,
+    /// The label map of a single window that is being joined, which replaces that of the choice.
+    #[serde(skip)]
+    window_map: Option<BTreeMap<String, String>>,
 }
 
 /// A window that this node has seen.
@@ -195,6 +202,7 @@ impl Consent {
             windows: Vec::new(),
             replaces: Vec::new(),
             occasion: Occasion::InForce,
+            window_map: None,
         };
         consent.track(store)?;
         for mut earlier in of_series(store, &agreed.id)? {
@@ -229,6 +237,20 @@ impl Consent {
         consent.join(view);
         consent.rest_on(&view.id, TrustBasis::of(mode, false));
         Ok(consent)
+    }
+
+    /// The same consent to one window, with its label map. A standing consent keeps its own for later windows.
+    pub(super) fn with_label_map(mut self, map: BTreeMap<String, String>) -> Self {
+        if !self.follows() {
+            self.choice.label_map.clone_from(&map);
+        }
+        self.window_map = Some(map);
+        self
+    }
+
+    /// The label map of a report that is joined now.
+    pub(super) fn label_map(&self) -> &BTreeMap<String, String> {
+        self.window_map.as_ref().unwrap_or(&self.choice.label_map)
     }
 
     /// The same consent, only for a preview if `is_dry_run`.

@@ -193,6 +193,9 @@ pub struct Contribution {
     /// The dataset as it was charged, until the report has reached the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub charged_data: Option<Box<Dataset>>,
+    /// The label map of its join.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub label_map: BTreeMap<String, String>,
 }
 
 impl Contribution {
@@ -223,6 +226,7 @@ impl Contribution {
             covered: None,
             charged_data: None,
             admission: None,
+            label_map: Default::default(),
         }
     }
 
@@ -445,7 +449,7 @@ impl Contributor {
         &mut self,
         ctx: &mut Context<'_>,
         blobs: &mut Blobs,
-        (task, dataset): (RecordId, &str),
+        (task, dataset, label_map): (RecordId, &str, BTreeMap<String, String>),
         scored: Option<ScoredSums>,
     ) -> CommandResult {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
@@ -455,7 +459,7 @@ impl Contributor {
         if let (Some(_), Err(error)) = (&scored, supports(&view.task, mode)) {
             return Ok(Err(error));
         }
-        let mut consent = Consent::single(&ctx.view, &view, dataset, mode)?;
+        let mut consent = Consent::single(&ctx.view, &view, dataset, mode)?.with_label_map(label_map);
         if scored.as_ref().is_some_and(|scored| scored.vendor_trust) {
             consent.rest_on(&task, Some(TrustBasis::Vendors));
         }
@@ -475,6 +479,10 @@ impl Contributor {
         let (task, batch) = (view.id, view.batch());
         let before = kept(&ctx.view, batch)?.filter(|own| !matches!(own.state, State::Failed | State::Lost));
         if let Some(before) = before.filter(|own| own.dataset == dataset) {
+            if before.is_unsent() && before.label_map != *consent.label_map() {
+                let message = "this window was joined with another label map; leave it before its report is sent, and join again";
+                return Ok(Err(CommandError::new("conflict", message)));
+            }
             return Ok(Ok(Reply::of(before)));
         }
         let data = or_refuse!(admission::admissible(ctx, consent, (view, dataset), mode)?);
@@ -487,6 +495,7 @@ impl Contributor {
             dataset: dataset.to_owned(),
             source: data.source,
             version: data.version,
+            label_map: data.label_map,
             epsilon_max: view.task.training.as_ref().and(consent.choice.epsilon_max),
             campaign: view.task.training.as_ref().map(|training| training.campaign),
             state: State::Joined,

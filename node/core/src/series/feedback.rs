@@ -9,6 +9,8 @@
 //! Layout in `Column::Served`: `b` ‖ batch → members; `b` ‖ batch ‖ `u` → the unlabelled requests of its label check;
 //! `u` ‖ batch → the terms of their admission, if they are persons.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::consents::TrustBasis;
 pub use fieldmark_api::feedback::Enrolment;
@@ -120,6 +122,8 @@ pub struct Joining {
     pub period: Option<Period>,
     /// The data source, or one of its datasets, whose records overlap with the requests. They then share its budget.
     pub source: Option<String>,
+    /// What the stored labels mean in every window.
+    pub label_map: BTreeMap<String, String>,
 }
 
 /// The predictions that entered a window, in the order in which they were served; nothing for a batch that is no
@@ -167,6 +171,7 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
     };
     let mut consent = consent_to(&ctx.view, &view, enrolment.clone())?.previewed(joining.is_dry_run);
     consent.choice.basis = TrustBasis::of(joining.mode, joining.vendor_trust);
+    consent.choice.label_map.clone_from(&joining.label_map);
     let population = or_refuse!(population::choose(ctx, &view.task, &enrolment, &joining)?);
     let stand_in = Dataset {
         no_population: enrolment.no_population,
@@ -243,6 +248,7 @@ pub(super) fn consent_to(
         basis: None,
         epsilon_max: None,
         scope: Scope::Feedback(Box::new(enrolment)),
+        label_map: BTreeMap::new(),
     };
     Consent::new(store, view, choice)
 }

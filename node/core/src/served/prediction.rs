@@ -33,7 +33,7 @@ pub struct Truth {
     pub at_ms: u64,
     /// Given in the least-certain-first order, so that it never enters a report.
     pub local: bool,
-    /// Whether it was given as a class index. It then counts as unlabelled under a data contract.
+    /// Whether it was given as a class index. A data contract, or a task from version 13, does not take its class.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_position: bool,
     /// Whether it only marks a response as correct or incorrect. It then says nothing about other models.
@@ -296,6 +296,15 @@ impl Prediction {
     #[must_use]
     pub fn label(&self) -> Option<&str> {
         (self.truth.as_ref().filter(|truth| !truth.local)).map(|truth| truth.label.as_str())
+    }
+
+    /// Its label, if that is none of its model's `classes`. Such a request is not scored.
+    #[must_use]
+    pub fn unknown_label(&self, classes: &[String]) -> Option<&str> {
+        let is_unknown = |label: &&str| !classes.is_empty() && !classes.iter().any(|class| class == label);
+        self.label()
+            .filter(is_unknown)
+            .filter(|_| self.output.is_text() && !self.is_marked())
     }
 
     /// The truth, if it may enter a report.

@@ -2,7 +2,7 @@
 //!
 //! It is computed in one pass over predictions or totals in any order, in memory that grows only with the requests that name a person.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use fieldmark_api::alerts::Alert;
 use fieldmark_api::feedback::CalibrationDrift;
@@ -31,6 +31,8 @@ pub use storage::storage;
 pub const ROWS_MAX: usize = 32;
 /// The most comments that a report shows.
 const COMMENTS_MAX: usize = 10;
+/// The most labels without a class that a report names.
+const LABELS_MAX: usize = 100;
 /// Below this fraction of labelled requests, the report notes that its scores hold for those.
 const COVERAGE_LOW: f64 = 0.5;
 const MINUTE_MS: u64 = 60_000;
@@ -175,9 +177,13 @@ struct Period {
 #[derive(Debug)]
 pub struct Report {
     /// The model's classes, if they are known.
-    classes: BTreeSet<String>,
+    classes: Vec<String>,
     is_free_text: bool,
     unknown_labels: u64,
+    /// The first [`LABELS_MAX`] of them, with their numbers of requests.
+    unknown: BTreeMap<String, u64>,
+    /// The classes that were given as indices, by those indices.
+    by_position: BTreeMap<String, String>,
     period_ms: u64,
     /// By start.
     periods: BTreeMap<u64, Period>,
@@ -196,7 +202,9 @@ pub struct Report {
 impl Default for Report {
     fn default() -> Self {
         Self {
-            classes: BTreeSet::new(),
+            classes: Vec::new(),
+            unknown: BTreeMap::new(),
+            by_position: BTreeMap::new(),
             is_free_text: false,
             unknown_labels: 0,
             period_ms: MINUTE_MS,
@@ -217,7 +225,7 @@ impl Report {
     #[must_use]
     pub fn of(model: &ServedModel) -> Self {
         Self {
-            classes: model.labels.iter().cloned().collect(),
+            classes: model.labels.clone(),
             is_free_text: model.is_free_text(),
             ..Self::default()
         }
@@ -258,9 +266,21 @@ impl Report {
 
     /// Counts the feedback on a prediction that [`Self::add_totals`] has counted.
     pub fn add_feedback(&mut self, kept: &Prediction) {
-        let is_correct = kept.label().and(kept.correct());
-        let is_unknown = |label: &str| !self.classes.is_empty() && !self.classes.contains(label);
-        self.unknown_labels += u64::from(kept.label().is_some_and(is_unknown));
+        let unknown = kept.unknown_label(&self.classes);
+        let is_correct = kept.label().and(kept.correct()).filter(|_| unknown.is_none());
+        if let Some(label) = unknown {
+            self.unknown_labels += 1;
+            let is_listed = self.unknown.len() < LABELS_MAX || self.unknown.contains_key(label);
+            *self
+                .unknown
+                .entry(if is_listed { label } else { "…" }.to_owned())
+                .or_default() += 1;
+        }
+        if let Some(truth) = kept.truth.as_ref().filter(|truth| truth.by_position)
+            && let Some(index) = self.classes.iter().position(|class| *class == truth.label)
+        {
+            self.by_position.insert(index.to_string(), truth.label.clone());
+        }
         self.is_free_text |= kept.is_free_text;
         self.persons.extend(kept.person);
         self.period(kept.at_ms).counts.add_feedback(kept, is_correct);
@@ -301,6 +321,24 @@ impl Report {
         self.periods.values().map(|period| of(&period.counts)).sum()
     }
 
+    /// The number of requests with a label.
+    #[must_use]
+    pub fn labelled(&self) -> u64 {
+        self.sum(|counts| counts.labelled)
+    }
+
+    /// The stored labels that are not classes of the model, with their numbers of requests.
+    #[must_use]
+    pub const fn unknown_labels(&self) -> &BTreeMap<String, u64> {
+        &self.unknown
+    }
+
+    /// The class of each index that was stored as a label.
+    #[must_use]
+    pub const fn labels_by_position(&self) -> &BTreeMap<String, String> {
+        &self.by_position
+    }
+
     /// The number of requests without a label that counts.
     #[must_use]
     pub fn unlabelled(&self) -> u64 {
@@ -332,7 +370,6 @@ impl Report {
             (labelled > 0 && (labelled as f64) < COVERAGE_LOW * self.sum(|counts| counts.requests) as f64)
                 .then(|| format!("the scores hold for the {labelled} labelled requests, which may not be typical of the others")),
             (past > 0).then(|| format!("{past} labelled requests are no longer stored; they count towards accuracy, but no other metric")),
-            (self.unknown_labels > 0).then(|| "unknown labels count only towards the accuracy as served".to_owned()),
             (self.evicted.is_some() && !self.persons.is_empty()).then(|| "only persons with a stored label or rating are counted".to_owned()),
         ];
         notes.into_iter().flatten().collect()

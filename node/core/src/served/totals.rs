@@ -174,8 +174,8 @@ impl Totals {
         self.span_ms = Some((first.min(at_ms), last.max(at_ms)));
     }
 
-    /// Keeps the scores of a request that leaves the store.
-    pub(super) fn evict(&mut self, kept: &Prediction) {
+    /// Keeps the scores of a request that leaves the store. `classes` are those of its model.
+    pub(super) fn evict(&mut self, kept: &Prediction, classes: &[String]) {
         self.evicted += 1;
         self.counted = self.counted.saturating_sub(kept.counted.into());
         if kept.is_logged() {
@@ -190,6 +190,7 @@ impl Totals {
         let correct = kept
             .label()
             .and(kept.correct())
+            .filter(|_| kept.unknown_label(classes).is_none())
             .map(|correct| step(correct.into()));
         let rating = kept.rating.map(|rating| step(rating.satisfaction));
         for counts in self.counts_of(kept, false) {

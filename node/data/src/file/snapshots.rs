@@ -32,6 +32,13 @@ impl DatasetFile {
         })
     }
 
+    /// The same dataset with the label map of one join or evaluation, which no snapshot holds.
+    #[must_use]
+    pub fn with_label_map(mut self, map: crate::LabelMap) -> Self {
+        self.options.label_map = map;
+        self
+    }
+
     /// Whether it has a kind that snapshots hold. Images, audio and queries with a corpus stay in place.
     #[must_use]
     pub fn can_snapshot(&self) -> bool {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fieldmark_node_data::{
-    DataError, DatasetFile, LabelGroup, Layout, ReadOptions, TargetKind, alike, column_names,
+    DataError, DatasetFile, LabelGroup, LabelMap, Layout, ReadOptions, TargetKind, alike, column_names,
     columns_of_labels, open_with,
 };
 use fieldmark_prediction::{
-    Classifier, Independent, LabelRules, Regressor, Signature, class_of_column, meant,
+    Classifier, Decoder, Independent, LabelRules, Regressor, Signature, class_of_column,
 };
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_results::{AnalysisWarning, CommandError, Sample};
@@ -30,7 +30,11 @@ pub fn open(
     let Some(dataset) = host.dataset(name)? else {
         return found(name, stated.clone(), models);
     };
-    if serde_json::to_value(stated)? != serde_json::to_value(ReadOptions::default())? {
+    let mut stated = stated.clone();
+    let label_map = stated
+        .mapping
+        .take_labels(|_| matches_labels(&dataset.options, models));
+    if serde_json::to_value(&stated)? != serde_json::to_value(ReadOptions::default())? {
         return Err(invalid(format!(
             "'{name}' is a registered dataset and is read with the options it was added with; to use other options, pass the \
              path of its file"
@@ -38,6 +42,7 @@ pub fn open(
         .into());
     }
     let file = dataset.open(|options| open_with(&dataset.path, options))?;
+    let file = file.with_label_map(LabelMap::new(label_map));
     check_missing(name, &file, models)?;
     let sample = describe(&file, models, dataset.sample);
     Ok((file, sample))
@@ -99,6 +104,15 @@ pub fn found(
     Ok((file, sample))
 }
 
+/// Whether each label is matched with one of the classes that the models declare.
+fn matches_labels(options: &ReadOptions, models: &[&Signature]) -> bool {
+    let is_classifier = |model: &&Signature| matches!(Decoder::of(model), Decoder::Class(_));
+    options.target == TargetKind::Class
+        && options.labels.is_empty()
+        && !models.is_empty()
+        && models.iter().all(is_classifier)
+}
+
 /// Refuses missing values that a model does not accept, unless the user asked to pass them.
 fn check_missing(name: &str, file: &DatasetFile, models: &[&Signature]) -> Result<(), CommandError> {
     let incomplete = file.reading().incomplete_columns();
@@ -138,7 +152,14 @@ pub(crate) fn check_preprocessing(served: &Signature, model: &Signature) -> Resu
 
 /// Refuses labels that would be read as indices of a model's classes while another column gives each of them another class's name.
 fn check_indices(file: &DatasetFile, model: &Signature) -> Result<(), CommandError> {
-    let meant = LabelRules::of(file.reading()).spellings(&file.summary().labels, &model.labels);
+    let rules = LabelRules::of(file.reading());
+    let class = |label: &String| {
+        let class = rules
+            .class(label, &model.labels)
+            .or_else(|| rules.by_position(label, &model.labels));
+        Some((label.clone(), class.filter(|class| *class != label)?.clone()))
+    };
+    let meant = BTreeMap::from_iter(file.summary().labels.iter().filter_map(class));
     let is_by_index = !meant.is_empty() && meant.keys().all(|label| label.parse::<usize>().is_ok());
     let Some(again) = (is_by_index && !file.profile().attributes.is_empty())
         .then(|| file.again())
@@ -249,6 +270,13 @@ fn file(
     {
         options.target = TargetKind::Value;
     }
+    // As in a join, a label that the map drops is not a missing one, of which the labelled rows would have to be a random sample.
+    let drops_labels = matches_labels(&options, models);
+    options.label_map = LabelMap::new(
+        options
+            .mapping
+            .take_labels(|class| drops_labels && class.is_empty()),
+    );
     match open_with(path, &options) {
         Err(DataError::Missing { name: "label", .. }) if options.target == TargetKind::Class => {}
         opened => return opened.map(told).map_err(|error| invalid(error).into()),
@@ -323,12 +351,18 @@ fn truths(
         .filter_map(|model| Classifier::new(model, &[]).ok())
         .collect();
     let classes: Vec<&[String]> = known.iter().map(|known| known.classes.as_slice()).collect();
-    let most = classes.iter().map(|classes| classes.len()).sum::<usize>() + options.mapping.labels.len();
+    let most = classes.iter().map(|classes| classes.len()).sum::<usize>()
+        + options.mapping.labels.len()
+        + options.label_map.entries().len();
     let mut columns = columns_of_labels(path, options, most, taken)?;
     for (_, values) in &mut columns {
-        let mapped = values
-            .iter()
-            .map(|value| options.mapping.label(value).unwrap_or(value));
+        let mapped = values.iter().map(|value| {
+            options
+                .mapping
+                .label(value)
+                .or_else(|| options.label_map.get(value))
+                .unwrap_or(value)
+        });
         *values = mapped
             .filter(|value| !value.is_empty())
             .map(str::to_owned)
@@ -354,12 +388,13 @@ fn truths(
     if !flags.is_empty() {
         return Ok(flags);
     }
+    let rules = LabelRules::of(options);
     Ok(of(&|values| {
         classes.iter().all(|classes| {
-            let meant = meant(values, classes, &[]);
-            values
-                .iter()
-                .all(|value| classes.contains(value) || meant.contains_key(value))
+            values.iter().all(|value| rules.class(value, classes).is_some())
+                || values
+                    .iter()
+                    .all(|value| LabelRules::default().by_position(value, classes).is_some())
         })
     }))
 }
@@ -401,14 +436,20 @@ mod tests {
             shape: vec![-1, 2],
             role: None,
         });
+        let fit = |model: &Signature, file: &DatasetFile, positive: &str| {
+            let binding = crate::binding::bind(&crate::binding::Facts::local(file, &[model], Some(positive)));
+            let mut fit = crate::Fit::bound(model, ("tickets", file), &binding, 0)?;
+            fit.add_notes(&binding);
+            Ok::<_, CommandError>(fit)
+        };
         for (column, positive, expected) in [
             ("label", "bug", "ambiguous labels"),
-            ("label", "refund", "1 → refund (by position"),
+            ("label", "refund", "by position (0 → bug, 1 → refund)"),
             ("is_bug", "bug", "1 → bug"),
         ] {
             std::fs::write(&path, format!("{column},text\n1,It crashes\n0,Money back\n")).unwrap();
             let (file, _) = found(path.to_str().unwrap(), ReadOptions::default(), &[&model]).unwrap();
-            let fit = crate::Fit::with_positive(&model, ("tickets", &file), Some(positive));
+            let fit = fit(&model, &file, positive);
             let text = fit.map_or_else(|error| error.message, |fit| fit.notes.concat());
             assert!(text.contains(expected), "{text}");
         }
@@ -429,7 +470,7 @@ mod tests {
         assert_eq!(positive(&[&numbered], "bug").unwrap(), Some(1));
         std::fs::write(&path, "label,text\nrefund,Money back\n").unwrap();
         let (negatives, _) = found(path.to_str().unwrap(), ReadOptions::default(), &[&numbered]).unwrap();
-        let fit = crate::Fit::with_positive(&numbered, ("tickets", &negatives), Some("bug")).unwrap();
+        let fit = fit(&numbered, &negatives, "bug").unwrap();
         assert_eq!([fit.label("0"), fit.label("1")], ["refund", "bug"]);
         assert!(
             positive(&[&numbered, &model], "refund")

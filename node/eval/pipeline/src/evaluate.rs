@@ -273,7 +273,8 @@ fn plan(
         .servers
         .iter()
         .for_each(|server| server.describe(&mut info, &mut sample));
-    Ok(Run {
+    let run = Run {
+        binding: None,
         facts: models.table_facts(),
         lineages: Vec::new(),
         sample,
@@ -289,7 +290,8 @@ fn plan(
         wants_worst: request.wants_worst,
         bar: Some(bar),
         cache: host.cache().ok().map(|cache| (cache, !request.ignores_cache)),
-    })
+    };
+    Ok(run.bound(file, &models.signatures()))
 }
 
 fn compare(

@@ -112,7 +112,7 @@ impl Registered {
             );
             return Err(CommandError::new("conflict", message));
         }
-        Ok(file)
+        Ok(file.with_label_map(options.label_map))
     }
 
     /// Its cells, for prompts. They come from its file if `options` need what a snapshot lacks: another sheet or mapping. A

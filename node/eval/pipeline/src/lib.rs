@@ -5,6 +5,7 @@
 //! | `evaluate` | one run of `fieldmark evaluate`: picks the predictors and joins their results |
 //! | `host` | what the pipeline needs from its caller: releases, registered datasets, progress |
 //! | [`models`], [`data`], [`unlabelled`] | finds the models and the data that the user names |
+//! | [`binding`] | binds a file to its models, for every command: columns, labels and warnings |
 //! | `reading` | reads a dataset in chunks while models work |
 //! | `blocks` | the same for tables of numbers, as matrices and class codes |
 //! | `runner`, `checkpoints`, `packaged`, `scoring` | models in sandboxed runners: predicting, resuming, scoring |
@@ -23,6 +24,7 @@
 //!
 //! Isolated private tasks have their own loop in the node, with a fork for each record, but use the same [`Fit`] and scorers.
 
+pub mod binding;
 mod blocks;
 mod categories;
 mod checkpoints;

@@ -12,6 +12,7 @@ use fieldmark_prediction::{
 use fieldmark_results::{CommandError, MetricOptions};
 use rustc_hash::FxHashMap;
 
+use crate::binding::{Binding, Facts, bind};
 use crate::host::invalid;
 use crate::runner::Fit;
 use crate::weights::{WeightColumn, as_counts};
@@ -28,6 +29,7 @@ pub struct Observer {
 
 impl Observer {
     /// Fits models to a labelled dataset, with the requested threshold. There is no observer for free text.
+    /// The first model has the notes and warnings of the binding.
     ///
     /// # Errors
     /// A model does not fit the data, or an option does not apply.
@@ -36,19 +38,24 @@ impl Observer {
         (name, file): (&str, &DatasetFile),
         options: &MetricOptions,
     ) -> Result<(Vec<Fit>, Option<Self>), CommandError> {
-        Self::fit_weighted(signatures, (name, file), options, None)
+        let binding = bind(&Facts::local(file, signatures, options.positive.as_deref()));
+        let (mut fits, observer) = Self::fit_weighted(signatures, (name, file), &binding, options, None)?;
+        fits.iter_mut()
+            .take(1)
+            .for_each(|first| first.add_notes(&binding));
+        Ok((fits, observer))
     }
 
     /// As [`Self::fit`]. Weights decide whether labels are imbalanced, and which class is rare.
     pub(crate) fn fit_weighted(
         signatures: &[&Signature],
         (name, file): (&str, &DatasetFile),
+        binding: &Binding,
         options: &MetricOptions,
         weights: Option<&WeightColumn>,
     ) -> Result<(Vec<Fit>, Option<Self>), CommandError> {
-        let fits = signatures
-            .iter()
-            .map(|signature| Fit::with_positive(signature, (name, file), options.positive.as_deref()));
+        let fits = signatures.iter().enumerate();
+        let fits = fits.map(|(model, signature)| Fit::bound(signature, (name, file), binding, model));
         Self::new(
             fits.collect::<Result<_, _>>()?,
             signatures,
@@ -216,6 +223,10 @@ impl ClassIndices {
         let Decoder::Class(classifier) = &fit.decoder else {
             return None;
         };
+        // Blocks of columns, which need these indices, know one class for each label.
+        if fit.has_alternatives() {
+            return None;
+        }
         let index = |classes: &[String], class: &str| {
             u16::try_from(classes.iter().position(|other| other == class)?).ok()
         };
@@ -331,7 +342,7 @@ fn targets(fits: &[Fit], file: &DatasetFile, weights: Option<&WeightColumn>) -> 
         )),
         None => labels.values().copied().collect(),
     };
-    for (label, count) in labels.keys().zip(sizes) {
+    for (label, count) in labels.keys().zip(sizes).filter(|(label, _)| first.scores(label)) {
         counts
             .entry(first.class(label))
             .or_insert((label.clone(), 0_u64))

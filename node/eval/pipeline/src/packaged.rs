@@ -16,6 +16,7 @@ use fieldmark_serving::Model;
 use indicatif::ProgressBar;
 use tokio::task::spawn_blocking;
 
+use crate::binding::{Binding, Classes, Facts, Purpose, bind};
 use crate::blocks::Blocks;
 use crate::checkpoints::Checkpoints;
 use crate::evaluate::CHECKPOINTS;
@@ -25,7 +26,7 @@ use crate::scoring::Scoring;
 use crate::sites::SiteColumn;
 use crate::structured::{self, KindOptions};
 use crate::versions::{self, Lineage};
-use crate::weights::{self, WeightColumn};
+use crate::weights::WeightColumn;
 
 /// A loaded model that is compared with others.
 #[derive(Debug)]
@@ -78,6 +79,8 @@ pub struct Run {
     pub labels: Option<LabelMargins>,
     /// The servers that run models, for the result.
     pub info: RunInfo,
+    /// How the file is bound to the models, if the caller has done that.
+    pub binding: Option<Binding>,
 }
 
 impl Run {
@@ -87,11 +90,32 @@ impl Run {
         sample.site_column = self.site.as_ref().map(|column| column.name().to_owned());
         sample.weight_column = self.weight.as_ref().map(|column| column.name().to_owned());
         sample.notes.extend(self.selection.note());
-        let unused = weights::unused(file, models)
-            .into_iter()
-            .filter(|_| self.weight.is_none());
-        unused.for_each(|warning| sample.warn(warning));
         sample
+    }
+
+    /// Binds the file to the models, unless that is done, and adds the notes and warnings to the sample.
+    pub(crate) fn bound(mut self, file: &DatasetFile, models: &[&Signature]) -> Self {
+        if self.binding.is_some() {
+            return self;
+        }
+        let purpose = Purpose::Local {
+            positive: self.metrics.positive.as_deref(),
+            site: self.site.as_ref().map(SiteColumn::name),
+            weight: self.weight.as_ref().map(WeightColumn::name),
+        };
+        let mut facts = Facts::of(file, models, purpose);
+        // These are the records of language models, which can respond with any label.
+        if matches!(self.selection, Selection::Marked(_)) {
+            facts.classes.push(Classes::new("the language models", &[]));
+        }
+        let binding = bind(&facts);
+        self.sample.merge(Sample {
+            notes: binding.notes.clone(),
+            warnings: binding.warnings.clone(),
+            ..Sample::default()
+        });
+        self.binding = Some(binding);
+        self
     }
 }
 
@@ -119,8 +143,11 @@ pub(crate) async fn compare_in_detail(
     advance: &(dyn Fn(usize) + Sync),
     mut sink: Option<Sink<'_>>,
 ) -> Result<(Evaluated, Vec<WorstRecord>), CommandError> {
-    let (file, fits, observer) = Box::pin(structured::fit(entrants, (name, file), run)).await?;
-    let run = &Box::pin(versions::held_out(run, &file, &fits)).await?;
+    let models = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
+    let run = &run.clone().bound(&file, &models);
+    let binding = run.binding.clone().unwrap_or_default();
+    let (file, fits, observer) = Box::pin(structured::fit(entrants, (name, file), run, &binding)).await?;
+    let run = &Box::pin(versions::scored_records(run, &file, &fits, binding.left_out)).await?;
     let summary = file.summary().clone();
     let candidates = candidates(entrants, fits, &summary, run);
     let mut scoring = Scoring::new(entrants, &candidates, observer.as_ref(), &file, run)?;

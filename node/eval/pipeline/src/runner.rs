@@ -1,14 +1,14 @@
 //! A model in a runner as a predictor: how records become its inputs, and its outputs predictions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use fieldmark_fl::registry::Kind;
-use fieldmark_node_data::{DatasetFile, Source, TargetKind, boolean};
+use fieldmark_node_data::{DatasetFile, Source, TargetKind};
 use fieldmark_prediction::{
-    DatasetSchema, Decoder, LabelRules, Prediction, Preparation, Record, RecordError, Regressor, Request,
-    Settings, Signature, Unfit, binary_names,
+    DatasetSchema, Decoder, Prediction, Preparation, Record, RecordError, Regressor, Request, Settings,
+    Signature, Unfit, as_class,
 };
 use fieldmark_results::CommandError;
 use fieldmark_scorers::Target;
@@ -16,6 +16,7 @@ use fieldmark_serving::{Failure, Model};
 use fieldmark_tensors::Tensor;
 use tokio::sync::mpsc;
 
+use crate::binding::{Binding, Facts, LabelMapping, bind};
 use crate::categories::Unknown;
 use crate::checkpoints::Checkpoints;
 use crate::guarded::Guard;
@@ -67,6 +68,10 @@ pub struct Fit {
     pub decoder: Decoder,
     /// The model's spelling of labels that the data spells differently.
     spellings: BTreeMap<String, String>,
+    /// The classes of each label that has several.
+    alternatives: BTreeMap<String, Vec<String>>,
+    /// The labels whose records are not scored.
+    left_out: BTreeSet<String>,
 }
 
 impl Fit {
@@ -81,7 +86,10 @@ impl Fit {
         has_labels: bool,
     ) -> Result<Self, CommandError> {
         if has_labels {
-            return Self::with_positive(signature, (dataset, file), None);
+            let binding = bind(&Facts::local(file, &[signature], None));
+            let mut fit = Self::bound(signature, (dataset, file), &binding, 0)?;
+            fit.add_notes(&binding);
+            return Ok(fit);
         }
         Self::new(
             signature,
@@ -91,28 +99,24 @@ impl Fit {
         )
     }
 
-    /// As [`Self::local`] with labels. For a model with the classes 0 and 1, the `positive` one of two named labels is class 1.
-    ///
-    /// # Errors
-    /// `invalid`, naming what does not fit.
-    pub fn with_positive(
+    /// As [`Self::local`] with labels, for the model at this index of a binding.
+    pub(crate) fn bound(
         signature: &Signature,
         (dataset, file): (&str, &DatasetFile),
-        positive: Option<&str>,
+        binding: &Binding,
+        model: usize,
     ) -> Result<Self, CommandError> {
         if let Some(kind) = file.summary().target.kind() {
             return Self::structured(signature, (dataset, file), kind, Settings::default());
         }
-        let (decoder, spellings) = match for_targets(signature, file, positive) {
+        let mapping = binding.labels.get(model).cloned().unwrap_or_default();
+        let (decoder, spellings) = match for_targets(signature, file, &mapping) {
             Ok((decoder, spellings)) => (Ok(decoder), spellings),
             Err(error) => (Err(error), BTreeMap::new()),
         };
         let mut fit = Self::new(signature, decoder, None, (dataset, &DatasetSchema::of(file)))?;
-        if !matches!(fit.decoder, Decoder::Labels(_)) {
-            let rules = LabelRules::of(file.reading());
-            fit.notes
-                .extend(rules.describe(&fit.name, fit.decoder.classes(), &spellings));
-        } else if fit.decoder.classes() != signature.labels {
+        binding.check(dataset)?;
+        if matches!(fit.decoder, Decoder::Labels(_)) && fit.decoder.classes() != signature.labels {
             fit.notes.push(format!(
                 "{} has no label names: its outputs are matched with the label columns in this order, which must be that of \
                  training: {}",
@@ -120,7 +124,46 @@ impl Fit {
                 fit.decoder.classes().join(", ")
             ));
         }
-        Ok(Self { spellings, ..fit })
+        let alternatives = mapping
+            .classes
+            .into_iter()
+            .filter(|(_, classes)| classes.len() > 1);
+        Ok(Self {
+            spellings,
+            alternatives: alternatives.collect(),
+            left_out: binding.left_out.clone(),
+            ..fit
+        })
+    }
+
+    /// Adds the notes and warnings of a binding, for a command that draws no conclusion.
+    pub(crate) fn add_notes(&mut self, binding: &Binding) {
+        let warnings = binding.warnings.iter().map(fieldmark_results::Warning::note);
+        self.notes.extend(binding.notes.iter().cloned().chain(warnings));
+    }
+
+    /// Whether the records with this label are scored.
+    #[must_use]
+    pub fn scores(&self, label: &str) -> bool {
+        !self.left_out.contains(label)
+    }
+
+    /// Whether a label has several classes.
+    pub(crate) fn has_alternatives(&self) -> bool {
+        !self.alternatives.is_empty()
+    }
+
+    /// Makes a prediction of another class of the record's label one of the first, which is its ground truth.
+    fn credit(&self, source: &Source, prediction: &mut Prediction) {
+        let credited = || {
+            let (first, others) = self.alternatives.get(source.target.class()?)?.split_first()?;
+            let predicted = prediction.text()?;
+            others.iter().find(|class| **class == predicted)?;
+            as_class(prediction, first)
+        };
+        if let Some(credited) = credited() {
+            *prediction = credited;
+        }
     }
 
     /// A model of a structured kind. Unless `settings` has types, those that the dataset declares count.
@@ -234,6 +277,8 @@ impl Fit {
             }),
             decoder,
             spellings: BTreeMap::new(),
+            alternatives: BTreeMap::new(),
+            left_out: BTreeSet::new(),
         })
     }
 
@@ -265,7 +310,7 @@ pub(crate) fn returned_nan(model: &str, record: &str) -> CommandError {
 fn for_targets(
     signature: &Signature,
     file: &DatasetFile,
-    positive: Option<&str>,
+    mapping: &LabelMapping,
 ) -> Result<(Decoder, BTreeMap<String, String>), Unfit> {
     signature.check_scored()?;
     let (mut decoder, labels) = (Decoder::of(signature), &file.summary().labels);
@@ -290,57 +335,13 @@ fn for_targets(
             Ok((decoder, sets))
         }
         (TargetKind::Class, _) => {
-            let classes = decoder.classes();
-            if let Some(positive) = positive {
-                check_positive(file, classes, positive)?;
-            }
-            let names = positive.and_then(|positive| match labels.as_slice() {
-                // A rare class may be absent.
-                [only] if !fieldmark_node_data::alike(only, positive) => {
-                    binary_names(classes, &[only.clone(), positive.to_owned()], positive)
-                }
-                labels => binary_names(classes, labels, positive),
-            });
-            let spellings = match names {
-                Some(names) => names.into_iter().zip(classes.iter().cloned()).collect(),
-                None => LabelRules::of(file.reading()).spellings(labels, classes),
-            };
-            if spellings.is_empty()
-                && !signature.labels.is_empty()
-                && labels
-                    .first()
-                    .is_some_and(|label| binary_names(classes, labels, label).is_some())
-            {
-                return Err(Unfit::Answer(format!(
-                    "the data has the labels {labels:?}, but the model's classes are {classes:?}; select the label that it predicts \
-                     as 1 with --positive, or use --label-map VALUE=CLASS"
-                )));
-            }
-            let spelled = labels
-                .iter()
-                .map(|label| spellings.get(label).unwrap_or(label).clone());
-            Ok((
-                Decoder::classes_for(signature, &spelled.collect::<Vec<_>>())?,
-                spellings,
-            ))
+            let first =
+                |(label, classes): (&String, &Vec<String>)| Some((label.clone(), classes.first()?.clone()));
+            let mut spellings = BTreeMap::from_iter(mapping.classes.iter().filter_map(first));
+            let decoder = Decoder::classes_for(signature, &Vec::from_iter(spellings.values().cloned()))?;
+            spellings.retain(|label, class| label != class);
+            Ok((decoder, spellings))
         }
-    }
-}
-
-/// Refuses binary labels whose 0 would be the positive class by position alone: by convention, 1 marks that class.
-fn check_positive(file: &DatasetFile, classes: &[String], positive: &str) -> Result<(), Unfit> {
-    let rules = LabelRules::of(file.reading());
-    let is_index = |label: &String| boolean(label).is_some() && rules.is_by_position(label, classes);
-    match classes {
-        [first, second]
-            if fieldmark_node_data::alike(first, positive) && file.summary().labels.iter().any(is_index) =>
-        {
-            Err(Unfit::Answer(format!(
-                "ambiguous labels: by position, 0 would be the positive class '{first}'; state their meaning with --label-map \
-             '1={first},0={second}' or --label-map '0={first},1={second}'"
-            )))
-        }
-        _ => Ok(()),
     }
 }
 
@@ -376,9 +377,9 @@ impl Candidate {
     ) -> Result<Vec<Output>, CommandError> {
         // The next request is made while the model works on one.
         let (send, mut requests) = mpsc::channel(1);
-        let (inputs, chunk, slice) = (Arc::clone(&self.fit.inputs), Arc::clone(chunk), slice.to_owned());
-        let preparing = tokio::task::spawn_blocking(move || inputs.prepare(&chunk, &slice, &send));
-        let (name, mut all) = (&self.fit.name, Vec::new());
+        let (inputs, records, own) = (Arc::clone(&self.fit.inputs), Arc::clone(chunk), slice.to_owned());
+        let preparing = tokio::task::spawn_blocking(move || inputs.prepare(&records, &own, &send));
+        let (name, mut all) = (&self.fit.name, Vec::<Output>::new());
         while let Some((mut request, bins)) = requests.recv().await {
             let (outputs, took) = self
                 .infer(std::mem::take(&mut request.inputs), request.records)
@@ -402,6 +403,12 @@ impl Candidate {
         let interrupted = |_| CommandError::new("storage", "preparing the inputs was interrupted");
         let prepared = preparing.await.map_err(interrupted)?;
         prepared.map_err(|(record, error)| invalid(format!("{name}, record '{record}': {error}")))?;
+        if self.fit.has_alternatives() {
+            let sources = chunk.iter().filter(|source| source.views.contains_key(slice));
+            for (source, output) in sources.zip(&mut all) {
+                self.fit.credit(source, &mut output.prediction);
+            }
+        }
         Ok(all)
     }
 

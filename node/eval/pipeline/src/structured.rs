@@ -7,6 +7,7 @@ use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind, detect_kind, has
 use fieldmark_prediction::{Decoder, Embedder, Settings, Signature};
 use fieldmark_results::CommandError;
 
+use crate::binding::Binding;
 use crate::host::{Host, invalid};
 use crate::observer::Observer;
 use crate::packaged::{Entrant, Run};
@@ -109,10 +110,17 @@ pub(crate) async fn fit(
     entrants: &[Entrant],
     (name, mut file): (&str, DatasetFile),
     run: &Run,
+    binding: &Binding,
 ) -> Result<(DatasetFile, Vec<Fit>, Option<Observer>), CommandError> {
     let signatures = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
     let Some(kind) = file.summary().target.kind() else {
-        let fitted = Observer::fit_weighted(&signatures, (name, &file), &run.metrics, run.weight.as_ref());
+        let fitted = Observer::fit_weighted(
+            &signatures,
+            (name, &file),
+            binding,
+            &run.metrics,
+            run.weight.as_ref(),
+        );
         return fitted.map(|(fits, observer)| (file, fits, observer));
     };
     let settings = |corpus| Settings {

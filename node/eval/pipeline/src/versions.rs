@@ -57,8 +57,13 @@ pub(crate) fn parents(models: &[Lineage]) -> Vec<Option<usize>> {
     models.iter().map(parent).collect()
 }
 
-/// The run without the records that trained one of its models. A limit then applies to the others.
-pub(crate) async fn held_out(run: &Run, file: &DatasetFile, fits: &[Fit]) -> Result<Run, CommandError> {
+/// The run without the records that trained one of its models, or whose label is `left_out`. A limit then applies to the others.
+pub(crate) async fn scored_records(
+    run: &Run,
+    file: &DatasetFile,
+    fits: &[Fit],
+    left_out: std::collections::BTreeSet<String>,
+) -> Result<Run, CommandError> {
     let mut held_out = run.clone();
     let mut rules = Vec::new();
     for (model, fit) in run.lineages.iter().zip(fits) {
@@ -71,7 +76,7 @@ pub(crate) async fn held_out(run: &Run, file: &DatasetFile, fits: &[Fit]) -> Res
             format!("another of your datasets trained {name}; if this one repeats its records, the scores are too good")
         });
     }
-    if rules.is_empty() {
+    if rules.is_empty() && left_out.is_empty() {
         return Ok(held_out);
     }
     let spelled = Vec::from_iter(
@@ -94,15 +99,22 @@ pub(crate) async fn held_out(run: &Run, file: &DatasetFile, fits: &[Fit]) -> Res
             .with_spellings(&spelled)
             .records_with(&secret)
             .map_err(invalid)?;
-        let marks =
-            records.map(|source| source.map(|source| rules.iter().all(|holds_out| holds_out(&source))));
+        let marks = records.map(|source| {
+            source.map(|source| {
+                source
+                    .target
+                    .class()
+                    .is_none_or(|label| !left_out.contains(label))
+                    && rules.iter().all(|holds_out| holds_out(&source))
+            })
+        });
         marks.collect::<Result<Vec<bool>, _>>().map_err(invalid)
     });
     let mut marks = marks.await.map_err(interrupted)??;
     let count = marks.iter().filter(|is_held_out| **is_held_out).count();
     if count == 0 {
         return Err(invalid(
-            "every record of this dataset trained one of the models; evaluate them on other records",
+            "every record of this dataset trained one of the models, or has a label that is not scored; evaluate them on other records",
         ));
     }
     let limited = Selection::limited(u32::try_from(run.selection.count(count)).ok(), count);

@@ -1,14 +1,13 @@
-//! `evaluate --weight`: finds and checks the column of sampling weights, and names such a column if the option is absent.
+//! `evaluate --weight`: finds and checks the column of sampling weights.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use fieldmark_node_data::{
-    DatasetFile, ReadOptions, Source, VALID_WEIGHT, alike, column_names, looks_like_weights, open_with,
-    sample_weight, unapplied_weights,
+    DatasetFile, ReadOptions, Source, VALID_WEIGHT, alike, column_names, open_with, sample_weight,
 };
 use fieldmark_prediction::Signature;
-use fieldmark_results::{CommandError, SampleWarning};
+use fieldmark_results::CommandError;
 
 use crate::evaluate::Request;
 use crate::host::{Host, invalid};
@@ -127,29 +126,6 @@ pub(crate) fn all_zero(dataset: &str, column: &str) -> CommandError {
     invalid(format!(
         "{dataset}: column '{column}' given in --weight is 0 in every evaluated record; name another column"
     ))
-}
-
-/// Warns of the columns that look like weights and that no model takes as an input.
-pub(crate) fn unused(file: &DatasetFile, models: &[&Signature]) -> Vec<SampleWarning> {
-    let is_input = |name: &str, is_feature: bool| {
-        models.iter().any(|model| {
-            let (used, has) = (Signature::used_columns(&[*model]), |names: &[String]| {
-                names.iter().any(|own| alike(own, name))
-            });
-            has(&model.columns()) || has(&used.strings) || used.numbers.as_deref().map_or(is_feature, has)
-        })
-    };
-    let attributes = file
-        .profile()
-        .attributes
-        .iter()
-        .map(|column| (&column.name, false));
-    let features = file.summary().columns.iter().map(|name| (name, true));
-    attributes
-        .chain(features)
-        .filter(|(name, is_feature)| looks_like_weights(name) && !is_input(name, *is_feature))
-        .map(|(name, _)| unapplied_weights(name))
-        .collect()
 }
 
 /// Whole numbers in the proportions of weights, for [`fieldmark_eval::Targets::counts`].

@@ -1,23 +1,46 @@
-//! Labels of a dataset that mean classes of a model without being written alike.
+//! Matches a label with a class, from that label and public facts alone. Every command and every task uses this matcher.
+//!
+//! The first rule that applies decides:
+//!
+//! 1. the label map, whose classes are then found by rules 2 and 4;
+//! 2. the same name up to case and separators, an equal number, or one of a class's comma-separated synonyms;
+//! 3. the name of the label column: in `is_fraud`, 1 means `fraud`;
+//! 4. two classes whose names imply 0 and 1, such as `no` and `yes`, or `not fraud` and `fraud`.
+//!
+//! A model's own codes become entries of the map, see [`own_codes`]. Nothing is matched by position, except in a task before version 13.
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean, whole_number};
+use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean, is_negative, is_opposite};
 use fieldmark_protocol::task::Extra;
 
-/// Most labels whose classes a note lists.
-const LISTED_MAX: usize = 8;
+use crate::{Classification, Named, Prediction, Signature};
+
+mod released;
+mod similar;
+#[cfg(test)]
+mod tests;
+
+pub use similar::similar_classes;
+
+/// Separates the classes of one label in a label map.
+pub const CLASS_SEPARATOR: char = '|';
+/// Most codes of a model that become a label map, which is stored with every report.
+const CODES_MAX: usize = 4_096;
 
 /// How the labels of one dataset are matched with classes. It follows from the header, the owner's options and the task, never from
 /// the labels that occur.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LabelRules<'a> {
-    /// The class names that the file declares, in the order of their indices.
-    pub order: &'a [String],
     /// The name of the label column, after and before renaming.
     pub column: [&'a str; 2],
-    /// Whether matching by position is ruled out, by a data contract or a label map.
-    pub by_name: bool,
+    reading: Option<&'a ReadOptions>,
+    /// The class names that the file declares, in the order of their indices.
+    order: &'a [String],
+    /// Whether a data contract or a label map rules out a match by position.
+    is_by_name: bool,
+    /// Whether the task is of a version before 13.
+    is_released: bool,
 }
 
 impl<'a> LabelRules<'a> {
@@ -26,86 +49,118 @@ impl<'a> LabelRules<'a> {
     pub fn of(reading: &'a ReadOptions) -> Self {
         let column = reading.label_column().unwrap_or_default();
         Self {
-            order: reading.declared_classes(),
             column: [column, reading.mapping.original(column)],
-            by_name: !reading.mapping.labels.is_empty(),
+            reading: Some(reading),
+            order: reading.declared_classes(),
+            is_by_name: !reading.mapping.labels.is_empty() || !reading.label_map.entries().is_empty(),
+            is_released: false,
+        }
+    }
+
+    /// The rules for labels of which only the column's name is known.
+    #[must_use]
+    pub fn of_column(column: &'a str) -> Self {
+        Self {
+            column: [column; 2],
+            ..Self::default()
         }
     }
 
     /// These rules in a task.
     #[must_use]
     pub fn under(mut self, extra: &Extra) -> Self {
-        self.by_name |= extra.contract.is_some();
+        self.is_by_name |= extra.contract.is_some();
+        self.is_released = !extra.counts_omissions;
         self
     }
 
-    /// The class that one label means, from that label alone.
+    /// These rules without matches by position, in any task.
+    #[must_use]
+    pub const fn by_name(mut self) -> Self {
+        self.is_by_name = true;
+        self
+    }
+
+    /// These rules for the rounds that train a part of a model, where released nodes ignore the order of declared classes.
+    #[must_use]
+    pub const fn in_rounds(mut self) -> Self {
+        if self.is_released {
+            self.order = &[];
+        }
+        self
+    }
+
+    /// The class that counts as the ground truth of a label: the first of its classes.
     #[must_use]
     pub fn class<'c>(&self, label: &str, classes: &'c [String]) -> Option<&'c String> {
-        // The reader writes `1.0` as `1` only if all labels are whole numbers, and other records must not change the result.
-        let label = whole_number(label).unwrap_or(label);
-        match self.allows_position(classes) {
-            true => class_of(label, classes, self.order),
-            false => self.named_class(label, classes),
+        if self.is_released {
+            return released::class(self, label, classes);
         }
-    }
-
-    /// Whether a label has a class only because of that class's position.
-    #[must_use]
-    pub fn is_by_position(&self, label: &str, classes: &[String]) -> bool {
-        self.class(label, classes)
-            .is_some_and(|class| self.named_class(label, classes) != Some(class))
-    }
-
-    /// As [`meant`] and [`class_of_synonym`], for results that stay with the owner of the data.
-    #[must_use]
-    pub fn spellings(&self, labels: &[String], classes: &[String]) -> BTreeMap<String, String> {
-        let mut found = match self.allows_position(classes) {
-            true => meant(labels, classes, self.order),
-            false => self.classes(labels, classes),
+        let Some(names) = self.stated(label) else {
+            return by_name(label, classes)
+                .or_else(|| self.by_column(label, classes))
+                .or_else(|| self.by_sign(label, classes));
         };
-        for label in labels {
-            if let Some(class) = class_of_synonym(label, classes) {
-                found.entry(label.clone()).or_insert_with(|| class.clone());
-            }
-        }
-        found
+        let find = |name: &str| by_name(name, classes).or_else(|| Self::default().by_sign(name, classes));
+        find(names).or_else(|| names.split(CLASS_SEPARATOR).find_map(|name| find(name.trim())))
     }
 
-    /// The [`Self::class`] of each label that is spelled differently from it.
+    /// All classes whose prediction is correct for a label, with [`Self::class`] first.
     #[must_use]
-    pub fn classes(&self, labels: &[String], classes: &[String]) -> BTreeMap<String, String> {
-        let pair = |label: &String| Some((label.clone(), self.class(label, classes)?.clone()));
-        labels
+    pub fn classes<'c>(&self, label: &str, classes: &'c [String]) -> Vec<&'c String> {
+        let Some(first) = self.class(label, classes) else {
+            return Vec::new();
+        };
+        let others = classes
             .iter()
-            .filter_map(pair)
-            .filter(|(label, class)| label != class)
-            .collect()
+            .filter(|class| *class != first && self.lists(label, class));
+        std::iter::once(first).chain(others).collect()
     }
 
-    /// A note on how labels were mapped to the `classes` of `owner`; `None` if none was.
+    /// A prediction of another of a label's classes, as one of [`Self::class`]; `None` for any other prediction.
     #[must_use]
-    pub fn describe(
-        &self,
-        owner: &str,
-        classes: &[String],
-        pairs: &BTreeMap<String, String>,
-    ) -> Option<String> {
-        let listed = pairs.iter().take(LISTED_MAX);
-        let listed = Vec::from_iter(listed.map(|(label, class)| format!("{label} → {class}"))).join(", ");
-        let more = if pairs.len() > LISTED_MAX { ", …" } else { "" };
-        let is_guess = |(label, class): (&String, &String)| {
-            self.class(label, classes) == Some(class) && self.is_by_position(label, classes)
+    pub fn credited(&self, label: &str, prediction: &Prediction) -> Option<Prediction> {
+        let Prediction::Class(classes, scores) = prediction else {
+            return None;
         };
-        let hint = match pairs.iter().any(is_guess) {
-            true => " (by position; if that is wrong, use --label-map VALUE=CLASS)",
-            false => "",
-        };
-        (!pairs.is_empty()).then(|| format!("labels mapped to the classes of {owner}: {listed}{more}{hint}"))
+        self.stated(label)
+            .filter(|names| names.contains(CLASS_SEPARATOR))?;
+        classes
+            .get(scores.class()?)
+            .filter(|class| self.lists(label, class))?;
+        as_class(prediction, self.class(label, classes)?)
     }
 
-    fn allows_position(&self, classes: &[String]) -> bool {
-        !self.by_name && self.flagged(classes).is_none()
+    /// The class at the position that a code or a declared name has. It is a guess, which no task from version 13 uses.
+    #[must_use]
+    pub fn by_position<'c>(&self, label: &str, classes: &'c [String]) -> Option<&'c String> {
+        let is_allowed = !self.is_by_name && self.flagged(classes).is_none();
+        released::by_position(label, classes, self.order).filter(|_| is_allowed)
+    }
+
+    /// What a label map says about a label: class names with [`CLASS_SEPARATOR`] between them, or nothing if it is not scored.
+    #[must_use]
+    pub fn stated(&self, label: &str) -> Option<&'a str> {
+        let reading = self.reading.filter(|_| !self.is_released)?;
+        let by_index = || {
+            let index = self.order.iter().position(|name| name == label)?;
+            reading.label_map.get(&index.to_string())
+        };
+        // A map that the reader has applied leaves its list of classes as the label.
+        let listed = || {
+            let mut lists = reading.mapping.labels.values().map(String::as_str);
+            label
+                .contains(CLASS_SEPARATOR)
+                .then(|| lists.find(|names| *names == label))?
+        };
+        reading.label_map.get(label).or_else(by_index).or_else(listed)
+    }
+
+    /// Whether a label map lists this class among several for a label.
+    fn lists(&self, label: &str, class: &String) -> bool {
+        let names = self.stated(label).filter(|names| names.contains(CLASS_SEPARATOR));
+        let mut names = names.into_iter().flat_map(|names| names.split(CLASS_SEPARATOR));
+        names.any(|name| by_name(name.trim(), std::slice::from_ref(class)).is_some())
     }
 
     fn flagged<'c>(&self, classes: &'c [String]) -> Option<&'c String> {
@@ -114,44 +169,91 @@ impl<'a> LabelRules<'a> {
             .find_map(|column| class_of_column(column, classes))
     }
 
-    /// The class of a label, whatever the order of the classes.
-    fn named_class<'c>(&self, label: &str, classes: &'c [String]) -> Option<&'c String> {
-        let only = |is_meant: &dyn Fn(&String) -> bool| {
-            let mut found = classes.iter().filter(|class| is_meant(class));
-            found.next().filter(|_| found.next().is_none())
-        };
-        let number = |text: &str| boolean(text).map(f64::from).or_else(|| text.parse().ok());
-        let by_value = || match number(label) {
-            // `alike` ignores signs, and would take -1 for 1.
-            Some(value) => only(&|class| number(class) == Some(value)),
-            None => only(&|class| !label.is_empty() && alike(class, label)),
-        };
-        let by_column = || {
-            let flagged = self.flagged(classes)?;
-            let word = || {
-                ["no", "yes"]
-                    .iter()
-                    .position(|word| alike(word, label))
-                    .map(|at| at == 1)
+    fn by_column<'c>(&self, label: &str, classes: &'c [String]) -> Option<&'c String> {
+        let holds = sign(label)?;
+        let flagged = self.flagged(classes)?;
+        only(classes, |class| (class == flagged) == holds)
+    }
+
+    /// For two classes of which one is the negative one by its name. In a column such as `is_legit`, 1 means `not fraud`.
+    fn by_sign<'c>(&self, label: &str, classes: &'c [String]) -> Option<&'c String> {
+        let [one, other] = classes else { return None };
+        let find = |[negative, positive]: [&'c String; 2]| {
+            let holds = if sign(negative) == Some(false) && sign(positive) == Some(true) {
+                sign(label)?
+            } else if ["not", "non", "no"]
+                .iter()
+                .any(|not| alike(negative, &format!("{not}{positive}")))
+            {
+                let is_negated = self.column.iter().any(|column| {
+                    let column = column.to_lowercase();
+                    is_opposite(column.trim_start_matches("is").trim_end_matches("flag"), positive)
+                });
+                let of_word = || is_opposite(label, positive).then_some(false);
+                sign(label).map(|holds| holds != is_negated).or_else(of_word)?
+            } else {
+                return None;
             };
-            let holds = boolean(label).or_else(word)?;
-            only(&|class| (class == flagged) == holds)
+            Some(if holds { positive } else { negative })
         };
-        only(&|class| class == label).or_else(by_value).or_else(by_column)
+        find([one, other]).or_else(|| find([other, one]))
     }
 }
 
-/// The only class that lists a label among its names, as ImageNet's `tabby, tabby cat` does.
+/// The entries of a label map that follow from the codes with which the `models` were trained, for labels that no rule matches.
+///
+/// A Hugging Face checkpoint has codes in its `id2label`, and so has a model that outputs its class as a number. One that was trained
+/// on strings, or only lists names for its scores, has none. Models must agree on them, and a stated code rules out all others.
 #[must_use]
-pub fn class_of_synonym<'c>(label: &str, classes: &'c [String]) -> Option<&'c String> {
-    // A number is a position, or a bound in a class such as `1, 2`.
-    if !label.starts_with(char::is_alphabetic) {
-        return None;
+pub fn own_codes(models: &[&Signature], reading: &ReadOptions) -> BTreeMap<String, String> {
+    let Some(first) = models.first().filter(|first| first.labels.len() <= CODES_MAX) else {
+        return BTreeMap::new();
+    };
+    let (classes, order) = (&first.labels, reading.declared_classes());
+    let mut stated = reading.mapping.labels.iter().chain(reading.label_map.entries());
+    let states_code = stated.any(|(label, class)| number(label).is_some() && !class.is_empty());
+    let is_numbered = (0_u32..)
+        .zip(classes)
+        .all(|(at, class)| number(class) == Some(f64::from(at)));
+    let agree = |model: &&Signature| model.labels == *classes && (is_numbered || has_codes(model));
+    // A label encoder numbers `fraud` before `legit`, but in data 1 marks the rare event.
+    let is_inverted = matches!(classes.as_slice(), [one, other] if order.is_empty()
+        && (is_negative(other) || first.rules.decision.positive.as_ref() == Some(one)));
+    let has_other_numbers = !is_numbered && classes.iter().any(|class| number(class).is_some());
+    if states_code || is_inverted || has_other_numbers || !models.iter().all(agree) {
+        return BTreeMap::new();
     }
-    let mut found = (classes.iter()).filter(|class| class.split(", ").any(|name| alike(name, label)));
-    found
-        .next()
-        .filter(|class| class.contains(", ") && found.next().is_none())
+    let codes = match order {
+        [] => Vec::from_iter((0..classes.len()).map(|at| at.to_string())),
+        names => names.to_vec(),
+    };
+    let rules = LabelRules::of(reading);
+    let is_consistent =
+        |(code, class): (&String, &String)| rules.class(code, classes).is_none_or(|own| own == class);
+    if codes.len() != classes.len()
+        || rules.flagged(classes).is_some()
+        || !codes.iter().zip(classes).all(is_consistent)
+    {
+        return BTreeMap::new();
+    }
+    let is_open = |code: &str| rules.stated(code).is_none() && rules.class(code, classes).is_none();
+    let entries = codes.into_iter().zip(classes.iter().cloned());
+    entries.filter(|(code, _)| is_open(code)).collect()
+}
+
+/// A classifier's prediction with the score of its predicted class moved to `class`, which is then predicted.
+#[must_use]
+pub fn as_class(prediction: &Prediction, class: &str) -> Option<Prediction> {
+    let Prediction::Class(classes, scores) = prediction else {
+        return None;
+    };
+    let (from, to) = (scores.class()?, classes.iter().position(|own| own == class)?);
+    let mut logits = scores.logits.clone();
+    (from.max(to) < logits.len()).then(|| {
+        logits.swap(from, to);
+        let named = Some(Named::Class(to));
+        Prediction::Class(classes.clone(), Classification { logits, named })
+    })
 }
 
 /// The class that a column is named after: `is_fraud`, `has_fraud` or `fraud_flag`, and with two classes also `fraud`.
@@ -189,224 +291,65 @@ pub fn binary_names(own: &[String], named: &[String], positive: &str) -> Option<
     applies.then(|| names.map(String::clone).into())
 }
 
-/// Which class each label means that is not written as the model has it; empty where all are, or where it cannot be told.
-///
-/// A label means the class that differs from it in case, spaces, `-` and `_` alone. Where labels are whole numbers and
-/// classes are not, they are places: datasets of hubs number their classes in the order in which models list them. So are
-/// `false` and `true` of two classes, and labels whose `order` the data itself states, unless one of them is another class by name.
-#[must_use]
-pub fn meant(labels: &[String], classes: &[String], order: &[String]) -> BTreeMap<String, String> {
-    let strange: Vec<&String> = labels.iter().filter(|label| !classes.contains(label)).collect();
-    let all = |of: &dyn Fn(&String) -> Option<String>| {
-        let pairs = strange.iter().map(|label| Some(((*label).clone(), of(label)?)));
-        pairs.collect::<Option<BTreeMap<_, _>>>()
-    };
-    let by_name = all(&|label| {
-        let mut alike = classes.iter().filter(|class| alike(class, label));
-        let found = alike
-            .next()
-            .filter(|class| alike.next().is_none() && !labels.contains(class))?;
-        Some(found.clone())
+fn has_codes(model: &Signature) -> bool {
+    // A checkpoint keeps these names when it is exported to ONNX.
+    let is_checkpoint = model
+        .inputs
+        .iter()
+        .any(|input| ["text", "pixel_values"].contains(&input.name.as_str()))
+        && model.outputs.iter().any(|output| output.name == "logits");
+    let has_index = model.outputs.iter().any(|output| {
+        ["INT32", "INT64"].contains(&output.datatype.as_str())
+            && matches!(output.shape.as_slice(), [_] | [_, 1])
     });
-    let place = |label: &String| match label.to_lowercase().as_str() {
-        "false" if classes.len() == 2 => Some(0),
-        "true" if classes.len() == 2 => Some(1),
-        number => number
-            .parse::<usize>()
-            .ok()
-            .filter(|_| !classes.iter().any(|class| class.parse::<f64>().is_ok())),
-    };
-    let by_place =
-        || all(&|label| classes.get(place(label)?).cloned()).filter(|_| strange.len() == labels.len());
-    let alike = |label: &String| classes.iter().position(|class| plain(class) == plain(label));
-    let agrees = |(at, label): (usize, &String)| alike(label).is_none_or(|class| class == at);
-    let by_order = || {
-        let is_stated = order.len() == classes.len() && order.iter().enumerate().all(agrees);
-        let place = |label: &String| order.iter().position(|stated| stated == label);
-        all(&|label| classes.get(place(label)?).cloned()).filter(|_| is_stated)
-    };
-    by_name.or_else(by_place).or_else(by_order).unwrap_or_default()
+    model.requests.takes_parameters || is_checkpoint || has_index
 }
 
-/// The class that one label means, by the rules of [`meant`] but from that label alone, as private reports need it.
-#[must_use]
-pub fn class_of<'c>(label: &str, classes: &'c [String], order: &[String]) -> Option<&'c String> {
-    let find = |label: &str| classes.iter().find(|class| *class == label);
-    // A reader writes `1.0` as `1` only if all labels are whole numbers.
-    let number = label.parse::<f64>().ok();
-    let by_number = || {
-        classes
-            .iter()
-            .find(|class| number.is_some() && class.parse().ok() == number)
-    };
-    find(label).or_else(by_number).or_else(|| {
-        let label = number.map_or_else(|| label.to_owned(), |number| number.to_string());
-        find(meant(std::slice::from_ref(&label), classes, order).get(&label)?)
-    })
+fn only(classes: &[String], is_meant: impl Fn(&String) -> bool) -> Option<&String> {
+    let mut found = classes.iter().filter(|class| is_meant(class));
+    found.next().filter(|_| found.next().is_none())
 }
 
-/// A name without what people write differently.
+fn by_name<'c>(label: &str, classes: &'c [String]) -> Option<&'c String> {
+    if let Some(class) = classes.iter().find(|class| *class == label) {
+        return Some(class);
+    }
+    if let Some(value) = number(label) {
+        return only(classes, |class| number(class) == Some(value));
+    }
+    label.chars().find(|c| ![' ', '-', '_'].contains(c))?;
+    // `alike` ignores hyphens, but the grade `A-` is not `A`, and the range `1-2` is not 12.
+    let is_same = |name: &str| {
+        alike(name, label) && name.ends_with('-') == label.ends_with('-') && number(name).is_none()
+    };
+    let is_synonym =
+        |class: &String| label.starts_with(char::is_alphabetic) && class.split(", ").any(is_same);
+    only(classes, |class| is_same(class)).or_else(|| only(classes, is_synonym))
+}
+
+/// The number in `2`, `2.0`, `True` or `LABEL_2`.
+fn number(text: &str) -> Option<f64> {
+    let (prefix, rest) = text.split_at_checked("label_".len()).unwrap_or_default();
+    let text = if prefix.eq_ignore_ascii_case("label_") {
+        rest
+    } else {
+        text
+    };
+    let parsed = || text.parse().ok().filter(|value: &f64| value.is_finite());
+    boolean(text).map(f64::from).or_else(parsed)
+}
+
+/// Whether a name that implies 0 or 1 implies 1.
+fn sign(name: &str) -> Option<bool> {
+    let is = |value: f64, words: [&str; 4]| {
+        number(name) == Some(value) || words.iter().any(|word| name.eq_ignore_ascii_case(word))
+    };
+    let is_positive = is(1.0, ["yes", "y", "positive", "pos"]);
+    (is_positive || is(0.0, ["no", "n", "negative", "neg"])).then_some(is_positive)
+}
+
+/// A name without case, spaces, `-` and `_`.
 pub(crate) fn plain(name: &str) -> String {
     let letters = name.chars().filter(|c| ![' ', '-', '_'].contains(c));
     letters.flat_map(char::to_lowercase).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn of(labels: &[&str], classes: &[&str]) -> Vec<(String, String)> {
-        let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        meant(&own(labels), &own(classes), &[]).into_iter().collect()
-    }
-
-    fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
-        expected
-            .iter()
-            .map(|(a, b)| ((*a).to_owned(), (*b).to_owned()))
-            .collect()
-    }
-
-    #[test]
-    fn a_label_may_be_one_of_the_names_of_exactly_one_class() {
-        let classes = ["tabby, tabby cat", "maillot", "maillot, tank suit", "1, 2"].map(str::to_owned);
-        let labels = ["Tabby_cat", "cat", "maillot", "tank suit", "2"].map(str::to_owned);
-        assert_eq!(
-            Vec::from_iter(LabelRules::default().spellings(&labels, &classes)),
-            pairs(&[
-                ("Tabby_cat", "tabby, tabby cat"),
-                ("tank suit", "maillot, tank suit")
-            ])
-        );
-    }
-
-    fn class_in(column: &str, by_name: bool, label: &str, classes: &[&str]) -> String {
-        let classes = Vec::from_iter(classes.iter().map(|class| (*class).to_owned()));
-        let rules = LabelRules {
-            column: ["label", column],
-            by_name,
-            ..LabelRules::default()
-        };
-        rules.class(label, &classes).cloned().unwrap_or_default()
-    }
-
-    #[test]
-    fn one_and_true_mean_the_class_that_the_column_is_named_after() {
-        for classes in [["fraud", "legit"], ["legit", "fraud"]] {
-            for (column, by_name) in [
-                ("fraud", false),
-                ("is_fraud", true),
-                ("isFraud", false),
-                ("FRAUD_FLAG", false),
-            ] {
-                let found = ["1", "1.0", "True", "yes", "0", "false", "2", ""]
-                    .map(|label| class_in(column, by_name, label, &classes));
-                assert_eq!(
-                    found,
-                    ["fraud", "fraud", "fraud", "fraud", "legit", "legit", "", ""]
-                );
-            }
-        }
-        let three = ["fraud", "legit", "refund"];
-        assert_eq!(
-            ["1", "0"].map(|label| class_in("is_fraud", false, label, &three)),
-            ["fraud", ""]
-        );
-        assert_eq!(class_in("fraud", false, "2", &three), "refund");
-        assert_eq!(class_in("target", false, "0", &["target", "other"]), "target");
-    }
-
-    #[test]
-    fn matching_by_name_never_uses_a_position() {
-        let found = ["0", "1", "True", "FRAUD"].map(|label| class_in("y", true, label, &["fraud", "legit"]));
-        assert_eq!(found, ["", "", "", "fraud"]);
-        let found = ["True", "0.0", "-1"].map(|label| class_in("y", true, label, &["1", "0"]));
-        assert_eq!(found, ["1", "0", ""]);
-    }
-
-    #[test]
-    fn class_1_of_a_numbered_model_is_the_positive_class() {
-        let names = |own: [&str; 2], named: [&str; 2], positive: &str| {
-            binary_names(&own.map(str::to_owned), &named.map(str::to_owned), positive)
-        };
-        for named in [["fraud", "legit"], ["legit", "fraud"]] {
-            assert_eq!(names(["0", "1"], named, "fraud").unwrap(), ["legit", "fraud"]);
-            assert_eq!(
-                names(["True", "False"], named, "fraud").unwrap(),
-                ["fraud", "legit"]
-            );
-            assert_eq!(names(["1", "2"], named, "fraud"), None);
-            assert_eq!(names(["0", "1"], named, "other"), None);
-        }
-        assert_eq!(names(["0", "1"], ["0", "1"], "0"), None);
-    }
-
-    #[test]
-    fn one_label_is_matched_without_the_others() {
-        let of = |label, classes: [&str; 2]| class_of(label, &classes.map(str::to_owned), &[]).cloned();
-        for label in ["POSITIVE", "positive", "1", "1.0", "True"] {
-            assert_eq!(
-                of(label, ["NEGATIVE", "POSITIVE"]).as_deref(),
-                Some("POSITIVE"),
-                "{label}"
-            );
-        }
-        assert_eq!(of("1", ["1.0", "2.0"]).as_deref(), Some("1.0"));
-        assert_eq!((of("rare", ["no", "yes"]), of("2", ["no", "yes"])), (None, None));
-    }
-
-    #[test]
-    fn numbers_are_places_where_classes_have_words() {
-        let classes = ["NEGATIVE", "POSITIVE"];
-        assert_eq!(
-            of(&["0", "1"], &classes),
-            pairs(&[("0", "NEGATIVE"), ("1", "POSITIVE")])
-        );
-        assert_eq!(of(&["1"], &classes), pairs(&[("1", "POSITIVE")]));
-        assert_eq!(
-            of(&["False", "True"], &["0", "1"]),
-            pairs(&[("False", "0"), ("True", "1")])
-        );
-        for (labels, classes) in [
-            (["1", "2"], classes),
-            (["0", "NEGATIVE"], classes),
-            (["0", "1"], ["1", "2"]),
-            (["0", "1"], ["0", "1"]),
-        ] {
-            assert_eq!(of(&labels, &classes), [], "{labels:?} {classes:?}");
-        }
-    }
-
-    #[test]
-    fn classes_that_the_data_names_are_matched_by_name_or_else_by_their_order() {
-        let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        let of = |order: &[&str], classes: &[&str]| {
-            let found = meant(&own(order), &own(classes), &own(order));
-            found.into_iter().collect::<Vec<_>>()
-        };
-        let classes = ["NEGATIVE", "POSITIVE"];
-        assert_eq!(
-            of(&["neg", "pos"], &classes),
-            pairs(&[("neg", "NEGATIVE"), ("pos", "POSITIVE")])
-        );
-        assert_eq!(
-            of(&["no", "yes"], &["0", "1"]),
-            pairs(&[("no", "0"), ("yes", "1")])
-        );
-        let turned = pairs(&[("negative", "NEGATIVE"), ("positive", "POSITIVE")]);
-        assert_eq!(of(&["positive", "negative"], &classes), turned);
-        assert_eq!(of(&["positive", "other"], &classes), []);
-    }
-
-    #[test]
-    fn case_and_signs_between_words_do_not_tell_classes_apart() {
-        let classes = ["NEGATIVE", "very_good"];
-        let found = of(&["Negative", "Very good"], &classes);
-        assert_eq!(
-            found,
-            pairs(&[("Negative", "NEGATIVE"), ("Very good", "very_good")])
-        );
-        assert_eq!(of(&["a"], &["A", "a "]), []);
-        assert_eq!(of(&["a", "A"], &["A", "B"]), []);
-    }
 }

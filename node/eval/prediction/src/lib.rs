@@ -39,7 +39,9 @@ pub use kinds::{
     Accumulator, Embedder, Embedding, Independent, Index, Measured, ModelKind, RecordLimits, Regressor,
     Settings, Side, Structured, TrialRecord, Word,
 };
-pub use labels::{LabelRules, binary_names, class_of, class_of_column, class_of_synonym, meant};
+pub use labels::{
+    CLASS_SEPARATOR, LabelRules, as_class, binary_names, class_of_column, own_codes, similar_classes,
+};
 pub use prediction::{output_tensors, predictions, written};
 pub use preparation::{MatrixInput, Preparation, Request};
 pub use raw_images::{preprocess_images, raw_image_spec};

@@ -280,6 +280,9 @@ impl Analysis {
             .into_iter()
             .flatten()
             .for_each(|warning| self.sample.warn(warning));
+        for warning in self.below_chance(&numbers) {
+            self.sample.warn(warning);
+        }
         let mut notes = std::mem::take(&mut self.sample.notes);
         if let (Some(_), without @ 1..) = (numbers.persons, self.scores.answers.records_without_person()) {
             notes.push(format!(

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_package::inspect::gguf;
 use fieldmark_package::transformers::EXPORTED_ENTRY;
 use fieldmark_package::{COMPRESSED_FILE, CalibratedOn, Compressed, Package, place};
-use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
+use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE, Manifest, Output, Role};
 use fieldmark_protocol::{RecordId, Runtime};
 use toml_edit::{DocumentMut, TableLike, value};
 
@@ -112,6 +112,43 @@ pub fn set_version(folder: &Path, version: &str, parent: Option<RecordId>) -> Re
     })
 }
 
+/// Names the classes of a package that only numbers them. `manifest` is the one that is in `folder`.
+///
+/// # Errors
+/// The manifest cannot be read or written.
+pub fn set_labels(folder: &Path, manifest: &Manifest, names: &[String]) -> Result<(), ConvertError> {
+    let model = &manifest.model;
+    let positive = model
+        .labels
+        .iter()
+        .position(|class| Some(class) == model.positive.as_ref());
+    // A numeric output held the class itself, and now holds its index.
+    let is_code = |output: &Output| output.role == Some(Role::Class) && output.datatype != "BYTES";
+    change_manifest(folder, "model", |document| {
+        let table = document.get_mut("model")?.as_table_like_mut()?;
+        table.insert(
+            "labels",
+            value(toml_edit::Array::from_iter(names.iter().map(String::as_str))),
+        );
+        if let Some(name) = positive.and_then(|at| names.get(at)) {
+            table.insert("positive", value(name.as_str()));
+        }
+        for (at, _) in manifest
+            .outputs
+            .iter()
+            .enumerate()
+            .filter(|(_, output)| is_code(output))
+        {
+            document
+                .get_mut("output")?
+                .get_mut(at)?
+                .as_table_like_mut()?
+                .insert("role", value("index"));
+        }
+        Some(())
+    })
+}
+
 /// Names the tensor of a variant's ONNX file that its head reads.
 pub(crate) fn set_hidden_layer(folder: &Path, tensor: &str) -> Result<(), ConvertError> {
     change_table(folder, "head", |head| {
@@ -125,6 +162,17 @@ fn change_table(
     name: &str,
     change: impl FnOnce(&mut dyn TableLike),
 ) -> Result<(), ConvertError> {
+    change_manifest(folder, name, |manifest| {
+        manifest.get_mut(name)?.as_table_like_mut().map(change)
+    })
+}
+
+/// The same for any change, which fails if the table called `name` is missing.
+fn change_manifest(
+    folder: &Path,
+    name: &str,
+    change: impl FnOnce(&mut DocumentMut) -> Option<()>,
+) -> Result<(), ConvertError> {
     let path = folder.join(MANIFEST_FILE);
     let wrong = |cause: String| ConvertError::Manifest {
         path: path.clone(),
@@ -134,8 +182,7 @@ fn change_table(
     let mut manifest = text
         .parse::<DocumentMut>()
         .map_err(|error| wrong(error.to_string()))?;
-    let table = manifest.get_mut(name).and_then(|table| table.as_table_like_mut());
-    change(table.ok_or_else(|| wrong(format!("the [{name}] table is missing")))?);
+    change(&mut manifest).ok_or_else(|| wrong(format!("the [{name}] table is missing")))?;
     let draft = folder.join(format!(".{MANIFEST_FILE}.new"));
     let written = fs::write(&draft, manifest.to_string()).and_then(|()| fs::rename(&draft, &path));
     written.map_err(ConvertError::io(&path))

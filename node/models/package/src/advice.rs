@@ -43,7 +43,8 @@ impl Package {
             .filter(|_| model.labels.is_empty() && !named)
         {
             advice.push(format!(
-                "no labels are declared, so output '{}' is assumed to predict the classes 0, 1, …; add labels = […] to [model]",
+                "no labels are declared, so output '{}' is assumed to predict the classes 0, 1, …; add labels = […] to [model], or \
+                 publish it with --labels",
                 scores.name
             ));
         }

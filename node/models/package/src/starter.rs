@@ -152,10 +152,7 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
     // An MLflow directory may already have an ONNX file.
     let has_graph = matches!(artifact, Artifact::File { within: Some(_), .. });
     let saved = SavedModel::find(&start.from).filter(|_| !has_graph);
-    start.check(
-        gguf.is_some(),
-        saved.is_some() || transformers::find(&artifact).is_some(),
-    )?;
+    start.check(gguf.is_some())?;
     if let (Some(model), Some(builder)) = (&saved, &start.converter) {
         start.into.as_deref().map_or(Ok(()), refuse_started)?;
         artifact = Box::pin(converted::artifact(start, model, builder)).await?;
@@ -215,24 +212,17 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
 }
 
 impl Start {
-    fn check(&self, is_gguf: bool, takes_labels: bool) -> Result<(), PackageError> {
-        let is_language = !self.adapters.is_empty()
-            || !self.labels.is_empty() && !takes_labels
-            || self.instruction.is_some();
+    fn check(&self, is_gguf: bool) -> Result<(), PackageError> {
+        let is_language = !self.adapters.is_empty() || self.instruction.is_some();
         let says_nothing = |name: &str| ["", "other", UNSTATED].contains(&name.trim());
-        let detail = if is_language
-            && !is_gguf
-            && !(self.adapters.is_empty() && is_text_generator(&self.from))
-        {
-            format!(
-                "--lora applies only to GGUF files, --instruction also to text generators, and --labels also to saved scikit-learn, \
-                 XGBoost, LightGBM, .pt2 and transformers models; for other models, set the labels in {MANIFEST_FILE}"
-            )
-        } else if self.license.as_deref().is_some_and(says_nothing) {
-            "--license expects a licence name, such as apache-2.0, mit or a custom one".to_owned()
-        } else {
-            return Ok(());
-        };
+        let detail =
+            if is_language && !is_gguf && !(self.adapters.is_empty() && is_text_generator(&self.from)) {
+                "--lora applies only to GGUF files, and --instruction also to text generators".to_owned()
+            } else if self.license.as_deref().is_some_and(says_nothing) {
+                "--license expects a licence name, such as apache-2.0, mit or a custom one".to_owned()
+            } else {
+                return Ok(());
+            };
         let path = self.from.clone();
         Err(PackageError::File { path, detail })
     }

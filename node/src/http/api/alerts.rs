@@ -218,7 +218,7 @@ fn measure(
         Ok(())
     })?;
     let name = ask.metric.as_deref().unwrap_or_default();
-    // The report has these two for any model, including unknown labels.
+    // The report has these two for any model.
     let is_plain = ask.positive.is_none() && ask.threshold.is_none();
     let is_counted = name == SATISFACTION || name == "accuracy" && is_plain && model.output.is_text();
     let options = MetricOptions {
@@ -251,7 +251,10 @@ fn measure(
     let value = |TrafficEstimate { value, lo, hi }| MetricValue { value, lo, hi };
     let (records, estimate) = match name {
         SATISFACTION => (overall.rated, overall.satisfaction.map(value)),
-        _ if is_counted => (overall.labelled, overall.accuracy.map(value)),
+        _ if is_counted => (
+            overall.labelled.saturating_sub(report.unknown_labels),
+            overall.accuracy.map(value),
+        ),
         _ => (scored, overall.metrics.get(&info.name).copied()),
     };
     let unscored = overall.labelled.saturating_sub(scored + scorer.marked());
@@ -263,7 +266,11 @@ fn measure(
             records,
             estimate,
         },
-        unknown: if is_counted { 0 } else { unscored },
+        unknown: match name {
+            SATISFACTION => 0,
+            _ if is_counted => report.unknown_labels,
+            _ => unscored,
+        },
         unidentified: hidden.map(|hidden| hidden.reason),
         warnings: report.conclusion.warnings,
         info,

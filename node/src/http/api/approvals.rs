@@ -80,7 +80,8 @@ pub(crate) async fn decide_as(
 async fn prepare(handle: &NodeHandle, terms: &ApprovalTerms) -> Result<(), CommandError> {
     let campaign = fieldmark_ledger::campaigns::campaign(&handle.store, &terms.record).map_err(storage)?;
     if let Some(view) = campaign.filter(|view| !view.campaign.runs_model()) {
-        private_eval::tables::prepare(handle, &view, &terms.data.name, false).await?;
+        private_eval::tables::prepare(handle, &view, (&terms.data.name, &terms.data.label_map), false)
+            .await?;
     } else if terms.kind == JoinKind::Challenge && terms.mode == Mode::Isolated {
         private_eval::file(handle, &private_eval::find(handle, &terms.data.name)?).await?;
     }

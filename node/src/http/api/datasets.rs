@@ -15,12 +15,12 @@ use fieldmark_node_core::privacy::persons::Population;
 use fieldmark_node_core::series::{approval, consent, contributor};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
 use fieldmark_node_data::{DatasetFile, ReadOptions, Roster, TargetKind};
+use fieldmark_pipeline::binding::{Facts, Identifiers, Purpose, Records, bind};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::Profile;
 use serde_json::{Map, Value};
 
 use super::extract::{Json, JsonResult, Path};
-use crate::datasets::identifiers::Identifiers;
 use crate::datasets::{fingerprint, snapshots};
 use crate::home::now_ms;
 use crate::private_eval::availability;
@@ -210,7 +210,8 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
     let (summary, profile) = (file.summary().clone(), file.profile().clone());
     let roster = reading.person.as_ref().map(|_| file.roster(secret)).transpose()?;
     super::populations::declare(node, add, &mut dataset, roster.as_ref())?;
-    let mut identifiers = Identifiers::of(&file, dataset.attributes.as_deref().unwrap_or_default());
+    let mut identifiers = Identifiers::of(&file);
+    let options = file.reading().clone();
     let mut served = super::populations::ServedIds::new(node, &dataset);
     let all_keys = crate::datasets::sketch::of_all_keys(&file)?;
     let in_file_order = crate::datasets::sketch::in_file_order(&file, secret)?;
@@ -225,6 +226,20 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
         }
         sketch.records.merge(other);
     }
+    let binding = bind(&Facts {
+        reading: &options,
+        label_column: [""; 2],
+        labels: profile.labels.clone(),
+        count: summary.records,
+        features: summary.columns.clone(),
+        attributes: dataset.attributes.clone().unwrap_or_default(),
+        records: Records::Counted(&identifiers),
+        models: &[],
+        classes: Vec::new(),
+        purpose: Purpose::Registration,
+    });
+    let warnings = binding.warnings.into_iter().map(|warning| warning.message);
+    let warnings = Vec::from_iter(warnings.filter(|warning| !profile.warnings.contains(warning)));
     Ok(Noted {
         sketch,
         roster,
@@ -235,7 +250,7 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
             columns: summary.columns,
             image: summary.image,
         },
-        warnings: [identifiers.warnings(), served.warnings()].concat(),
+        warnings: [warnings, served.warnings()].concat(),
         dataset,
     })
 }

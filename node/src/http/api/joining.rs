@@ -115,7 +115,7 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
     for release in view.task.statistics.releases.iter().filter(|_| needs_files) {
         is_fetching |= !blobs::is_complete(&handle.store, release)?;
     }
-    let data = file_of(handle, &view.task, &own.dataset)?;
+    let data = file_of(handle, &view.task, &own.dataset)?.map(|data| data.with_label_map(&own.label_map));
     Ok(Some(OwnContribution {
         state: own.name().to_owned(),
         detail: own.explained(),

@@ -1,5 +1,6 @@
 //! The preview of joining a challenge, a feedback series or a campaign. Joins and charges nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fieldmark_api::campaigns::Participant;
@@ -55,7 +56,7 @@ pub(crate) async fn preview(
     let offer = Offer::find(&handle, JoinKind::Challenge, reference).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
-    let (shown, found) = with_dataset(&handle, offer, dataset, mode).await?;
+    let (shown, found) = with_dataset(&handle, offer, dataset, BTreeMap::new(), mode).await?;
     let warnings = found.lines();
     Ok(Json(JoinPreview { warnings, ..shown }))
 }
@@ -80,7 +81,25 @@ pub(crate) async fn for_plan(
     dataset: &str,
     mode: Mode,
 ) -> Result<JoinPreview, Failure> {
-    let (shown, found) = with_dataset(handle, Arc::clone(offer), dataset.to_owned(), mode).await?;
+    for_join(handle, offer, dataset, &BTreeMap::new(), mode).await
+}
+
+/// The same with a stated label map.
+pub(crate) async fn for_join(
+    handle: &NodeHandle,
+    offer: &Arc<Offer>,
+    dataset: &str,
+    label_map: &BTreeMap<String, String>,
+    mode: Mode,
+) -> Result<JoinPreview, Failure> {
+    let (shown, found) = with_dataset(
+        handle,
+        Arc::clone(offer),
+        dataset.to_owned(),
+        label_map.clone(),
+        mode,
+    )
+    .await?;
     let warnings = [found.notes, found.warnings].concat();
     Ok(JoinPreview { warnings, ..shown })
 }
@@ -90,6 +109,7 @@ async fn with_dataset(
     handle: &NodeHandle,
     offer: Arc<Offer>,
     dataset: String,
+    label_map: BTreeMap<String, String>,
     mode: Mode,
 ) -> Result<(JoinPreview, Findings), Failure> {
     let checked = match (&offer.signed, offer.key_error.clone()) {
@@ -106,7 +126,8 @@ async fn with_dataset(
     };
     super::read_with(handle, move |node, store| {
         let task = offer.task();
-        let data = joining::file_of(node, task, &dataset)?;
+        let label_map = private_eval::binding::join_map(node, task, &dataset, &label_map)?;
+        let data = joining::file_of(node, task, &dataset)?.map(|data| data.with_label_map(&label_map));
         let mut shown = terms(node, offer.id(), task, mode)?;
         let mut findings = Findings::default();
         shown.dataset = dataset;

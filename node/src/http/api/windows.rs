@@ -114,6 +114,7 @@ async fn plan_traffic(
         population: asked.population.clone(),
         period: asked.period,
         source: asked.source.clone(),
+        label_map: Default::default(),
     };
     let check = SeriesCommand::Enrol {
         task: offer.id(),
@@ -122,6 +123,8 @@ async fn plan_traffic(
     let checked = handle.command(check).await?.value::<(Enrolment, u64, Price)>();
     let (enrolment, opens_at_ms, price) = checked.ok_or_else(super::models::unexpected)?;
     joining.is_dry_run = false;
+    joining.label_map =
+        private_eval::binding::join_map(handle, offer.task(), &enrolment.dataset, &asked.label_map)?;
     super::read_with(handle, move |node, _| {
         let found = offer.window()?;
         let view = &found.task;

@@ -86,10 +86,9 @@ async fn draft(visit: &Visit, invitation: &Invitation) -> Result<(ApprovalTerms,
     let plan = Box::pin(plan(visit, invitation)).await?;
     let (terms, mut form) = Box::pin(plan.draft(&visit.handle)).await?;
     let task = plan.offer.task();
-    let has_scores =
-        !form.preview.models.is_empty() && (terms.kind != JoinKind::Campaign || form.contract.is_some());
+    let has_scores = !form.preview.models.is_empty();
     if form.preview.refused.is_none() && form.is_checked && has_scores && chance::applies(task) {
-        let data = private_eval::find(&visit.handle, &terms.data.name)?;
+        let data = private_eval::find(&visit.handle, &terms.data.name)?.with_label_map(plan.label_map());
         let found = Box::pin(chance::on_node(&visit.handle, task.clone(), data)).await;
         form.mismatches.extend(found.warnings);
         form.mappings.extend(found.notes);
@@ -167,6 +166,7 @@ async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failur
                 scored: None,
                 epsilon_max: None,
                 remote: None,
+                label_map: Default::default(),
             };
             JoinPlan::challenge(handle, offer, request).await
         }
@@ -179,6 +179,7 @@ async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failur
                 mode: fields.mode,
                 vendor_trust: false,
                 dry_run: false,
+                label_map: Default::default(),
             };
             JoinPlan::campaign(handle, offer, request).await
         }

@@ -89,7 +89,13 @@ async fn a_record_adds_only_its_own_term_under_a_contract_and_a_mapping() {
         lone.check(entered, &[extra(has_contract)], &neighbours, true)
             .await;
         for data in neighbours.1.iter().flat_map(|(with, alone)| [with, alone]) {
-            let found = Findings::of((&task(&models), JoinMode::Isolated), &[], data);
+            let terms = crate::private_eval::binding::Terms {
+                task: &task(&models),
+                mode: JoinMode::Isolated,
+                models: &[],
+                trains_network: false,
+            };
+            let found = Findings::compare(terms, Path::new(""), data, false);
             assert!(found.errors.is_empty(), "{found:?}");
         }
     }

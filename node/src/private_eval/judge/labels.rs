@@ -51,11 +51,14 @@ impl<'a> Question<'a> {
     pub(super) fn is_unmatched(&self, decoder: &Decoder, target: &Target) -> bool {
         self.extra.counts_omissions
             && match (decoder, target.class()) {
+                (_, Some(label)) if self.rules.stated(label) == Some("") => true,
                 (Decoder::Class(_), Some(label)) => {
                     let classes = self.label_classes(decoder.classes());
                     self.rules.class(label, classes).is_none()
                 }
-                (Decoder::Labels(independent), Some(labels)) => independent.canonical(labels).is_err(),
+                (Decoder::Labels(independent), Some(labels)) => independent
+                    .canonical(self.rules.stated(labels).unwrap_or(labels))
+                    .is_err(),
                 (Decoder::Value(_), _) => target.value().is_none(),
                 _ => false,
             }

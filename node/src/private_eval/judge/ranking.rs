@@ -75,7 +75,9 @@ impl Question<'_> {
                 .filter(|value| value.is_finite())
                 .map(Scored::Value),
             Decoder::Structured(_) => target.class().map(Scored::Text),
-            Decoder::Labels(_) => label().map(Scored::Text),
+            Decoder::Labels(_) => {
+                label().map(|label| Scored::Text(self.rules.stated(label).unwrap_or(label)))
+            }
             _ => label().and_then(|label| Some(Scored::Text(self.rules.class(label, &extra.classes)?))),
         };
         target.map_or(Observation::Unlabelled, |target| {

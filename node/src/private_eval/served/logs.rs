@@ -253,10 +253,7 @@ pub(super) fn names(extra: &Extra, own: &[String], wanted: &[String]) -> Option<
     if own == wanted {
         return Some(own.to_vec());
     }
-    let rules = LabelRules {
-        by_name: true,
-        ..LabelRules::default()
-    };
+    let rules = LabelRules::default().by_name().under(extra);
     let by_name: Option<Vec<String>> = own
         .iter()
         .map(|class| rules.class(class, wanted).cloned())

@@ -156,13 +156,39 @@ fn under_a_contract_class_indices_and_other_labels_count_as_unlabelled() {
     let slices = ["field".to_owned()];
     let question = Question::new(&slices, &extra, METRIC_VERSION);
     for (label, counts) in [("Dog", true), ("1", false), ("True", false), ("bird", false)] {
-        let matched = crate::services::traffic::matching_class(label, &classes, Default::default())
+        let matched = crate::services::traffic::matching_class(label, &classes, "", false)
             .unwrap_or_else(|| label.into());
         let mut kept = served(Some(&matched.class), false);
         kept.truth.as_mut().unwrap().by_position = matched.by_position;
         assert_eq!(labelled(&question, &kept, &[]).is_some(), counts, "{label}");
     }
     assert!(outcome(&question, None, &[None]).details.unwrap().is_unlabelled);
+}
+
+#[test]
+fn from_version_13_an_index_has_a_class_only_by_the_map_of_the_join() {
+    let classes = ["cat", "dog"].map(str::to_owned);
+    let extra = Extra {
+        counts_omissions: true,
+        ..Extra::default()
+    };
+    let mut kept = served(Some("dog"), false);
+    kept.truth.as_mut().unwrap().by_position = true;
+    for (entries, expected) in [
+        (vec![], None),
+        (vec![("1".to_owned(), "cat".to_owned())], classes.first()),
+    ] {
+        let reading = ReadOptions {
+            label_map: LabelMap::new(entries.into_iter().collect()),
+            ..ReadOptions::default()
+        };
+        let question = Question::new(&[], &extra, extra.least_version()).reading(&reading);
+        let source = labelled(&question, &kept, &classes).unwrap();
+        assert_eq!(
+            question.rules().class(source.target.class().unwrap(), &classes),
+            expected
+        );
+    }
 }
 
 #[test]

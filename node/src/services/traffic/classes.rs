@@ -38,27 +38,6 @@ pub fn positive(classes: &[String]) -> Option<&String> {
     (rest.strip_prefix(NOT) == Some(class)).then_some(class)
 }
 
-/// Which of such classes a flag or a word such as `legit` means. In a column such as `is_legit`, true is the negative class.
-#[must_use]
-pub fn one_vs_rest<'c>(label: &str, column: &str, classes: &'c [String]) -> Option<&'c String> {
-    let class = positive(classes)?;
-    let word = || {
-        ["no", "yes"]
-            .iter()
-            .position(|word| alike(word, label))
-            .map(|at| at == 1)
-    };
-    let holds = match boolean(label).or_else(word) {
-        _ if alike(label, class) => true,
-        Some(flag) => {
-            let column = column.to_lowercase();
-            flag != is_opposite(column.trim_start_matches("is").trim_end_matches("flag"), class)
-        }
-        None => is_opposite(label, class).then_some(false)?,
-    };
-    classes.get(usize::from(holds))
-}
-
 /// The two `named` classes in the order of such classes, if one of them is the positive one.
 #[must_use]
 pub fn renamed(own: &[String], named: &[String]) -> Option<Vec<String>> {

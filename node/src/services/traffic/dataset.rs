@@ -54,7 +54,7 @@ const QUEUED: &str =
     "the spool holds requests or labels that only a running node stores; start it with `fieldmark node run`";
 const NO_INPUT: &str = "their input is not stored (it was not logged, was too large, or has been pruned)";
 const NO_NUMBER: &str = "their label is not a number";
-const NO_CLASS: &str = "their label is not a class of the model (`feedback show` counts them as incorrect)";
+const NO_CLASS: &str = "they were only marked as incorrect, so their class is unknown";
 const OTHER_INPUTS: &str = "they were sent to a version with other inputs or image preprocessing";
 
 /// The evaluation that a dataset is read for.
@@ -437,7 +437,12 @@ impl Converter {
         if model.labels.is_empty() {
             return Ok(Cell::Text(Some(label.to_owned())));
         }
-        let class = fieldmark_prediction::class_of(label, &model.labels, &[]).ok_or(NO_CLASS)?;
+        // The binding reports a label without a class, and leaves its request out.
+        let Some(class) = fieldmark_prediction::LabelRules::default().class(label, &model.labels) else {
+            return (!kept.is_marked())
+                .then(|| Cell::Text(Some(label.to_owned())))
+                .ok_or(NO_CLASS);
+        };
         let renamed = model
             .labels
             .iter()

@@ -5,7 +5,6 @@ use fieldmark_fl::selection::Cause;
 use fieldmark_node_core::served::labelling::{self, LabelScope};
 use fieldmark_node_core::served::selection::CheckedLabels;
 use fieldmark_pages::period_start;
-use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::CommandError;
 use fieldmark_results::traffic::ServedModel;
@@ -45,12 +44,7 @@ pub(crate) fn default_class(
             "--default-label applies only to a classifier, which {title} is not; use --label-wait alone"
         )));
     }
-    let rules = LabelRules {
-        order: &[],
-        column: [""; 2],
-        by_name: true,
-    };
-    let matched = super::matching_class(label.trim(), &model.labels, rules).ok_or_else(|| {
+    let matched = super::matching_class(label.trim(), &model.labels, "", true).ok_or_else(|| {
         let classes = Vec::from_iter(model.labels.iter().take(LISTED_MAX).map(String::as_str));
         CommandError::usage(format!(
             "--default-label '{label}' is not a class of {title}; its classes include {}",

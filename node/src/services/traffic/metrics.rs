@@ -15,6 +15,7 @@ use fieldmark_node_core::served::report::{Assessment, Report};
 use fieldmark_node_core::served::selection::CheckedLabels;
 use fieldmark_node_core::served::{self, Prediction};
 use fieldmark_node_data::DataKind;
+use fieldmark_pipeline::binding::{Classes, bind_log};
 use fieldmark_prediction::{Decoder, Measured, Recorded, Settings, Signature, Structured};
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -216,6 +217,17 @@ impl Scorer {
             self.add_oldest_first(store, requests, |kept| parts.of(kept), &mut analysis)?;
         }
         analysis.sample.unlabelled = report.unlabelled();
+        let classes = Classes::new(&model.title(), &model.labels);
+        let binding = bind_log(
+            classes,
+            "",
+            report.labels_by_position(),
+            report.unknown_labels(),
+            report.labelled(),
+        );
+        for warning in binding.warnings {
+            analysis.sample.warn(warning);
+        }
         let notes = &mut analysis.sample.notes;
         notes.extend(report.notes().into_iter().chain(self.notes.drain(..)));
         notes.extend((self.model.decoder.structured().into_iter()).flat_map(Structured::notes));

@@ -112,8 +112,9 @@ impl Cache {
         let mut limits = vec![extra.text_bytes_max, extra.pixels_max];
         // Size classes can cut a text. Without them, the key stays that of earlier releases.
         limits.extend(extra.plans_by_size.then_some(1));
+        let map = Some(&dataset.label_map).filter(|map| !map.is_empty());
         let inputs = json!([
-            prefix,
+            prefix.clone() + &map.map(|map| json!(map).to_string()).unwrap_or_default(),
             releases,
             statistics.slices,
             extra.groups,

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use fieldmark_fl::head::{self, Label};
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, Target, TargetKind, columns_of_labels};
+use fieldmark_pipeline::binding::{Classes, Facts, Purpose, Records, bind};
 use fieldmark_pipeline::unlabelled::{self, Opened};
 use fieldmark_pipeline::{Host, absolute};
 use fieldmark_prediction::{LabelRules, Signature};
@@ -118,24 +119,24 @@ impl Data {
             }
             return Ok(());
         };
-        let reading = file.reading().clone();
         let (labels, declared) = (file.summary().labels.clone(), file.classes().to_vec());
         if self.classes.is_empty() {
             self.classes = if declared.is_empty() { &labels } else { &declared }.clone();
         }
         check_classes(&self.classes)?;
-        let rules = LabelRules::of(&reading);
-        self.notes.extend(rules.describe(
-            "the campaign",
-            &self.classes,
-            &rules.classes(&labels, &self.classes),
-        ));
-        let is_unknown = |label: &&String| rules.class(label, &self.classes).is_none();
-        let unknown: Vec<&String> = labels.iter().filter(is_unknown).collect();
-        if !unknown.is_empty() {
+        let Some(file) = self.labelled() else {
+            return Ok(());
+        };
+        let binding = bind(&Facts {
+            classes: vec![Classes::new("the campaign", &self.classes)],
+            records: Records::Unread,
+            ..Facts::of(file, &[], Purpose::Registration)
+        });
+        self.notes.extend(binding.notes);
+        if !binding.left_out.is_empty() {
             self.notes.push(format!(
                 "rows whose label is not among the classes are used as unlabelled rows: {}",
-                listed(unknown)
+                listed(&binding.left_out)
             ));
         }
         Ok(())

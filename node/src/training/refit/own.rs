@@ -144,13 +144,7 @@ impl OwnModel {
             Decoder::of(&self.signature),
             LabelRules::of(file.reading()),
         );
-        let (own, by_name) = (
-            decoder.classes(),
-            LabelRules {
-                by_name: true,
-                ..LabelRules::default()
-            },
-        );
+        let (own, by_name) = (decoder.classes(), LabelRules::default());
         let binary = positive
             .and_then(|at| binary_names(own, classes, classes.get(at)?))
             .unwrap_or_default();
@@ -175,15 +169,14 @@ impl OwnModel {
             }
             spelled.push(found.or(label).unwrap_or(class).clone());
         }
-        let pairs = classes
-            .iter()
-            .cloned()
-            .zip(spelled.clone())
-            .filter(|(class, own)| class != own);
-        by_name
-            .describe(name, own, &pairs.collect())
-            .iter()
-            .for_each(|note| request.host.note(note));
+        let pairs = classes.iter().zip(&spelled).filter(|(class, own)| class != own);
+        let pairs = Vec::from_iter(pairs.map(|(class, own)| format!("{class} → {own}")));
+        if !pairs.is_empty() {
+            request.host.note(&format!(
+                "labels mapped to the classes of {name}: {}",
+                pairs.join(", ")
+            ));
+        }
         Ok(spelled)
     }
 

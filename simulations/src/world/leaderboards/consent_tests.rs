@@ -27,7 +27,14 @@ fn joined(elapsed_ms: u64) -> (World, RecordId) {
     let task = view.unwrap().challenge.task;
     for company in COMPANIES {
         let dataset = "field".to_owned();
-        world.command(company, Command::Series(SeriesCommand::Join { task, dataset }));
+        world.command(
+            company,
+            Command::Series(SeriesCommand::Join {
+                task,
+                dataset,
+                label_map: Default::default(),
+            }),
+        );
     }
     if elapsed_ms > 0 {
         world.advance(elapsed_ms);
@@ -101,10 +108,18 @@ fn only_a_company_that_still_follows_consents_to_the_next_window() {
             challenge: first,
             dataset: dataset.clone(),
             epsilon_max: 15.0,
+            label_map: Default::default(),
         };
         world.command(company, Command::Consent(request));
     }
-    world.command(single, Command::Series(SeriesCommand::Join { task, dataset }));
+    world.command(
+        single,
+        Command::Series(SeriesCommand::Join {
+            task,
+            dataset,
+            label_map: Default::default(),
+        }),
+    );
     world.advance(WINDOW_SECONDS * 1_000 + 4 * SPREAD_MS);
     assert_eq!(world.uploads.len(), 3);
     world.command(leaver, Command::Series(SeriesCommand::Leave { task }));

@@ -45,7 +45,14 @@ impl World {
         let task = self.inject(&key, Kind::Task, task.encode());
         let replies = COMPANIES.map(|company| {
             let dataset = "field".to_owned();
-            self.try_command(company, Command::Series(SeriesCommand::Join { task, dataset }))
+            self.try_command(
+                company,
+                Command::Series(SeriesCommand::Join {
+                    task,
+                    dataset,
+                    label_map: Default::default(),
+                }),
+            )
         });
         self.run_for(WINDOW_SECONDS * 1_000);
         replies

@@ -1,4 +1,4 @@
-//! Labels outside the data contract: challenges and campaigns refuse codes before any charge, and only warn of other labels.
+//! Labels outside the data contract: a join names the label map to pass, and no label refuses it.
 
 use std::fs;
 use std::time::Duration;
@@ -8,8 +8,7 @@ use fieldmark_tests::{COMPANIES, Consortium, OPERATOR};
 use serde_json::json;
 
 use super::{create, write};
-use crate::approval::post;
-use crate::modes::{at, mentions, refused};
+use crate::modes::{at, mentions};
 
 const HEADER: &str = "label,amount,channel";
 const CAMPAIGN: &str = "name = 'census'\nkind = 'statistics'\nepsilon = 1.0\ndelta = 1e-6\ncompanies = 2\nrecords = 3000\n\
@@ -28,7 +27,7 @@ fn create_campaign(network: &Consortium) -> Result<()> {
 }
 
 #[test]
-fn a_registered_dataset_with_coded_labels_joins_nothing_until_they_are_mapped() -> Result<()> {
+fn coded_labels_get_the_map_to_pass_and_never_refuse_a_join() -> Result<()> {
     let (network, [acme, globex]) = (Consortium::start()?, COMPANIES);
     create(&network)?;
     create_campaign(&network)?;
@@ -45,37 +44,18 @@ fn a_registered_dataset_with_coded_labels_joins_nothing_until_they_are_mapped() 
     );
     network.ask(acme, add)?;
 
-    let fix = [
-        "no record would count",
-        "--label-map 1=fraud,0=legit",
-        "a.csv --name own",
-    ];
     for line in [join, "challenge join fraud --dataset own --trust-models"] {
-        refused(&network, acme, line, &fix)?;
-        let dry_run = network.ask(acme, &format!("{line} --dry-run"))?;
-        assert!(
-            at(&dry_run, "/refused")?.to_string().contains(fix[0]),
-            "{dry_run}"
-        );
-    }
-    let node = network.people.named(acme)?;
-    let token = fs::read_to_string(node.data.join("api-token"))?;
-    for (path, body) in [
-        (
-            "campaigns/census/join",
-            json!({ "dataset": "own", "epsilon_max": 2.0 }),
-        ),
-        ("challenges/fraud/join", json!({ "dataset": "own" })),
-    ] {
-        let (status, response) = post(node, &token, path, &body)?;
-        assert!(
-            status == 422 && response.to_string().contains(fix[1]),
-            "{status} {response}"
-        );
+        let dry_run = network.run(acme, &format!("{line} --dry-run"))?;
+        mentions(&dry_run, &["--label-map 0=legit,1=fraud"])?;
+        assert!(at(&dry_run.json()?, "/refused")?.is_null(), "{dry_run:?}");
     }
     assert_eq!(network.charges(acme)?, 0);
-    network.ask(acme, &format!("{add} --label-map 1=fraud,0=legit"))?;
-    assert_eq!(at(&network.ask(acme, join)?, "/own/dataset")?, "own");
+    let joined = network.ask(acme, &format!("{join} --label-map 0=legit,1=fraud"))?;
+    assert_eq!(at(&joined, "/own/dataset")?, "own");
+    assert_eq!(
+        at(&joined, "/binding/labels/0/classes")?,
+        &json!({ "0": ["legit"], "1": ["fraud"] })
+    );
 
     // Refusing these would let one record with a valid label decide whether a report is sent.
     write(

@@ -55,7 +55,9 @@ pub(super) fn local(
     dataset: &str,
 ) -> anyhow::Result<LocalTable> {
     let (joint, dataset) = (released(found)?, registered(client, dataset)?);
-    let layout = Setup::of(&signed(found)?)?.layout;
+    let campaign = signed(found)?;
+    let dataset = crate::commands::binding::as_joined(client, &campaign.round, dataset)?;
+    let layout = Setup::of(&campaign)?.layout;
     let secret = Home::open(&data_dir(global)?)?.dataset_secret;
     let file = fieldmark_node::datasets::open(client.home(), &dataset)?;
     let rows = table::read(file, &layout, &secret)?.all();

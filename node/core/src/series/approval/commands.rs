@@ -207,6 +207,7 @@ fn deadline(ctx: &Context<'_>, Application { terms, form, .. }: &Application) ->
         or_refuse!(consent::following(
             ctx,
             (form.preview.challenge, dataset, limit),
+            terms.data.label_map.clone(),
             Occasion::Preview
         )?);
     }
@@ -303,6 +304,7 @@ fn join(
     scored: Option<ScoredSums>,
 ) -> CommandResult {
     let (dataset, mode) = (terms.data.name.clone(), terms.mode);
+    let label_map = terms.data.label_map.clone();
     consents.changed();
     match (terms.kind, terms.epsilon_max) {
         (JoinKind::Feedback, Some(epsilon_max)) => {
@@ -312,16 +314,18 @@ fn join(
                 has_new_records: terms.new_records,
                 version_windows: terms.version_windows.unwrap_or(0),
                 is_dry_run: false,
+                label_map,
             };
             consent::join_with_dataset(ctx, contributor, terms.record, &join)
         }
         (JoinKind::Feedback, None) => {
             let (epsilon, delta) = terms.source_budget.map(<(f64, f64)>::from).unzip();
+            let order = None;
             let joining = feedback::Joining {
                 budget: SourceBudget {
                     epsilon,
                     delta,
-                    order: None,
+                    order,
                 },
                 mode,
                 vendor_trust: form.preview.vendor_trust,
@@ -332,6 +336,7 @@ fn join(
                 lacks_persons: terms.data.persons.is_none(),
                 period: terms.period,
                 source: terms.data.persons.is_none().then(|| terms.data.source.clone()),
+                label_map,
             };
             feedback::enrol(ctx, terms.record, joining)
         }
@@ -342,24 +347,23 @@ fn join(
                 epsilon_max,
                 mode,
                 vendor_trust: form.preview.vendor_trust,
+                label_map,
             };
             campaigns::request(ctx, campaigns::Request::Join(wish))
         }
         (_, Some(epsilon_max)) => {
             let challenge = form.preview.challenge;
-            consents.request(
-                ctx,
-                contributor,
-                consent::Request::Give {
-                    challenge,
-                    dataset,
-                    epsilon_max,
-                },
-            )
+            let request = consent::Request::Give {
+                challenge,
+                dataset,
+                epsilon_max,
+                label_map,
+            };
+            consents.request(ctx, contributor, request)
         }
         // Only the command has the credentials of its model servers.
         _ if mode == Mode::Trusted && scored.is_none() => Ok(Ok(Reply::Joined)),
-        _ => contributor.join(ctx, blobs, (terms.record, &dataset), scored),
+        _ => contributor.join(ctx, blobs, (terms.record, &dataset, label_map), scored),
     }
 }
 

@@ -1,5 +1,7 @@
 //! A company in a campaign: it joins once, and its node takes part in every step until the ε that its owner allowed is used.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::consents::TrustBasis;
 use fieldmark_fl::budget::ChargeState;
@@ -40,6 +42,9 @@ pub struct Enrolment {
     /// Whether trusted mode rests on `models_by` in the trust policy, and ends with that trust.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub vendor_trust: bool,
+    /// What the labels mean in every step.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub label_map: BTreeMap<String, String>,
 }
 
 /// This node's part in a campaign, if it takes part.
@@ -54,6 +59,7 @@ pub fn enrolment(store: &dyn Read, campaign: &RecordId) -> Result<Option<Enrolme
         epsilon_max: choice.epsilon_max.unwrap_or(0.0),
         mode: choice.mode,
         vendor_trust: choice.basis == Some(TrustBasis::Vendors),
+        label_map: choice.label_map,
     }))
 }
 
@@ -112,7 +118,10 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
     };
     let wish = &Enrolment { mode, ..wish.clone() };
     if let Some(before) = enrolment(&ctx.view, &wish.campaign)? {
-        if (&before.dataset, before.epsilon_max, before.mode) == (&wish.dataset, wish.epsilon_max, mode) {
+        let has_same_map = before.label_map == wish.label_map;
+        if has_same_map
+            && (&before.dataset, before.epsilon_max, before.mode) == (&wish.dataset, wish.epsilon_max, mode)
+        {
             // An explicit choice replaces the trust in the vendor, but never the reverse.
             if before.vendor_trust
                 && !wish.vendor_trust
@@ -125,18 +134,18 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
             return Ok(Ok(Reply::Joined));
         }
         let message = format!(
-            "you already joined '{name}' with dataset '{}' and a limit of epsilon {}, in {} mode",
+            "you already joined '{name}' with dataset '{}' and a limit of epsilon {}, in {} mode{}",
             before.dataset,
             before.epsilon_max,
-            before.mode.name()
+            before.mode.name(),
+            if has_same_map {
+                ""
+            } else {
+                ", with another label map"
+            }
         );
-        return refuse_with(
-            "conflict",
-            message,
-            Remedy::Leave {
-                series: "campaign".into(),
-            },
-        );
+        let series = "campaign".into();
+        return refuse_with("conflict", message, Remedy::Leave { series });
     }
     let course = course::progress(&ctx.view, &view)?;
     let has_rounds_left = match course.stage {
@@ -189,6 +198,7 @@ pub(in crate::series) fn consent_to(
         mode: wish.mode,
         basis: None,
         epsilon_max: Some(wish.epsilon_max),
+        label_map: wish.label_map.clone(),
     };
     Ok((Consent::new(store, &first, choice)?, first))
 }

@@ -151,6 +151,7 @@ fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
         epsilon_max: epsilon(&campaign, Cost::of(&campaign).unwrap().total()) + 0.01,
         mode: Mode::Isolated,
         vendor_trust: false,
+        label_map: Default::default(),
     };
     node.command(Command::Campaign(Request::Join(wish))).unwrap();
     let steps = (0..2).map(|window| {
@@ -174,6 +175,7 @@ fn join(node: &mut Node, steps: &[RecordId]) -> BTreeMap<RecordId, JobId> {
         let join = Command::Series(SeriesCommand::Join {
             task: *task,
             dataset: "july".into(),
+            label_map: Default::default(),
         });
         let command = Box::new(join);
         for output in node
@@ -279,7 +281,11 @@ fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone()
         let dataset = "july".into();
         (
             records_max,
-            node.command(Command::Series(SeriesCommand::Join { task, dataset })),
+            node.command(Command::Series(SeriesCommand::Join {
+                task,
+                dataset,
+                label_map: Default::default(),
+            })),
         )
     };
     let (most, refused) = join(&before, 2);

@@ -3,7 +3,7 @@
 //! It enters one released result for each set of releases. That follows from public records, this node's earlier reports and the
 //! owner's statements, never from the data. `docs/explanation/privacy.md` has the argument.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::{Mode, Stage};
 use fieldmark_api::feedback::{DatasetPlan, DatasetSeries};
@@ -36,6 +36,8 @@ pub struct DatasetJoin {
     pub version_windows: u32,
     /// Only check, and store nothing.
     pub is_dry_run: bool,
+    /// What the labels mean in every window.
+    pub label_map: BTreeMap<String, String>,
 }
 
 /// What became of this node's earlier reports on the releases of a window.
@@ -175,6 +177,7 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
         mode: Mode::Isolated,
         basis: None,
         epsilon_max: Some(join.epsilon_max),
+        label_map: join.label_map.clone(),
     };
     Ok(Ok(
         Consent::new(&ctx.view, view, choice)?.previewed(join.is_dry_run)

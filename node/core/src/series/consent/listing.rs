@@ -183,6 +183,7 @@ pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
             blocked: consent.blocked(store)?,
             name: consent.name,
             dataset: consent.choice.dataset,
+            label_map: consent.choice.label_map,
         });
     }
     rows.sort_by(|one, other| one.name.cmp(&other.name));

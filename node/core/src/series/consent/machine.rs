@@ -1,6 +1,6 @@
 //! The state machine of consents: joins each window of every kind of series when it is due.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::challenges::{Mode, Stage};
 use fieldmark_fl::privacy::Epsilon;
@@ -219,10 +219,12 @@ impl Consents {
             challenge,
             dataset,
             epsilon_max,
+            label_map,
         } = request;
         let (mut consent, view) = or_refuse!(following(
             ctx,
             (challenge, &dataset, epsilon_max),
+            label_map,
             Occasion::InForce
         )?);
         let mut reply = Reply::Recorded(Vec::new());
@@ -282,6 +284,7 @@ impl Consents {
 pub(in crate::series) fn following(
     ctx: &Context<'_>,
     (challenge, dataset, epsilon_max): (RecordId, &str, f64),
+    label_map: BTreeMap<String, String>,
     occasion: Occasion,
 ) -> Checked<(Consent, TaskView)> {
     if let Err(error) = Epsilon::new(epsilon_max) {
@@ -303,6 +306,7 @@ pub(in crate::series) fn following(
         mode: Mode::Isolated,
         basis: None,
         epsilon_max: Some(epsilon_max),
+        label_map,
     };
     let mut consent = Consent::new(&ctx.view, &view, choice)?;
     consent.occasion = occasion;

@@ -93,6 +93,7 @@ impl Series {
             challenge,
             dataset,
             epsilon_max,
+            label_map: Default::default(),
         }))
     }
 

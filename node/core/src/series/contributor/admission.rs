@@ -145,14 +145,16 @@ fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
     )
 }
 
-fn registered(ctx: &Context<'_>, dataset: &str) -> Checked<Dataset> {
+/// A dataset with the label map of a join.
+fn registered(ctx: &Context<'_>, consent: &Consent, dataset: &str) -> Checked<Dataset> {
     let missing = CommandError::new("not-found", format!("dataset '{dataset}' not found"));
-    Ok(datasets::dataset(&ctx.view, dataset)?.ok_or_else(|| missing.with(Remedy::AddDataset)))
+    let data = datasets::dataset(&ctx.view, dataset)?.map(|data| data.with_label_map(consent.label_map()));
+    Ok(data.ok_or_else(|| missing.with(Remedy::AddDataset)))
 }
 
 /// The dataset of a standing consent, if it can be given.
 pub(in crate::series) fn suited(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<Dataset> {
-    let data = or_refuse!(registered(ctx, &consent.choice.dataset)?);
+    let data = or_refuse!(registered(ctx, consent, &consent.choice.dataset)?);
     or_refuse!(may_report(ctx, consent, view, consent.choice.mode, None)?);
     or_refuse!(has_unit(ctx, &view.task, data.persons.is_some()));
     let cost = or_refuse!(payable(
@@ -167,7 +169,7 @@ pub(in crate::series) fn suited(ctx: &Context<'_>, consent: &Consent, view: &Tas
 /// Whether a standing consent and its dataset allow a report to a window.
 pub(in crate::series) fn permitted(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<()> {
     let Choice { dataset, mode, .. } = &consent.choice;
-    let data = or_refuse!(registered(ctx, dataset)?);
+    let data = or_refuse!(registered(ctx, consent, dataset)?);
     or_refuse!(may_report(
         ctx,
         consent,
@@ -190,7 +192,7 @@ pub(super) fn admissible(
     }
     // The report of a node that is still unknown to others would be refused, and its charge wasted.
     or_refuse!(own_log::silence(ctx)?.map_or(Ok(()), Err));
-    let data = or_refuse!(registered(ctx, dataset)?);
+    let data = or_refuse!(registered(ctx, consent, dataset)?);
     // A window's requests are charged to the budget of its series, and to no other.
     let is_window = feedback::members(&ctx.view, view.batch())?.is_some();
     if consent.enrolment().map(|own| own.dataset.as_str()) != is_window.then_some(dataset)

@@ -35,6 +35,7 @@ impl Contribution {
             source: self.source.clone(),
             version: self.version.clone(),
             split: self.split,
+            label_map: self.label_map.clone(),
             charged: self.charged_data.clone(),
         }
     }

@@ -117,6 +117,7 @@ fn an_earlier_dataset_with_the_person_column_of_a_population_is_refused_before_t
         .command(Command::Series(SeriesCommand::Join {
             task,
             dataset: "july".into(),
+            label_map: Default::default(),
         }))
         .unwrap_err();
     assert!(refusal.message.contains("population 'patients'"), "{refusal:?}");
@@ -143,6 +144,7 @@ impl Taking {
         let join = Command::Series(SeriesCommand::Join {
             task: tasks::tasks(node.store()).unwrap()[0].id,
             dataset: "july".into(),
+            label_map: Default::default(),
         });
         let command = Box::new(join);
         Self {
@@ -238,6 +240,7 @@ fn whoever_is_too_late_by_a_wrong_clock_is_told_so() {
     let join = Command::Series(SeriesCommand::Join {
         task: tasks::tasks(node.store()).unwrap()[0].id,
         dataset: "july".into(),
+        label_map: Default::default(),
     });
     let refused = node.command(join).unwrap_err().message;
     let cause = "the window is closed; the clock of this machine is 61 minutes ahead of its only peer";
@@ -329,7 +332,11 @@ fn a_report_that_never_left_costs_nothing() {
     };
     let dataset = "july".to_owned();
     let id = 1;
-    let command = Box::new(Command::Series(SeriesCommand::Join { task, dataset }));
+    let command = Box::new(Command::Series(SeriesCommand::Join {
+        task,
+        dataset,
+        label_map: Default::default(),
+    }));
     let mut inputs = vec![Input::Command { id, command }];
     while let Some(input) = inputs.pop() {
         for output in node.driver.step([(node.now, input)]).unwrap() {
@@ -363,7 +370,11 @@ fn what_is_charged_for_one_version_is_read_from_no_other() {
     let task = tasks::tasks(node.store()).unwrap()[0].id;
     let id = 1;
     let dataset = "july".to_owned();
-    let command = Box::new(Command::Series(SeriesCommand::Join { task, dataset }));
+    let command = Box::new(Command::Series(SeriesCommand::Join {
+        task,
+        dataset,
+        label_map: Default::default(),
+    }));
     let outputs = node.driver.step([(node.now, Input::Command { id, command })]);
     let tried = outputs.unwrap().into_iter().find_map(|output| match output {
         Output::Compute { job, work } => match *work {
@@ -431,7 +442,11 @@ fn a_second_task_starts_at_the_planned_end_of_the_first() {
             panic!("the challenge is signed")
         };
         let (task, dataset) = (ids[1], "july".to_owned());
-        let command = Box::new(Command::Series(SeriesCommand::Join { task, dataset }));
+        let command = Box::new(Command::Series(SeriesCommand::Join {
+            task,
+            dataset,
+            label_map: Default::default(),
+        }));
         taking
             .inputs
             .push((OPENS_AT_MS + 500, Input::Command { id: 2, command }));
@@ -460,6 +475,7 @@ fn scored(node: &Node, version: &str, values: &[u64]) -> Command {
         version: version.into(),
         values: values.into(),
         counts: LocalCounts::default(),
+        label_map: Default::default(),
     };
     let dataset = "july".into();
     Command::Series(SeriesCommand::JoinScored { dataset, scored })

@@ -67,7 +67,12 @@ pub(super) fn assume(
     consent: Option<&mut Consent>,
 ) -> Checked<()> {
     let missing = || CommandError::not_found(format!("dataset '{dataset}' or its budget not found"));
-    let data = or_refuse!(datasets::dataset(&ctx.view, dataset)?.ok_or_else(missing));
+    let mut data = or_refuse!(datasets::dataset(&ctx.view, dataset)?.ok_or_else(missing));
+    data.label_map = consent
+        .as_deref()
+        .map(Consent::label_map)
+        .cloned()
+        .unwrap_or_default();
     let (payer, id) = (
         Payer::of(&ctx.view, view, &data, Mode::Isolated)?,
         charge_id(view.batch()),

@@ -163,6 +163,9 @@ fn label(model: &ServedModel, kept: &Prediction) -> Option<Outcome> {
         let error = (kept.answer.parse::<f64>().ok()? - truth.label.parse::<f64>().ok()?).abs();
         return error.is_finite().then(|| outcome(kept, truth.at_ms, error));
     }
+    if kept.unknown_label(&model.labels).is_some() {
+        return None;
+    }
     let class = model.labels.iter().position(|class| *class == truth.label);
     Some(Outcome {
         class,

@@ -168,10 +168,11 @@ fn drift_compares_the_latest_period_with_the_earlier_ones() {
 }
 
 #[test]
-fn labels_that_are_not_classes_are_counted() {
+fn labels_that_are_not_classes_are_counted_and_not_scored() {
     let labels = [Some("bug"), Some("refund"), Some("spam"), Some("spam"), None];
     let found = report(labels.map(|label| served(0, "bug", label)));
     assert_eq!((found.unknown_labels, found.overall.labelled), (2, 4));
+    assert_eq!(found.overall.accuracy.unwrap().value, 0.5);
 }
 
 #[test]

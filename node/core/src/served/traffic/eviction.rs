@@ -129,7 +129,13 @@ impl Traffic {
             {
                 Some(kept) if tier == Tier::Unlabelled && kept.has_feedback() => spared.extend(id),
                 Some(kept) => {
-                    self.hour(&ctx.view, &kept)?.evict(&kept);
+                    // A correct prediction has a label that is a class.
+                    let model = match kept.correct() {
+                        Some(false) => crate::served::model(&ctx.view, &kept.release).ok().flatten(),
+                        _ => None,
+                    };
+                    let classes = model.map(|model| model.labels).unwrap_or_default();
+                    self.hour(&ctx.view, &kept)?.evict(&kept, &classes);
                     self.delete(ctx, &kept);
                 }
                 None => {}

@@ -111,6 +111,13 @@ fn fitted(
     let mut notes = std::mem::take(&mut opened.notes);
     let mut model = Fit::local(signature, (dataset, &opened.file), opened.has_labels)?;
     notes.append(&mut model.notes);
+    let mut seen = std::collections::BTreeSet::new();
+    notes.retain(|note| seen.insert(note.clone()));
+    notes.extend(
+        model
+            .has_alternatives()
+            .then(|| "only the first class of each label counts as correct here".to_owned()),
+    );
     let classes = match &model.decoder {
         Decoder::Vector(_) => {
             return Err(invalid(format!(
@@ -240,7 +247,10 @@ impl Fitted {
                 break;
             }
             let source = source?;
-            records.offer(at, self.id(&source), || self.example(at, &source, &slices));
+            let is_scored = source.target.class().is_none_or(|label| self.model.scores(label));
+            if is_scored || args.record.iter().any(|id| id == self.id(&source)) {
+                records.offer(at, self.id(&source), || self.example(at, &source, &slices));
+            }
         }
         let within = args.view.as_ref().map_or_else(
             || dataset.to_owned(),

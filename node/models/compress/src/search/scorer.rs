@@ -123,7 +123,8 @@ impl<'a> Scorer<'a> {
             false => self.prompted(folder)?,
         };
         if std::mem::take(&mut self.is_first) {
-            self.notes.extend(notes);
+            let new = Vec::from_iter(notes.into_iter().filter(|note| !self.notes.contains(note)));
+            self.notes.extend(new);
             if let Some(plan) = &self.plan {
                 self.notes.extend(guards::notes(plan, &scores.observations)?);
             }
@@ -166,7 +167,8 @@ impl<'a> Scorer<'a> {
             let (candidates, slices) = ([Candidate::new(fit, entrant.model.clone())], file.summary().file_slices.clone());
             let ([Candidate { fit, .. }], mut records) = (&candidates, 0..);
             let take = |predicted: &Predicted| {
-                for ((source, outputs), record) in predicted.records().zip(&mut records) {
+                let scored = predicted.records().filter(|(source, _)| source.target.class().is_none_or(|label| fit.scores(label)));
+                for ((source, outputs), record) in scored.zip(&mut records) {
                     for output in outputs.iter().flatten() {
                         if let Some(observer) = &observer {
                             observations.push((record, observer.observe((0, fit), source, &output.prediction)));

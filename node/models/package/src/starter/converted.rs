@@ -44,9 +44,14 @@ pub(super) fn folders(start: &Start, saved: Option<&SavedModel>, artifact: &Path
 }
 
 impl Draft {
-    /// Takes `names` as the classes of a converted program, which needs one score for each, or a single score for two.
+    /// Takes `names` as the classes of a program or graph without any, which needs one score for each, or a single score for two.
     pub(super) fn label_program(&mut self, names: &[String]) -> Result<(), String> {
-        if names.is_empty() || !self.conversion.as_ref().is_some_and(|found| found.is_program) {
+        if names.is_empty()
+            || !self
+                .conversion
+                .as_ref()
+                .map_or(self.labels.is_empty(), |found| found.is_program)
+        {
             return Ok(());
         }
         let fits = |output: &Output| match output.shape.as_slice() {

@@ -11,12 +11,14 @@ use fieldmark_node_core::io::{Dataset, SeriesCommand};
 use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::series::approval::Application;
 use fieldmark_node_data::ReadOptions;
+use fieldmark_pipeline::binding::describe_map;
 use fieldmark_protocol::campaign::Campaign;
 use serde::Serialize;
 
 use crate::http::api::joining::{Offer, Signed};
 use crate::http::api::models::unexpected;
 use crate::http::extract::Json;
+use crate::private_eval::binding::Terms;
 use crate::private_eval::conformance::Findings;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -73,14 +75,16 @@ pub(crate) async fn form(
         let task = offer.task();
         let (is_checked, mut found) = (!data.path.is_empty(), Findings::default());
         if is_checked {
-            found = Findings::of((task, preview.mode), &[], &data);
-            found.hides_values = true;
-            // No record may decide whether the node joins.
-            if found.check_values(task, &[], (node.home.path(), &data)).is_err() {
-                found
-                    .warnings
-                    .push("the values were not checked, because the file could not be read".to_owned());
-            }
+            let terms = Terms {
+                task,
+                mode: preview.mode,
+                models: &[],
+                trains_network: false,
+            };
+            found = Findings::compare(terms, node.home.path(), &data, true);
+            found.warnings.retain(|line| !preview.registration.contains(line));
+        } else {
+            found.notes.extend(describe_map(&data.label_map));
         }
         let is_new = |line: &String| !found.notes.contains(line) && !found.warnings.contains(line);
         preview.warnings.retain(is_new);

@@ -65,6 +65,7 @@ impl Ward {
             version: data.version,
             split: None,
             charged: None,
+            label_map: Default::default(),
         }
     }
 

@@ -1,8 +1,9 @@
 //! One plan for joining a challenge, a feedback series or a campaign. The routes and the console build it, show it and carry it out.
 //!
 //! Building a plan changes nothing. The core repeats its own checks when it gets the command, and refuses one that lacks an approval.
-//! Values in the data only cause warnings, except for [`coded_labels`].
+//! Values in the data only cause warnings, except for coded labels in a task before version 13.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fieldmark_api::approvals::{ApprovalTerms, ConsentForm};
@@ -21,7 +22,7 @@ use super::{Offer, file_of, own};
 use crate::home::read_policy;
 use crate::http::api::approvals::filing::{self, Outcome};
 use crate::http::api::{models, preview, windows};
-use crate::private_eval::{self, coded_labels, tables};
+use crate::private_eval::{self, binding, tables};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -71,8 +72,12 @@ impl JoinPlan {
     pub(crate) async fn challenge(
         handle: &NodeHandle,
         offer: Arc<Offer>,
-        request: JoinChallenge,
+        mut request: JoinChallenge,
     ) -> Result<Self, Failure> {
+        request.label_map = match &request.scored {
+            Some(scored) => scored.label_map.clone(),
+            None => binding::join_map(handle, offer.task(), &request.dataset, &request.label_map)?,
+        };
         let is_new = own(handle, &offer.window()?.task)?.is_none_or(|own| own.state == "failed");
         if is_new && request.scored.is_none() {
             check_file(handle, offer.task(), &request.dataset).await?;
@@ -98,6 +103,7 @@ impl JoinPlan {
         private_eval::check_outputs(handle, task)?;
         let wish = campaigns::Enrolment {
             campaign: offer.id(),
+            label_map: binding::join_map(handle, task, &request.dataset, &request.label_map)?,
             dataset: request.dataset,
             epsilon_max: request.epsilon_max,
             // A table campaign runs no model, so there is none to trust.
@@ -111,7 +117,13 @@ impl JoinPlan {
             check_file(handle, task, &wish.dataset).await?;
         }
         if let Some(view) = offer.table_campaign() {
-            Box::pin(tables::prepare(handle, view, &wish.dataset, true)).await?;
+            Box::pin(tables::prepare(
+                handle,
+                view,
+                (&wish.dataset, &wish.label_map),
+                true,
+            ))
+            .await?;
         }
         let action = Action::Campaign(wish);
         Ok(Self { offer, action })
@@ -134,7 +146,13 @@ impl JoinPlan {
             Action::Campaign(wish) => {
                 if let Some(view) = self.offer.table_campaign() {
                     tables::prune(handle);
-                    Box::pin(tables::prepare(handle, view, &wish.dataset, false)).await?;
+                    Box::pin(tables::prepare(
+                        handle,
+                        view,
+                        (&wish.dataset, &wish.label_map),
+                        false,
+                    ))
+                    .await?;
                 }
             }
         }
@@ -159,6 +177,7 @@ impl JoinPlan {
             Some(Source::Traffic { stand_in, .. }) => Dataset::clone(stand_in),
             _ => private_eval::find(handle, &shown.dataset)?,
         };
+        let data = data.with_label_map(self.label_map());
         let price = shown.costs.as_ref();
         let terms = ApprovalTerms {
             kind: self.offer.kind,
@@ -195,12 +214,14 @@ impl JoinPlan {
                 let remote_level = request.remote.as_ref().map(|remote| remote.isolation);
                 let own_level = scored.map(|scored| scored.isolation).or(remote_level);
                 let mode = own_level.map_or(Mode::Isolated, |_| Mode::Trusted);
-                shown = preview::for_plan(handle, &self.offer, &request.dataset, mode).await?;
+                shown = preview::for_join(handle, &self.offer, &request.dataset, &request.label_map, mode)
+                    .await?;
                 shown.isolation = own_level.unwrap_or(shown.isolation);
                 shown.vendor_trust = scored.is_some_and(|scored| scored.vendor_trust);
             }
             Action::Campaign(wish) => {
-                shown = preview::for_plan(handle, &self.offer, &wish.dataset, wish.mode).await?;
+                shown =
+                    preview::for_join(handle, &self.offer, &wish.dataset, &wish.label_map, wish.mode).await?;
                 shown.vendor_trust = wish.vendor_trust;
             }
             Action::Feedback(series) => {
@@ -216,6 +237,18 @@ impl JoinPlan {
             exposure::allow_up_to(&mut shown, limit);
         }
         Ok(shown)
+    }
+
+    /// What the labels mean in this join.
+    pub(crate) fn label_map(&self) -> &BTreeMap<String, String> {
+        match &self.action {
+            Action::Challenge { request, .. } => &request.label_map,
+            Action::Campaign(wish) => &wish.label_map,
+            Action::Feedback(series) => match &series.source {
+                Source::Traffic { joining, .. } => &joining.label_map,
+                Source::Dataset { join, .. } => &join.label_map,
+            },
+        }
     }
 
     fn source(&self) -> Option<&Source> {
@@ -300,12 +333,18 @@ impl JoinPlan {
 fn challenge_command(offer: &Offer, request: &JoinChallenge) -> Result<Command, Failure> {
     let task = offer.id();
     let dataset = request.dataset.clone();
+    let label_map = request.label_map.clone();
     match (request.scored.clone(), request.epsilon_max) {
-        (None, None) => Ok(Command::Series(SeriesCommand::Join { task, dataset })),
+        (None, None) => Ok(Command::Series(SeriesCommand::Join {
+            task,
+            dataset,
+            label_map,
+        })),
         (None, Some(epsilon_max)) => Ok(Command::Consent(consent::Request::Give {
             challenge: offer.window()?.challenge.id,
             dataset,
             epsilon_max,
+            label_map,
         })),
         (Some(_), Some(_)) => Err(Failure::invalid(
             "standing consent uses isolated mode; omit either scored or epsilon_max",
@@ -324,7 +363,7 @@ fn challenge_command(offer: &Offer, request: &JoinChallenge) -> Result<Command, 
 /// Checks the file of a registered dataset. That takes a time that depends on its records, so it is done before anything is scheduled.
 pub(crate) async fn check_file(handle: &NodeHandle, task: &Task, dataset: &str) -> Result<(), Failure> {
     if let Some(data) = file_of(handle, task, dataset)? {
-        coded_labels::check(task, &data, &Box::pin(private_eval::file(handle, &data)).await?)?;
+        binding::check_released(task, &data, &Box::pin(private_eval::file(handle, &data)).await?)?;
         private_eval::check_corpus(task, &data)?;
     }
     Ok(())

@@ -67,15 +67,15 @@ const RULES: [(Check, Expected); 13] = [
     (Check::UnknownDataset, Refuses("not found")),
     (Check::Budget, Refuses("budget")),
     (Check::MissingColumn, Refuses("data contract's columns")),
-    (Check::CodedLabels, Refuses("--label-map")),
     // Values never decide a join.
+    (Check::CodedLabels, Joins),
     (Check::OddValues, Joins),
 ];
 
 fn exception(check: Check, kind: &str) -> Option<Expected> {
     match (check, kind) {
         // Traffic has no file, and its requests arrive after the join.
-        (Check::UnknownDataset | Check::MissingColumn | Check::CodedLabels, "traffic") => Some(Joins),
+        (Check::UnknownDataset | Check::MissingColumn, "traffic") => Some(Joins),
         // These would be charged now. The others only consent to later reports.
         (Check::Unreconciled, "challenge" | "dataset") => Some(Refuses("was restored")),
         _ => None,
@@ -273,6 +273,55 @@ async fn every_check_of_a_join_applies_to_every_kind() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tokio::test]
+async fn each_join_of_one_dataset_keeps_its_own_label_map() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, ids) = Box::pin(company(folder.path(), Check::CodedLabels)).await;
+    let (first, second) = (
+        json!({ "1": "cat", "0": "dog" }),
+        json!({ "1": "dog|cat", "0": "" }),
+    );
+    let challenge = async |map: &Value| {
+        let body = Json(typed(json!({ "dataset": "rows", "label_map": map })));
+        Box::pin(join(node.clone(), Path("challenge".to_owned()), body))
+            .await
+            .into_response()
+            .status()
+    };
+    assert_eq!(challenge(&first).await, 200);
+    assert_eq!(challenge(&second).await, 409);
+    // A join that states no map takes the only earlier one.
+    assert_eq!(
+        post(node.clone(), "campaign", "campaign".to_owned(), Check::Nothing)
+            .await
+            .0,
+        200
+    );
+    let body = Json(typed(
+        json!({ "dataset": "rows", "epsilon": 3.0, "force": true, "label_map": second }),
+    ));
+    let enrolled = Box::pin(api::windows::enrol(
+        node.clone(),
+        Path("dataset".to_owned()),
+        body,
+    ))
+    .await;
+    assert_eq!(enrolled.into_response().status(), 200);
+
+    let consents = consent::list(&node.store).unwrap();
+    let map_of = |id| json!(consents.iter().find(|row| row.series == id).unwrap().label_map);
+    assert_eq!([map_of(ids[0]), map_of(ids[3])], [first.clone(), first.clone()]);
+    assert_eq!(map_of(ids[1]), second);
+    let reports = contributor::contributions(&node.store).unwrap();
+    for map in [first, second] {
+        assert!(
+            reports.iter().any(|own| json!(own.label_map) == map),
+            "{reports:?}"
+        );
+    }
+    assert!(private_eval::find(&node, "rows").unwrap().label_map.is_empty());
 }
 
 /// Release 0.4.0 filed these requests, for all three kinds.

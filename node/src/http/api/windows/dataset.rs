@@ -40,6 +40,7 @@ pub(super) async fn plan(
         has_new_records: asked.new_records,
         version_windows: version_windows(task, asked),
         is_dry_run: true,
+        label_map: crate::private_eval::binding::join_map(handle, task, name, &asked.label_map)?,
     };
     let check = SeriesCommand::EnrolDataset {
         task: offer.id(),
@@ -61,7 +62,7 @@ pub(super) async fn plan(
     if due.is_some() {
         joining::check_file(handle, task, name).await?;
     }
-    let mut shown = preview::for_plan(handle, offer, name, Mode::Isolated).await?;
+    let mut shown = preview::for_join(handle, offer, name, &join.label_map, Mode::Isolated).await?;
     // That is the verdict on this one window, and the dry run has checked the series.
     shown.refused = None;
     // That limit starts again with each set of releases.

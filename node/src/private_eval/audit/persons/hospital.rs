@@ -302,8 +302,12 @@ impl Hospital {
             self.create(name, records_max, (0, 600), |_| ()),
             dataset.to_owned(),
         );
-        self.command(Command::Series(SeriesCommand::Join { task, dataset }))
-            .unwrap();
+        self.command(Command::Series(SeriesCommand::Join {
+            task,
+            dataset,
+            label_map: Default::default(),
+        }))
+        .unwrap();
     }
 
     /// Creates a series of four feedback windows of a minute, and joins it with the population.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use fieldmark_node_data::{Mapping, boolean, cell_number, is_gap};
-use fieldmark_prediction::{Decoder, LabelRules};
+use fieldmark_prediction::Decoder;
 use fieldmark_protocol::release::Threshold;
 use fieldmark_results::traffic::{Feedback, ServedModel, ServedOutput, TEXT_BYTES_MAX};
 use fieldmark_results::{LogWarning, Sample};
@@ -355,12 +355,7 @@ impl Outputs {
             }
             ServedOutput::Text => {}
         }
-        let rules = LabelRules {
-            order: &[],
-            column: [column; 2],
-            by_name: true,
-        };
-        let class = matching_class(mapping.label(cell).unwrap_or(cell), labels, rules);
+        let class = matching_class(mapping.label(cell).unwrap_or(cell), labels, column, true);
         class.map(|found| found.class).ok_or_else(|| {
             let [probabilities] = self.syntax.options(["probabilities"]);
             not_a_class("prediction", cell, &self.model)
@@ -663,11 +658,7 @@ fn new_classes(options: &ModelOptions, named: &[String]) -> Result<Vec<String>, 
 /// The index of the class with this name.
 fn find(name: &str, labels: &[String]) -> Option<usize> {
     let position = |name: &str| labels.iter().position(|class| class == name);
-    let rules = LabelRules {
-        by_name: true,
-        ..LabelRules::default()
-    };
-    position(name).or_else(|| position(&matching_class(name, labels, rules)?.class))
+    position(name).or_else(|| position(&matching_class(name, labels, "", true)?.class))
 }
 
 fn is_numbered(labels: &[String]) -> bool {

@@ -74,7 +74,11 @@ fn times_are_read_as_people_save_them() {
 #[test]
 fn only_a_label_that_says_so_is_the_unnamed_class() {
     let own = classes::around("fraud");
-    let of = |label, column| classes::one_vs_rest(label, column, &own).map_or("", String::as_str);
+    let of = |label, column| {
+        fieldmark_prediction::LabelRules::of_column(column)
+            .class(label, &own)
+            .map_or("", String::as_str)
+    };
     assert_eq!(
         ["FRAUD", "1.0", "True", "yes"].map(|label| of(label, "outcome")),
         ["fraud"; 4]

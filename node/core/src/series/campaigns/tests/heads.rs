@@ -39,6 +39,7 @@ impl Company {
             epsilon_max,
             mode,
             vendor_trust: false,
+            label_map: Default::default(),
         }
     }
 
@@ -207,9 +208,11 @@ fn nobody_reports_to_rounds_that_together_exceed_the_promise() {
     );
     let (task, _) = company.open(&round);
     let dataset = "july".into();
-    let alone = company
-        .node
-        .command(Command::Series(SeriesCommand::Join { task, dataset }));
+    let alone = company.node.command(Command::Series(SeriesCommand::Join {
+        task,
+        dataset,
+        label_map: Default::default(),
+    }));
     assert_eq!(alone.unwrap_err().message, refused);
 }
 
@@ -265,9 +268,11 @@ fn a_later_round_may_differ_in_noise_but_a_window_comes_once() {
         // The first round is not released yet.
         assert!(trial.is_none());
         let dataset = "july".into();
-        company
-            .node
-            .command(Command::Series(SeriesCommand::Join { task, dataset }))
+        company.node.command(Command::Series(SeriesCommand::Join {
+            task,
+            dataset,
+            label_map: Default::default(),
+        }))
     };
     let refused = second(&mut company, 0).unwrap_err().message;
     assert!(refused.contains("the same window was created twice"), "{refused}");
@@ -317,6 +322,7 @@ fn trusted_mode_needs_a_head_the_policy_and_an_enrolment() {
         version: "1".into(),
         values: vec![0; 10],
         counts: LocalCounts::default(),
+        label_map: Default::default(),
     };
     let dataset = "july".into();
     let refused = company

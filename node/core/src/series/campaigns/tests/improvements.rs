@@ -243,6 +243,7 @@ fn a_company_chooses_the_mode_needs_no_slice_and_checks_the_classes() {
             epsilon_max: 2.0,
             mode: Mode::Trusted,
             vendor_trust: false,
+            label_map: Default::default(),
         };
         let reply = node
             .command(Command::Campaign(Request::Join(wish)))

@@ -41,6 +41,7 @@ fn wish(campaign: RecordId) -> Enrolment {
         epsilon_max: 4.0,
         mode: Mode::Trusted,
         vendor_trust: false,
+        label_map: Default::default(),
     }
 }
 

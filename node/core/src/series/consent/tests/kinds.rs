@@ -78,12 +78,17 @@ impl Company {
         let join = match kind {
             "single" => {
                 node.now = DUE_MS;
-                Command::Series(SeriesCommand::Join { task, dataset })
+                Command::Series(SeriesCommand::Join {
+                    task,
+                    dataset,
+                    label_map: Default::default(),
+                })
             }
             "challenge" => Command::Consent(Request::Give {
                 challenge: series,
                 dataset,
                 epsilon_max,
+                label_map: Default::default(),
             }),
             "feedback" => Command::Series(SeriesCommand::Enrol {
                 task,
@@ -95,6 +100,7 @@ impl Company {
                 epsilon_max,
                 mode,
                 vendor_trust: false,
+                label_map: Default::default(),
             })),
         };
         let company = Self {

@@ -38,6 +38,7 @@ fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
         .command(Command::Series(SeriesCommand::Join {
             task,
             dataset: dataset(),
+            label_map: Default::default(),
         }))
         .unwrap_err();
     assert!(
@@ -61,6 +62,7 @@ fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
         version: "1".into(),
         values: vec![40, 40],
         counts: LocalCounts::default(),
+        label_map: Default::default(),
     };
     assert_eq!(
         node.command(Command::Series(SeriesCommand::JoinScored {
@@ -114,7 +116,11 @@ fn a_task_can_be_joined_once_its_certificate_has_arrived() {
     );
     let dataset = "july".into();
     assert_eq!(
-        node.command(Command::Series(SeriesCommand::Join { task, dataset })),
+        node.command(Command::Series(SeriesCommand::Join {
+            task,
+            dataset,
+            label_map: Default::default()
+        })),
         Ok(Reply::Joined)
     );
 }

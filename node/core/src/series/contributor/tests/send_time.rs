@@ -206,6 +206,7 @@ fn everyone_pays_for_the_time_of_a_report_that_a_backup_lacks_in_whole_or_in_par
             SeriesCommand::Join {
                 task: taking.view().id,
                 dataset: "visits".into(),
+                label_map: Default::default(),
             }
             .into(),
         );

@@ -65,6 +65,7 @@ fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {
             has_new_records,
             version_windows: VERSION_WINDOWS_DEFAULT,
             is_dry_run,
+            label_map: Default::default(),
         };
         Command::Series(SeriesCommand::EnrolDataset { task, join })
     };
@@ -135,7 +136,11 @@ fn neither_a_new_version_nor_joining_again_reports_a_dataset_twice() {
         .unwrap();
     assert_eq!(join(&mut node, false), DatasetPlan::Reported);
     let dataset = "cats".to_owned();
-    let single = node.command(Command::Series(SeriesCommand::Join { task, dataset }));
+    let single = node.command(Command::Series(SeriesCommand::Join {
+        task,
+        dataset,
+        label_map: Default::default(),
+    }));
     assert_eq!(single.unwrap_err().code, "conflict");
     work(&mut node, 330_000);
     assert_eq!((windows_joined(&node), spent(&node).1), (vec![0], 1));

@@ -188,6 +188,7 @@ fn the_approval_of_a_standing_consent_does_not_cover_a_single_join() {
     let join = Command::Series(SeriesCommand::Join {
         task,
         dataset: "july".into(),
+        label_map: Default::default(),
     });
     assert!(
         company

@@ -1,12 +1,9 @@
-//! Notices a column that seems to identify persons with several records, in a dataset that is added without `--person`.
+//! Notices a column that seems to identify persons with several records, in data that is read without `--person`.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
-use std::path::Path;
 
-use fieldmark_api::persons::SampleCounts;
-use fieldmark_node_data::{DataError, DatasetFile, ReadOptions, Source, View, is_gap, open_with};
-use fieldmark_results::Profile;
+use fieldmark_node_data::{DataKind, DatasetFile, Source, View, is_gap, open_with};
 
 /// Words in the names of such columns. Those in the second list count only as the whole name, or before an identifying word.
 const IDENTIFYING: [&str; 8] = ["id", "uuid", "guid", "mrn", "ssn", "iban", "email", "pseudonym"];
@@ -29,10 +26,12 @@ const COLUMNS_MAX: usize = 32;
 const VALUES_MAX: usize = 4_096;
 /// With fewer distinct values, a column is a category.
 const VALUES_MIN: usize = 10;
+/// Most images or recordings that are decoded for this.
+const DECODED_MAX: usize = 512;
 
 /// Counts the values of the columns that may identify persons.
 #[derive(Debug)]
-pub(crate) struct Identifiers(Vec<Watched>);
+pub struct Identifiers(Vec<Watched>);
 
 #[derive(Debug)]
 struct Watched {
@@ -66,7 +65,10 @@ fn names_identifier(name: &str) -> bool {
 }
 
 impl Identifiers {
-    pub(crate) fn of(file: &DatasetFile, attributes: &[String]) -> Self {
+    /// For the records of a file, which [`Self::add`] then takes.
+    #[must_use]
+    pub fn of(file: &DatasetFile) -> Self {
+        let attributes = file.profile().attributes.iter();
         let features = file.summary().columns.iter().enumerate();
         let features = features
             .filter(|(_, name)| names_identifier(name))
@@ -80,7 +82,7 @@ impl Identifiers {
         };
         let mut all = Vec::from_iter(
             features
-                .chain(attributes.iter().map(|name| (None, name)))
+                .chain(attributes.map(|column| (None, &column.name)))
                 .map(watched),
         );
         all.sort_by_key(|column| !column.is_named);
@@ -92,7 +94,18 @@ impl Identifiers {
         Self(all)
     }
 
-    pub(crate) fn add(&mut self, source: &Source) {
+    /// Whether a file with these columns can have one, so that opening it again is worth the time.
+    #[must_use]
+    pub fn are_possible(profile: &fieldmark_results::Profile) -> bool {
+        !profile.attributes.is_empty()
+            || profile
+                .features
+                .iter()
+                .any(|column| names_identifier(&column.name))
+    }
+
+    /// Counts one record.
+    pub fn add(&mut self, source: &Source) {
         for column in self
             .0
             .iter_mut()
@@ -128,56 +141,42 @@ impl Identifiers {
         }
     }
 
-    /// A warning for each such column whose values repeat.
-    pub(crate) fn warnings(self) -> Vec<String> {
-        let repeating = self.0.into_iter().filter_map(|column| {
+    /// Reads a file again, for as long as a column may be an identifier. Whoever reads it next reports its errors.
+    pub(super) fn read(file: &DatasetFile) -> Self {
+        let mut identifiers = Self::of(file);
+        if identifiers.0.is_empty() {
+            return identifiers;
+        }
+        let limit = match file.summary().kind {
+            DataKind::Pictures | DataKind::Audio => DECODED_MAX,
+            _ => usize::MAX,
+        };
+        let again = file
+            .again()
+            .or_else(|| open_with(file.path(), file.reading()).ok());
+        let records = again.and_then(|file| file.records_with(&[0; 32]).ok());
+        for source in records.into_iter().flatten().map_while(Result::ok).take(limit) {
+            identifiers.add(&source);
+            if !identifiers
+                .0
+                .iter()
+                .any(|column| column.is_named || column.has_codes)
+            {
+                break;
+            }
+        }
+        identifiers
+    }
+
+    /// Each such column whose values repeat, with the most records that have one value.
+    pub(super) fn repeated(&self) -> Vec<(String, u64)> {
+        let repeating = self.0.iter().filter_map(|column| {
             let most = column.counts.values().copied().max().filter(|most| *most > 1)?;
-            ((column.is_named || column.has_codes) && column.counts.len() >= VALUES_MIN).then(|| {
-                format!(
-                    "column '{0}' looks like an identifier that repeats, in up to {most} records. ε protects one record, so a person \
-                     with several loses more privacy, and confidence intervals are too narrow; if it identifies persons, add the \
-                     data with --person '{0}'",
-                    column.name
-                )
-            })
+            ((column.is_named || column.has_codes) && column.counts.len() >= VALUES_MIN)
+                .then(|| (column.name.clone(), most))
         });
         repeating.take(3).collect()
     }
-}
-
-/// For a file that is only checked: the number of its persons, or the warnings that adding it would give.
-///
-/// # Errors
-/// The file cannot be read.
-pub fn check(path: &Path, options: &ReadOptions) -> Result<(Option<SampleCounts>, Vec<String>), DataError> {
-    let file = open_with(path, options)?;
-    if options.person.is_some() {
-        let roster = file.roster(&[0; 32])?;
-        let mut counts = SampleCounts {
-            rows_without_person: roster.rows_without_person,
-            ..SampleCounts::default()
-        };
-        roster.each(|_| {
-            counts.found += 1;
-            Ok::<_, DataError>(())
-        })?;
-        return Ok((Some(counts), Vec::new()));
-    }
-    let mut identifiers = Identifiers::of(&file, &file.attributes()?);
-    for source in file.records_with(&[0; 32])? {
-        identifiers.add(&source?);
-    }
-    Ok((None, identifiers.warnings()))
-}
-
-/// Whether a column's name is like `patient_id`.
-#[must_use]
-pub fn is_suspected(profile: &Profile) -> bool {
-    profile
-        .features
-        .iter()
-        .chain(&profile.attributes)
-        .any(|column| names_identifier(&column.name))
 }
 
 #[cfg(test)]
@@ -202,16 +201,7 @@ mod tests {
         let header = "id,label,Patient Nr,ref,order_id,site_id,ward,day,paid\n";
         std::fs::write(&path, header.to_owned() + &String::from_iter((0..300).map(row))).unwrap();
         let file = fieldmark_node_data::open(&path).unwrap();
-        let mut identifiers = Identifiers::of(&file, &file.attributes().unwrap());
-        file.records()
-            .unwrap()
-            .for_each(|source| identifiers.add(&source.unwrap()));
-        let warnings = identifiers.warnings();
-        assert_eq!(warnings.len(), 2, "{warnings:?}");
-        assert!(
-            warnings[0].contains("'Patient Nr'") && warnings[0].contains("up to 3 records"),
-            "{warnings:?}"
-        );
-        assert!(warnings[1].contains("--person 'ref'"), "{warnings:?}");
+        let repeated = Identifiers::read(&file).repeated();
+        assert_eq!(repeated, [("Patient Nr".to_owned(), 3), ("ref".to_owned(), 2)]);
     }
 }

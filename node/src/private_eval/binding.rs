@@ -1,0 +1,218 @@
+//! States the facts of a private task to [`fieldmark_pipeline::binding`], and finds the label map of a join.
+//!
+//! That map follows from the owner's statements and the public models, never from the records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use fieldmark_api::challenges::Mode;
+use fieldmark_api::consents::ConsentRow;
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::series::consent;
+use fieldmark_node_data::{DatasetFile, TargetKind};
+use fieldmark_pipeline::binding::{Classes, Facts, Purpose, Records, bind, complete_map};
+use fieldmark_prediction::{CLASS_SEPARATOR, Decoder, LabelRules, Signature};
+use fieldmark_protocol::task::Task;
+
+use super::conformance::{Findings, question};
+use super::declared::listed;
+use super::{invalid, storage};
+use crate::services::handle::NodeHandle;
+
+/// The owner of a contract's classes, in messages.
+const CONTRACT: &str = "the data contract";
+
+/// A task, as data is compared with it.
+#[derive(Debug, Clone, Copy)]
+pub struct Terms<'a> {
+    pub task: &'a Task,
+    pub mode: Mode,
+    /// Its models, as far as they are known.
+    pub models: &'a [&'a Signature],
+    /// Whether it trains a head or a part of a model.
+    pub trains_network: bool,
+}
+
+/// Whether a join of this task has its own label map. That of any other task is applied while the file is read, and so is the dataset's.
+#[must_use]
+pub fn takes_label_map(task: &Task) -> bool {
+    let extra = &task.statistics.extra;
+    extra.counts_omissions && extra.target_range.is_none() && extra.prompt.is_none()
+}
+
+impl Terms<'_> {
+    /// The label map of a join that states none: that of the same series with this dataset, or else the only one among the
+    /// dataset's other joins that maps to this task's classes.
+    #[must_use]
+    pub fn earlier_map(&self, consents: &[ConsentRow], dataset: &str) -> BTreeMap<String, String> {
+        let classes = self.classes();
+        let is_class = |name: &str| {
+            classes
+                .iter()
+                .any(|own| LabelRules::default().class(name, &own.names).is_some())
+        };
+        let fits = |(label, names): (&String, &String)| match names.is_empty() {
+            true => !classes.is_empty() && !is_class(label),
+            false => is_class(names) || names.split(CLASS_SEPARATOR).all(|name| is_class(name.trim())),
+        };
+        let mut rows = Vec::from_iter(
+            consents
+                .iter()
+                .filter(|row| row.dataset == dataset && takes_label_map(self.task)),
+        );
+        if let Some(same) = rows.iter().find(|row| row.name == self.task.name) {
+            return same.label_map.clone();
+        }
+        rows.retain(|row| !row.label_map.is_empty() && row.label_map.iter().all(fits));
+        let first = rows.first().map(|row| &row.label_map);
+        let only = first.filter(|map| rows.iter().all(|row| row.label_map == **map));
+        only.cloned().unwrap_or_default()
+    }
+
+    /// A dataset's label map with the models' own codes, and without the entries that its reader has applied already.
+    pub(super) fn complete_map(&self, data: &Dataset) -> BTreeMap<String, String> {
+        let (stored, mut data) = (crate::datasets::reading(data).mapping.labels, data.clone());
+        if !takes_label_map(self.task) {
+            return BTreeMap::new();
+        }
+        data.label_map
+            .retain(|label, class| stored.get(label) != Some(class));
+        let extra = &self.task.statistics.extra;
+        complete_map(self.models, &crate::datasets::reading(&data), Some(extra))
+    }
+
+    /// Binds a dataset, whose `file` has the number of records with each label.
+    pub(super) fn bind(&self, data: &Dataset, file: Option<&DatasetFile>, records: Records<'_>) -> Findings {
+        let reading = crate::datasets::reading(data);
+        let count = |label: &String| file.and_then(|file| file.profile().labels.get(label).copied());
+        let labels = data.labels.iter().filter(|_| reading.target == TargetKind::Class);
+        let binding = bind(&Facts {
+            reading: &reading,
+            label_column: LabelRules::of(&reading).column,
+            labels: labels
+                .map(|label| (label.clone(), count(label).unwrap_or(0)))
+                .collect(),
+            count: data.records,
+            features: data.columns.clone(),
+            attributes: data.attributes.clone().unwrap_or_default(),
+            records,
+            models: self.models,
+            classes: self.classes(),
+            purpose: Purpose::Task {
+                extra: &self.task.statistics.extra,
+                is_campaign: self.task.training.is_some(),
+                trains_network: self.trains_network,
+            },
+        });
+        let renamed = self.models.iter().filter_map(|model| {
+            let names = question(self.task).names_for(&model.labels)?;
+            Some(format!(
+                "the classes {} of {} stand for {}",
+                listed(&model.labels),
+                model.title,
+                listed(&names)
+            ))
+        });
+        Findings {
+            errors: binding.refusals.clone(),
+            warnings: Vec::from_iter(binding.warnings.iter().map(ToString::to_string)),
+            notes: binding.notes.iter().cloned().chain(renamed).collect(),
+            lacks_labels: binding.lacks_labels(),
+            binding,
+            ..Findings::default()
+        }
+    }
+
+    /// The classes of the data contract, or else of each model.
+    fn classes(&self) -> Vec<Classes> {
+        let question = question(self.task);
+        let stated = question
+            .extra
+            .contract
+            .as_ref()
+            .map(|contract| contract.class_names());
+        if let Some(names) = stated.filter(|names| !names.is_empty()) {
+            return vec![Classes::new(CONTRACT, &names)];
+        }
+        let of = |model: &&Signature| match question.decoder(model) {
+            Ok(Decoder::Class(own)) => Classes::new(&model.title, question.label_classes(&own.classes)),
+            Ok(Decoder::Labels(sets)) => Classes {
+                names: sets.labels.clone(),
+                owner: model.title.clone(),
+                sets: Some(sets),
+            },
+            _ => Classes::new(&model.title, &[]),
+        };
+        self.models.iter().map(of).collect()
+    }
+}
+
+/// Binds a registered dataset without reading its records, to the models that this node knows.
+pub(crate) fn on_node(
+    node: &NodeHandle,
+    task: &Task,
+    data: &Dataset,
+    file: Option<&DatasetFile>,
+) -> Findings {
+    with_terms(node, task, |terms| terms.bind(data, file, Records::Unread))
+}
+
+/// Refuses the labels that a task before version 13 refuses under its data contract. `docs/explanation/privacy.md` lists that as outside ε.
+pub(crate) fn check_released(task: &Task, data: &Dataset, file: &DatasetFile) -> Result<(), CommandError> {
+    let terms = Terms {
+        task,
+        mode: Mode::Isolated,
+        models: &[],
+        trains_network: false,
+    };
+    let refusal = terms
+        .bind(data, Some(file), Records::Unread)
+        .errors
+        .into_iter()
+        .next();
+    refusal.map_or(Ok(()), |refusal| Err(CommandError::new("refused", refusal)))
+}
+
+/// The label map with which a dataset, or the traffic of that name, joins a task.
+pub(crate) fn join_map(
+    node: &NodeHandle,
+    task: &Task,
+    dataset: &str,
+    stated: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>, CommandError> {
+    if !takes_label_map(task) {
+        let message = "a join has its own label map only in a task from version 13 whose labels are classes; pass the map when you add \
+            the dataset or import the labels";
+        return stated
+            .is_empty()
+            .then(BTreeMap::new)
+            .ok_or_else(|| invalid(message));
+    }
+    let consents = match stated.is_empty() {
+        true => consent::list(&node.store).map_err(storage)?,
+        false => Vec::new(),
+    };
+    let mut data = fieldmark_node_core::privacy::datasets::dataset(&node.store, dataset)
+        .map_err(storage)?
+        .unwrap_or_default();
+    Ok(with_terms(node, task, |terms| {
+        data.label_map = terms.earlier_map(&consents, dataset);
+        data.label_map.extend(stated.clone());
+        terms.complete_map(&data)
+    }))
+}
+
+fn with_terms<T>(node: &NodeHandle, task: &Task, work: impl FnOnce(Terms<'_>) -> T) -> T {
+    let releases = task
+        .statistics
+        .releases
+        .iter()
+        .filter(|_| task.statistics.extra.compares_labels());
+    let signatures = Vec::from_iter(releases.filter_map(|id| node.runners.signature(*id).ok()));
+    work(Terms {
+        task,
+        mode: Mode::Isolated,
+        models: &Vec::from_iter(signatures.iter().map(Arc::as_ref)),
+        trains_network: false,
+    })
+}
