@@ -243,6 +243,7 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
     let half = Rho::from_units(filter.limit().units() / 2);
     filter.reserve(charge_id(batch), half).unwrap();
     let contribution = Contribution {
+        label_map: Default::default(),
         admission: None,
         split: None,
         covered: None,
