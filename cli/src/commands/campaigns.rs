@@ -11,7 +11,7 @@ mod show;
 use anyhow::Context as _;
 use fieldmark_api::campaigns::{CampaignDetail, VerifiedCampaign};
 use fieldmark_api::datasets::{Dataset, Datasets};
-use fieldmark_node::training::{invalid, listed, refused, size};
+use fieldmark_node::training::{invalid, refused, size};
 use fieldmark_protocol::campaign::Campaign as Signed;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use serde_json::json;
