@@ -272,11 +272,8 @@ fn file(
     }
     // As in a join, a label that the map drops is not a missing one, of which the labelled rows would have to be a random sample.
     let drops_labels = matches_labels(&options, models);
-    options.label_map = LabelMap::new(
-        options
-            .mapping
-            .take_labels(|class| drops_labels && class.is_empty()),
-    );
+    let stays = |class: &str| drops_labels && class.is_empty();
+    options.label_map = LabelMap::new(options.mapping.take_labels(stays));
     match open_with(path, &options) {
         Err(DataError::Missing { name: "label", .. }) if options.target == TargetKind::Class => {}
         opened => return opened.map(told).map_err(|error| invalid(error).into()),

@@ -114,13 +114,8 @@ pub(crate) async fn fit(
 ) -> Result<(DatasetFile, Vec<Fit>, Option<Observer>), CommandError> {
     let signatures = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
     let Some(kind) = file.summary().target.kind() else {
-        let fitted = Observer::fit_weighted(
-            &signatures,
-            (name, &file),
-            binding,
-            &run.metrics,
-            run.weight.as_ref(),
-        );
+        let weight = run.weight.as_ref();
+        let fitted = Observer::fit_weighted(&signatures, (name, &file), binding, &run.metrics, weight);
         return fitted.map(|(fits, observer)| (file, fits, observer));
     };
     let settings = |corpus| Settings {
