@@ -242,7 +242,7 @@ pub(super) async fn measure(
                 &task,
                 &models,
                 Some(&prepared),
-                &members.unwrap_or_default(),
+                (&members.unwrap_or_default(), dataset.label_map.clone()),
             )
             .await?
             .finish(),

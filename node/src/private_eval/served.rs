@@ -58,19 +58,6 @@ pub(super) fn members(store: &dyn Read, batch: BatchId) -> Result<Option<Members
     Ok(records.map(|records| Members { records, unlabelled }))
 }
 
-/// Options with the label map under which this node's traffic has joined the series of a task.
-fn label_reading(store: &dyn Read, task: &Task) -> Result<ReadOptions, CommandError> {
-    let mut reading = ReadOptions::default();
-    if super::binding::takes_label_map(task) {
-        let mut consents = fieldmark_node_core::series::consent::list(store)
-            .map_err(storage)?
-            .into_iter();
-        let own = consents.find(|row| row.name == task.name && feedback::is_served(task, &row.dataset));
-        reading.label_map = LabelMap::new(own.map(|row| row.label_map).unwrap_or_default());
-    }
-    Ok(reading)
-}
-
 /// The predictions for a member of a window; none if it was erased or cannot be read.
 fn member(store: &dyn Read, id: &ServedId) -> Result<Vec<served::Prediction>, CommandError> {
     match served::entry::member(store, id) {
@@ -184,7 +171,11 @@ impl Challenger<'_> {
 }
 
 /// Trusted mode: scores a window with ordinary runners, one request at a time, or adds up its ratings.
-pub(super) async fn trusted(node: &NodeHandle, task: &Task, members: &Members) -> Result<Sums, CommandError> {
+pub(super) async fn trusted(
+    node: &NodeHandle,
+    task: &Task,
+    members: (&Members, BTreeMap<String, String>),
+) -> Result<Sums, CommandError> {
     let mut models = Vec::new();
     for id in task
         .statistics
@@ -197,15 +188,18 @@ pub(super) async fn trusted(node: &NodeHandle, task: &Task, members: &Members) -
     window(node, task, &models, None, members).await
 }
 
-/// Adds up the members of a window. `models` are the task's releases, which are `prepared` in isolated mode.
+/// Adds up the members of a window under the label map of its report. `models` are the task's releases, which are `prepared` in isolated mode.
 pub(super) async fn window(
     node: &NodeHandle,
     task: &Task,
     models: &[Model],
     prepared: Option<&Prepared>,
-    members: &Members,
+    (members, label_map): (&Members, BTreeMap<String, String>),
 ) -> Result<Sums, CommandError> {
-    let reading = label_reading(&node.store, task)?;
+    let reading = ReadOptions {
+        label_map: LabelMap::new(label_map),
+        ..ReadOptions::default()
+    };
     let mut scorer = Scorer::new(node, task, models, prepared)?;
     let question = scorer.question.reading(&reading);
     scorer.question = question;

@@ -91,9 +91,12 @@ pub(super) async fn prepare_batch(
     data: Option<&Dataset>,
 ) -> Result<Prepared, CommandError> {
     let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
-    let is_trusted = contribution.is_some_and(|contribution| contribution.mode == Mode::Trusted);
-    if let Some(members) = served::members(&node.store, batch)?.filter(|_| is_trusted) {
-        return Ok(Prepared::of_sums(served::trusted(node, task, &members).await?));
+    if let Some(own) = contribution.filter(|contribution| contribution.mode == Mode::Trusted)
+        && let Some(members) = served::members(&node.store, batch)?
+    {
+        return Ok(Prepared::of_sums(
+            served::trusted(node, task, (&members, own.label_map)).await?,
+        ));
     }
     let sample = contributor::Sample::of(&node.store, batch.task, task).map_err(storage)?;
     prepare_report(node, task, data, sample.size).await

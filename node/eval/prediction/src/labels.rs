@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean, is_negative, is_opposite};
+use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean, is_negative, is_opposite, whole_number};
 use fieldmark_protocol::task::Extra;
 
 use crate::{Classification, Named, Prediction, Signature};
@@ -96,6 +96,7 @@ impl<'a> LabelRules<'a> {
         if self.is_released {
             return released::class(self, label, classes);
         }
+        let label = whole(label);
         let Some(names) = self.stated(label) else {
             return by_name(label, classes)
                 .or_else(|| self.by_column(label, classes))
@@ -142,8 +143,9 @@ impl<'a> LabelRules<'a> {
     #[must_use]
     pub fn stated(&self, label: &str) -> Option<&'a str> {
         let reading = self.reading.filter(|_| !self.is_released)?;
+        let label = whole(label);
         let by_index = || {
-            let index = self.order.iter().position(|name| name == label)?;
+            let index = self.order.iter().position(|name| whole(name) == label)?;
             reading.label_map.get(&index.to_string())
         };
         // A map that the reader has applied leaves its list of classes as the label.
@@ -289,6 +291,11 @@ pub fn binary_names(own: &[String], named: &[String], positive: &str) -> Option<
         [other, one]
     };
     applies.then(|| names.map(String::clone).into())
+}
+
+/// The reader writes `1.0` as `1` only if all labels are whole numbers, so the spelling depends on other records.
+fn whole(label: &str) -> &str {
+    whole_number(label).unwrap_or(label)
 }
 
 fn has_codes(model: &Signature) -> bool {

@@ -1,6 +1,6 @@
 //! Which class of a task a label means, and which labels are outside its data contract.
 
-use fieldmark_node_data::{ReadOptions, Target};
+use fieldmark_node_data::{ReadOptions, Target, whole_number};
 use fieldmark_prediction::{Decoder, LabelRules, binary_names};
 use fieldmark_protocol::task::METRIC_VERSION;
 
@@ -49,8 +49,9 @@ impl<'a> Question<'a> {
 
     /// Whether a label is none that a model can predict. Tasks before version 13 count that as an incorrect prediction.
     pub(super) fn is_unmatched(&self, decoder: &Decoder, target: &Target) -> bool {
+        let label = target.class().map(|label| whole_number(label).unwrap_or(label));
         self.extra.counts_omissions
-            && match (decoder, target.class()) {
+            && match (decoder, label) {
                 (_, Some(label)) if self.rules.stated(label) == Some("") => true,
                 (Decoder::Class(_), Some(label)) => {
                     let classes = self.label_classes(decoder.classes());

@@ -196,3 +196,11 @@ fn class_1_of_a_numbered_model_is_the_positive_class() {
     }
     assert_eq!(renamed("0;1", "0;1", "0"), None);
 }
+
+#[test]
+fn a_whole_number_has_one_class_however_the_reader_spells_it() {
+    let classes = "0;1;00;01";
+    assert_eq!(matched(LabelRules::default(), "1;1.0;0;0.0", classes), "1;1;0;0");
+    let reading = mapped(&[("1", "01"), ("1.0", "00")]);
+    assert_eq!(matched(LabelRules::of(&reading), "1;1.0", classes), "01;01");
+}
