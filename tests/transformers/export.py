@@ -32,7 +32,7 @@ def lowercasing_outside_the_tokenizer_is_noticed_in_any_vocabulary(home: Path) -
     tf.BertTokenizer(vocab=vocabulary, do_lower_case=False, model_max_length=64).save_pretrained(folder)
     (folder / "config_sentence_transformers.json").unlink()
     (folder / "modules.json").write_text(json.dumps(json.loads((folder / "modules.json").read_text())[:2]))
-    (folder / "1_Pooling/config.json").write_text(json.dumps({"pooling_mode_mean_tokens": True}))
+    (folder / "1_Pooling/config.json").write_text(json.dumps({"word_embedding_dimension": 16, "pooling_mode": "mean"}))
     (folder / "sentence_bert_config.json").write_text(json.dumps({"do_lower_case": True}))
     imported = fieldmark("import", "--from", folder, home / "sentences-package")
     assert "not exported to ONNX: output 'embedding' differs" in json.dumps(imported), imported
