@@ -27,7 +27,7 @@ use crate::home::{self, files, network};
 pub(super) const MARKER: &str = "#state ";
 /// The keys that are carried. Other keys under `access/` are caches of one node. In the stream, a key outside `Column::Meta` follows
 /// the name of its column and a colon; earlier versions skip what they do not know.
-const CARRIED: [(Column, &[u8]); 13] = [
+const CARRIED: [(Column, &[u8]); 14] = [
     (Column::Meta, admission::VERIFIED_PREFIX),
     (Column::Meta, approval::PREFIX),
     (Column::Meta, roster::PREFIX),
@@ -36,6 +36,7 @@ const CARRIED: [(Column, &[u8]); 13] = [
     (Column::Meta, b"access/case/"),
     (Column::Meta, consent::PREFIX),
     (Column::Meta, persons::PREFIX),
+    (Column::Meta, b"narrow/"),
     (Column::Meta, restore::KEY),
     (Column::Budgets, b""),
     (Column::Datasets, b""),

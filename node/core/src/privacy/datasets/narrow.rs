@@ -17,7 +17,7 @@ use super::{DatasetSketch, SHARED_MIN};
 
 /// Most distinct rows of a table that are counted: those with the least hashes, so that two tables count the same ones.
 const COUNTED_MAX: usize = 1 << 14;
-/// Most tables of a source that are kept apart. Older ones are merged by their largest counts.
+/// Most tables of a source that are kept apart. The counts of older ones are added up.
 const TABLES_MAX: usize = 16;
 /// Most columns of a narrow table.
 const COLUMNS_MAX: usize = 64;
@@ -139,7 +139,7 @@ impl NarrowSketcher {
 pub(super) enum Evidence {
     /// Unrelated tables would have as many in common.
     Chance,
-    /// One could be a subset of the other, as is often true of a much smaller unrelated table too.
+    /// One could be almost a subset of the other, as is often true of a much smaller unrelated table too.
     Doubtful,
     /// They have records in common, or nothing explains why their rows are equal.
     Shared,
@@ -165,13 +165,17 @@ pub(super) fn evidence(
     let tries = history.tables.len();
     let each = history.tables.iter().enumerate().map(|(at, own)| {
         let evidence = own.evidence(&table.counts, tries);
-        // Merged counts vary less than those of a sample, so they prove nothing.
+        // Merged versions may overlap, so their counts are not those of a sample.
         match at == 0 && tries == TABLES_MAX {
             true => evidence.min(Evidence::Doubtful),
             false => evidence,
         }
     });
-    Ok(each.max().unwrap_or(Evidence::Shared))
+    // A subset may span several versions.
+    let mut all = Counts::default();
+    history.tables.iter().for_each(|own| all.add(own));
+    let spanning = is_contained(&all.paired(&table.counts)).then_some(Evidence::Doubtful);
+    Ok(each.chain(spanning).max().unwrap_or(Evidence::Shared))
 }
 
 /// Adds a dataset to the history of its source, whose sketch of rows changes from `before` to `after`.
@@ -208,6 +212,16 @@ pub(super) fn forget(batch: &mut Batch, source: &str) {
 struct Counts(BTreeMap<u64, u32>);
 
 impl Counts {
+    fn add(&mut self, other: &Self) {
+        for (hash, count) in &other.0 {
+            let own = self.0.entry(*hash).or_default();
+            *own = own.saturating_add(*count);
+        }
+        while self.0.len() > COUNTED_MAX {
+            self.0.pop_last();
+        }
+    }
+
     /// The counts in both tables of each row that either has, as far as both have counted it.
     fn paired(&self, other: &Self) -> Vec<(u32, u32)> {
         let bound = |counts: &Self| match counts.0.last_key_value() {
@@ -234,12 +248,18 @@ impl Counts {
         let z_min = (Z_SQUARED_MIN + 2.0 * (tries as f64).ln()).sqrt();
         if is_unexplained || pairs.iter().all(|(a, b)| a == b) || similarity(&pairs) >= z_min {
             Evidence::Shared
-        } else if pairs.iter().all(|(a, b)| a <= b) || pairs.iter().all(|(a, b)| a >= b) {
+        } else if is_contained(&pairs) {
             Evidence::Doubtful
         } else {
             Evidence::Chance
         }
     }
+}
+
+/// Whether nearly all records of the smaller table could be records of the other.
+fn is_contained(pairs: &[(u32, u32)]) -> bool {
+    let sum = |of: fn(u32, u32) -> u32| pairs.iter().map(|(a, b)| f64::from(of(*a, *b))).sum::<f64>();
+    sum(u32::min) >= (1.0 - SHARED_MIN) * sum(|a, _| a).min(sum(|_, b| b))
 }
 
 /// By how many standard deviations the counts of two tables are more alike than those of two independent samples of one population:
@@ -266,7 +286,7 @@ struct History {
     runs: RecordSketch,
     /// The rows of its other data, and of all that earlier releases added.
     uncounted: RecordSketch,
-    /// Oldest first. Versions overlap to an unknown extent, so their counts cannot be added up.
+    /// Oldest first. Versions overlap to an unknown extent, so each is tested by itself.
     tables: Vec<Counts>,
 }
 
@@ -282,15 +302,8 @@ impl History {
         self.tables.push(table.counts.clone());
         if self.tables.len() > TABLES_MAX {
             let oldest = self.tables.remove(0);
-            let Some(Counts(next)) = self.tables.first_mut() else {
-                return;
-            };
-            for (hash, count) in oldest.0 {
-                let own = next.entry(hash).or_default();
-                *own = count.max(*own);
-            }
-            while next.len() > COUNTED_MAX {
-                next.pop_last();
+            if let Some(next) = self.tables.first_mut() {
+                next.add(&oldest);
             }
         }
     }

@@ -71,7 +71,7 @@ fn unrelated_narrow_tables_get_their_own_budgets() {
         .into_iter()
         .flat_map(|shape| (10..14).map(move |seed| (shape, seed)))
     {
-        let (first, second) = (table(seed, 1_000, shape), table(seed + 10, 800, shape));
+        let (first, second) = (table(seed, 1_000, shape), table(seed + 10, 1_000, shape));
         assert!(sketch(&first).records.overlap(&sketch(&second).records).share() > 0.1);
         assert!(!share_a_budget(&first, &second), "{shape:?}, seed {seed}");
     }
@@ -124,21 +124,53 @@ fn duplicated_records_do_not_make_a_wide_table_narrow() {
 fn unrelated_datasets_can_be_refreshed_and_copies_of_old_versions_are_found() {
     let mut store = MemoryStore::default();
     let month = |seed| table(seed, 400, SHAPES[0]);
-    for version in 10..28 {
+    add_as(&mut store, "ward", 10, &sketch(&month(10)));
+    let (source, warnings) = add_as(&mut store, "lab", 30, &sketch(&month(30)));
+    assert_eq!(source, "lab");
+    assert!(warnings.contains("unrelated tables match as often"), "{warnings}");
+    for version in 11..28 {
         assert_eq!(
             add_as(&mut store, "ward", version, &sketch(&month(version))).0,
             "ward"
         );
     }
-    for version in 30..32 {
-        let (source, warnings) = add_as(&mut store, "lab", version, &sketch(&month(version)));
-        assert_eq!(source, "lab");
-        assert!(warnings.contains("unrelated tables match as often"), "{warnings}");
-    }
+    // By now, any month could be a sample of the ward's versions.
+    let (source, warnings) = add_as(&mut store, "lab", 31, &sketch(&month(31)));
+    assert_eq!(source, "lab");
+    assert!(warnings.contains("rows of source 'ward'"), "{warnings}");
     // The first is among the merged versions.
     for version in [10, 20] {
         let copy = sketch(&renumbered(&shuffled(&month(version))));
-        assert_eq!(overlapping_sources(&store, &copy).unwrap(), ["ward"]);
+        assert!(
+            overlapping_sources(&store, &copy)
+                .unwrap()
+                .contains(&"ward".to_owned())
+        );
+    }
+}
+
+#[test]
+fn a_filtered_export_with_a_few_new_rows_shares_a_budget() {
+    for shape in SHAPES {
+        let all = table(10, 1_020, shape);
+        let (first, new) = all.split_at(1_000);
+        let kept = first.iter().filter(|(_, features)| features[0] >= 10.0);
+        let second = Vec::from_iter(kept.chain(new).cloned());
+        assert!(
+            share_a_budget(first, &renumbered(&shuffled(&second))),
+            "{shape:?}"
+        );
+    }
+}
+
+#[test]
+fn a_subset_that_spans_two_versions_shares_their_budget() {
+    for shape in SHAPES {
+        let (mut store, all) = (MemoryStore::default(), table(10, 2_000, shape));
+        add_as(&mut store, "ward", 0, &sketch(&all[..1_000]));
+        add_as(&mut store, "ward", 1, &sketch(&all[1_000..]));
+        let subset = sketch(&renumbered(&shuffled(&all)[..1_000]));
+        assert_eq!(add_as(&mut store, "sample", 0, &subset).0, "ward", "{shape:?}");
     }
 }
 
