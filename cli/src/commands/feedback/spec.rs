@@ -258,7 +258,8 @@ mod tests {
 
     #[test]
     fn only_a_series_that_released_nodes_measure_alike_keeps_a_low_version() {
-        let version = |options| Draft(&spec(options)).extra().unwrap().least_version();
+        let of = |options: &str| Draft(&spec(options)).extra().unwrap().least_version();
+        let version = |options: &str| of(&format!("{options} --task-version 12"));
         let options = [
             "m --no-logs",
             "m --no-logs --target-range -5,5",
@@ -267,6 +268,7 @@ mod tests {
             "external:m --metric auroc --positive fraud",
             "m --no-logs --default-label legit --label-wait 3d",
         ];
+        assert_eq!(options.map(of), [13; 6]);
         assert_eq!(options.map(version), [1, 9, 10, 12, 12, 12]);
         assert_eq!(version("m --no-conditions"), 11);
         assert_eq!(spec("m --target-range -5,5").metric.as_deref(), Some("mae"));

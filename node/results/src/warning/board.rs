@@ -36,7 +36,7 @@ warnings! {
         LabelsNotRandom { sentences: String = "The labels are not a random sample: only alarms have one.".into() }
             => "labels-not-random", Serious, "labels not random", sentences;
         UnmatchedLabels { share: String = "27%".into(), classes: Option<usize> = Some(2) }
-            => "unmatched-labels", Caution, "other labels not scored",
+            => "other-labels", Caution, "other labels not scored",
             format!(
                 "The scores are those on {} classes; {share} of the records have another label, and are not scored. If such a label \
                  means one of the classes, its company needs a label map.",

@@ -119,7 +119,7 @@ fn other_labels_are_a_share_beside_the_score() {
         statement.ends_with("on its 2 classes; 27% of the records have another label."),
         "{statement}"
     );
-    assert_eq!(codes(&board), ["unmatched-labels"]);
+    assert_eq!(codes(&board), ["other-labels"]);
     assert_eq!(codes(&classifier(0, 64)), [""; 0]);
     let nothing = classifier(100, 0).conclusion();
     assert!(
