@@ -3,6 +3,7 @@
 //! `tests/fixtures/released` has at least one company's directory of each version. The complete archives and the lists of
 //! released interfaces are in `../shared/released`, and are tested where that exists.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -539,9 +540,23 @@ fn released_commands_flags_routes_and_fields_still_exist() -> Result<()> {
         return Ok(());
     };
     let programs = Programs::beside_this_test()?;
+    let folder = tempfile::tempdir()?;
+    let mut checked = BTreeSet::new();
     // The first build has no list.
-    for release in RELEASES.iter().skip(1) {
-        let list = script.with_file_name(format!("interface-{}.json", release.name));
+    for release in RELEASES.iter().skip(1).rev() {
+        let name = format!("interface-{}.json", release.name);
+        let mut offered: Value = serde_json::from_slice(&fs::read(script.with_file_name(&name))?)?;
+        let commands = offered.get_mut("commands").and_then(Value::as_object_mut);
+        // Each command costs several processes, so one is left out if later lists had all its flags.
+        commands.context("no commands")?.retain(|command, flags| {
+            let before = checked.len();
+            let flags = flags.as_object().into_iter().flatten();
+            checked.extend(flags.map(|(flag, takes_value)| format!("{command} {flag} {takes_value}")));
+            checked.insert(command.clone());
+            checked.len() > before
+        });
+        let list = folder.path().join(name);
+        fs::write(&list, offered.to_string())?;
         let mut python = python3(&programs)?;
         python.arg(&script).arg("check").arg(programs.path("fieldmark"));
         let output = python.arg(list).output()?;

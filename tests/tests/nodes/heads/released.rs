@@ -1,13 +1,13 @@
 //! Nodes of released versions meet a head campaign. Runs where their wheels lie beside the project (`../shared/released`).
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Result, ensure};
 use fieldmark_tests::{COMPANIES, Consortium, OPERATOR, Programs};
 
-use super::{CAMPAIGN, CLASSES, create_for_patterns, csv, finished, images, newcomer, train_on_rents};
+use super::{CAMPAIGN, CLASSES, PROJECT, create_for_patterns, csv, finished, images, train_on_rents};
 use crate::hosts::released::{FIFTH, RELEASED_RULES, SEVENTH, unpacked, wheel};
-use crate::modes::{at, mentions};
 
 #[test]
 #[ignore = "slow: released versions"]
@@ -47,29 +47,26 @@ fn the_seventh_release_refuses_a_default_campaign() -> Result<()> {
     let Some(wheel) = wheel(SEVENTH)? else {
         return Ok(());
     };
-    let network = Consortium::start()?;
+    let folder = tempfile::tempdir()?;
+    let (old, new) = (unpacked(&wheel, folder.path())?, Programs::beside_this_test()?);
+    let [updated, outdated] = COMPANIES;
+    let programs_of = |name: &str| Programs::clone(if name == outdated { &old } else { &new });
+    let network = Consortium::mixed(programs_of, &COMPANIES)?;
     create_for_patterns(&network, &[])?;
-    let (old, node) = newcomer(&network, &unpacked(&wheel, &network.path("wheel"))?)?;
-    let shown = old.run(&["campaign", "show", CAMPAIGN])?.success()?;
-    mentions(&shown, &["needs a newer version of Fieldmark"])?;
+    // A log is taken in order: who has this release has received the campaign.
+    let later = Path::new(PROJECT).join("tests/fixtures/compress/rents/model.onnx");
+    network.publish("later", &later)?;
+    let show = format!("campaign show {CAMPAIGN}");
+    network.ask(updated, &show)?;
 
-    let file = network.path("own.csv");
-    fs::write(&file, csv(&images("newcomer", CLASSES), true)?)?;
-    let add = ["dataset", "add", &file.to_string_lossy(), "--name", "own"];
-    old.ask(&[&add[..], &["--epsilon", "16", "--delta", "1e-6"]].concat())?;
-    let join = [
-        "campaign",
-        "join",
-        CAMPAIGN,
-        "--dataset",
-        "own",
-        "--epsilon-max",
-        "12",
-    ];
-    let refused = old.run(&join)?;
-    ensure!(refused.code.is_some_and(|code| code != 0), "{refused:?}");
-    mentions(&refused, &["update-fieldmark-to-join-this-campaign"])?;
-    let budget = old.ask(&["budget"])?;
-    ensure!(at(&budget, "/budgets/0/charges")? == 0, "{budget}");
-    node.stop()
+    fs::write(network.path("own.csv"), csv(&images(outdated, CLASSES), true)?)?;
+    network.ask(outdated, "data add own.csv --name own --epsilon 16 --delta 1e-6")?;
+    // It cannot decode the campaign, and so does not find it.
+    let join = format!("campaign join {CAMPAIGN} --dataset own --epsilon-max 12");
+    for line in [show, join] {
+        let refused = network.run(outdated, &line)?;
+        ensure!(refused.code == Some(3), "{refused:?}");
+    }
+    ensure!(network.charges(outdated)? == 0);
+    Ok(())
 }
