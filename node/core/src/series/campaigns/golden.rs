@@ -2,7 +2,9 @@
 
 use fieldmark_protocol::campaign::{Campaign, TaskPosition};
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Eligibility, HEAD_VERSION, PERSON_VERSION, SCORER_VERSION, TRAINING_VERSION};
+use fieldmark_protocol::task::{
+    Eligibility, LABEL_VERSION, PERSON_VERSION, SCORER_VERSION, TRAINING_VERSION,
+};
 use fieldmark_protocol::{Kind, RecordId, Runtime};
 
 use super::tests::with_head;
@@ -94,7 +96,7 @@ fn a_head_campaign_gets_its_defaults() {
     let (task, plan) = (&campaign.round, campaign.head.as_ref().unwrap());
     assert_eq!(
         (task.version, task.round().unwrap().length),
-        (HEAD_VERSION, 7_469)
+        (LABEL_VERSION, 7_469)
     );
     assert_eq!((task.closes_at_ms, plan.round_ms), (3_600_000, 600_000));
     assert_eq!((plan.scale_micro, plan.prior_micro), (20_000_000, 0));
@@ -149,7 +151,7 @@ fn a_campaign_signs_its_contract_with_the_classes_of_its_model() {
                 round.version,
                 round.statistics.extra.contract.unwrap().classes.len()
             ),
-            (9, classes)
+            (LABEL_VERSION, classes)
         );
     }
 }
@@ -174,6 +176,7 @@ fn every_step_of_a_campaign_can_require_persons() {
     let node = Node::new();
     let mut spec = SpecFile::<CampaignSpec>::read(SOUND.as_bytes()).unwrap().spec;
     spec.per_person = true;
+    spec.task_version = Some(12);
     let trained = Trained {
         parameters: vec!["head.weight".into()],
         length: 650,
@@ -202,6 +205,7 @@ fn a_campaign_has_at_least_the_task_version_of_its_base() {
     for (model, version) in [("digits", TRAINING_VERSION), ("mood", SCORER_VERSION)] {
         let mut spec = SpecFile::<CampaignSpec>::read(SOUND.as_bytes()).unwrap().spec;
         spec.model = model.to_owned();
+        spec.task_version = Some(12);
         let trained = Trained {
             parameters: vec!["head.weight".into()],
             length: 650,

@@ -61,7 +61,7 @@ mod tests {
     fn spec(keys: &str, sections: &str) -> ChallengeSpec {
         let text = format!(
             "name = 'visits'\nmodels = ['sign']\ncommittee = ['field-lab', 'aggregator-two']\nepsilon = 2.0\ndelta = 1e-6\n\
-             records_max = 500\nwindow_seconds = 300\nmin_batch = 2\n{keys}\n{sections}"
+             records_max = 500\nwindow_seconds = 300\nmin_batch = 2\ntask_version = 12\n{keys}\n{sections}"
         );
         SpecFile::read(text.as_bytes()).unwrap().spec
     }

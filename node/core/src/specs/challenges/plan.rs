@@ -620,6 +620,7 @@ name = "all"
             "scores",
             "paired",
             "calibration",
+            "unmatched",
             "confusion",
             "score-histogram",
             "group-confusion",

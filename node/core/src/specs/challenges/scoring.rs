@@ -279,7 +279,9 @@ mod tests {
         assert_eq!((extra.score, extra.metric()), (ScoreKind::Graded, "rouge_l"));
         assert_eq!(extra.external[0].pins(), "ollama, digest 0123456789ab");
         assert!(extra.collected.contains(&Statistic::Failures) && extra.least_version() == SCORER_VERSION);
-        let plain = Draft(&spec("models = ['tickets']", "")).extra().unwrap();
+        let plain = Draft(&spec("models = ['tickets']\ntask_version = 12", ""))
+            .extra()
+            .unwrap();
         assert!(plain.collected.is_empty() && plain.least_version() == 1);
     }
 

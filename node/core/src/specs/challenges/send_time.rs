@@ -77,6 +77,7 @@ mod tests {
         let file = SpecFile::<ChallengeSpec>::read(include_str!("golden/sound.toml").as_bytes());
         ChallengeSpec {
             plans_by_size,
+            task_version: Some(12),
             ..file.unwrap().spec
         }
     }

@@ -118,7 +118,7 @@ mod tests {
         let (keys, _) = include_str!("../challenges/golden/sound.toml")
             .split_once("[[slice]]")
             .unwrap();
-        let text = keys.replace("clean_slice", "# clean_slice") + sections;
+        let text = keys.replace("clean_slice", "task_version = 12\n# clean_slice") + sections;
         SpecFile::read(text.as_bytes()).unwrap().spec
     }
 

@@ -88,8 +88,10 @@ fn class_count(inputs: &BoardInputs) -> Option<usize> {
         .releases
         .iter()
         .map(|view| ranking::class_count(&view.release));
-    let most = counts.collect::<Option<Vec<_>>>()?.into_iter().max();
-    Some(extra.classes.len()).filter(|count| *count > 0).or(most)
+    match extra.classes.len() {
+        0 => counts.collect::<Option<Vec<_>>>()?.into_iter().max(),
+        stated => Some(stated),
+    }
 }
 
 /// By the ranking metric if that has a value for chance, and otherwise by the accuracy of a uniform guess.

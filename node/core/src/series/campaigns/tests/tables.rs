@@ -219,7 +219,7 @@ fn a_result_beats_its_constant_base_with_rare_positives_and_with_few_records() {
 fn results_for_each_site_are_checked_to_fit_before_any_round() {
     let file = |keys: &str| format!("per_site = true\n{keys}{FILE}");
     let campaign = previewed(&file("")).unwrap();
-    assert!(campaign.round.version == 11 && !campaign.round.is_per_site());
+    assert!(campaign.round.version == 13 && !campaign.round.is_per_site());
     for (joined, accepted) in [(0, 20), (19, 19), (60, 20)] {
         let position = TaskPosition {
             reports_expected: joined,

@@ -93,7 +93,7 @@ fn every_metric_of_models_can_rank_a_challenge_and_a_campaign() {
         } else {
             "target_range = [0, 1000]"
         };
-        let spec = spec(&format!("metric = '{name}'\n{target}"));
+        let spec = spec(&format!("metric = '{name}'\ntask_version = 12\n{target}"));
         assert_eq!(spec.mistakes(), []);
         let (task, _) = Draft(&spec)
             .task_and_challenge(Vec::new(), Vec::new(), Draft(&spec).stand_ins(), 0)

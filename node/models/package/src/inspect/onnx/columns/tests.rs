@@ -133,7 +133,8 @@ fn split_points_are_mapped_back_and_leaves_give_the_range() {
     let traced = traced(&nodes, &[("two", &[2.0]), ("shift", &[-78.5])]).unwrap();
     assert_eq!(nullable(&traced), ["b"]);
     let facts = facts(traced);
-    assert_eq!(levels(&facts)[0], "b: 40");
+    // The split is "40 or less".
+    assert_eq!(levels(&facts)[0], "b: 41");
     assert_eq!(
         levels(&facts)[1],
         "a: 0 0.3 1 3 10 30 100 300 1000 3000 10000 30000 100000"
