@@ -418,9 +418,9 @@ fn a_word_is_a_word_where_the_format_has_missing_values() {
 }
 
 #[test]
-fn na_is_a_person_and_a_slice_where_the_format_has_missing_values() {
+fn na_is_a_person_and_a_group_where_the_format_has_missing_values() {
     let words = |words: [&str; 2]| of::<ByteArrayType>(words.map(Into::into).to_vec());
-    let columns = "required binary who (UTF8); required binary slice (UTF8); required double x;";
+    let columns = "required binary who (UTF8); required binary Group (UTF8); required double x;";
     let writes = vec![
         words(["NA", "null"]),
         words(["NA", "NA"]),
@@ -436,7 +436,7 @@ fn na_is_a_person_and_a_slice_where_the_format_has_missing_values() {
         ..ReadOptions::default()
     };
     let file = crate::open_with(&path, &options).unwrap();
-    assert_eq!(file.summary().slices, ["NA"]);
+    assert_eq!(file.summary().groups, ["NA"]);
     let mut stored = file.reading().clone();
     assert_eq!(persons(&options.clone().following(&stored)), [true, false]);
     // As earlier releases registered it.
