@@ -138,6 +138,7 @@ impl FieldScenario {
                 paired: !missing_views,
                 extra: Extra {
                     missing_views,
+                    omitted: Some(fieldmark_fl::schema::Omitted::Labels),
                     ..Extra::default()
                 },
                 ..Statistics::default()
