@@ -129,8 +129,7 @@ fn check_classifier(case: &Value, board: &Board, published: f64) -> Result<f64> 
         "{share} of the labels are unmatched, not {unmatched}"
     );
     let stated = format!("{:.0}% of the records have another label", 100.0 * unmatched);
-    let is_stated =
-        board.conclusion().statements.concat().contains(&stated) && warns(board, "other-labels");
+    let is_stated = board.conclusion().statements.concat().contains(&stated) && warns(board, "other-labels");
     ensure!(
         is_stated == (unmatched > 0.0),
         "the conclusion misstates the other labels"
