@@ -289,6 +289,19 @@ pub fn bind(facts: &Facts<'_>) -> Binding {
     binding
 }
 
+/// Adds the warnings about a table of scores, which has no models to be bound to. A predictions file brings those of its run.
+pub(crate) fn bind_scores(samples: &mut fieldmark_eval::Samples) {
+    let site = samples.sample.site_column.clone();
+    let known = samples.sample.warnings.clone();
+    for (column, most) in Identifiers::of_scores(samples).repeated() {
+        let is_site = site.as_deref().is_some_and(|site| alike(site, &column));
+        let warning = Warning::from(BindingWarning::RepeatedIdentifier { column, most });
+        if !is_site && known.iter().all(|own| own.code != warning.code) {
+            samples.sample.warn(warning);
+        }
+    }
+}
+
 /// Binds the labels of requests to one model. Of `count` labels, some were stored as the classes in `mapped`, and `unknown` are
 /// those without a class.
 #[must_use]

@@ -54,6 +54,7 @@ pub(crate) fn read(
         whole.unwrap_or(&name).to_owned()
     });
     structured::check_mean(&samples.metric)?;
+    crate::binding::bind_scores(&mut samples);
     spinner.finish_and_clear();
     // The run that wrote a predictions file may have stopped at an unlabelled row.
     if samples.sample.unlabelled > samples.unlabelled.len() as u64 {

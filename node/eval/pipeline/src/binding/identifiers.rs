@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
+use fieldmark_eval::Samples;
 use fieldmark_node_data::{DataKind, DatasetFile, Source, View, is_gap, open_with};
 
 /// Words in the names of such columns. Those in the second list count only as the whole name, or before an identifying word.
@@ -44,6 +45,39 @@ struct Watched {
     counts: BTreeMap<u64, u64>,
 }
 
+impl Watched {
+    fn new(name: &str, feature: Option<usize>) -> Self {
+        Self {
+            name: name.to_owned(),
+            feature,
+            is_named: names_identifier(name),
+            has_codes: true,
+            counts: BTreeMap::new(),
+        }
+    }
+
+    fn count(&mut self, value: impl Hash) {
+        let mut hasher = DefaultHasher::new();
+        value.hash(&mut hasher);
+        *self.counts.entry(hasher.finish()).or_default() += 1;
+        if self.counts.len() > VALUES_MAX {
+            self.counts.pop_last();
+        }
+    }
+
+    fn count_text(&mut self, text: &str) {
+        if text.is_empty() || is_gap(text) {
+            return;
+        }
+        // Such as P-00417, and unlike words, dates and short codes.
+        self.has_codes &= text.len() >= 6
+            && !text.contains([' ', ':'])
+            && text.contains(char::is_alphabetic)
+            && text.bytes().filter(u8::is_ascii_digit).count() >= 4;
+        self.count(text);
+    }
+}
+
 /// Whether a name is like `patient_id`, `CustomerID`, `userid`, `account_no` or `patient`.
 fn names_identifier(name: &str) -> bool {
     let lower = name.to_lowercase();
@@ -73,13 +107,7 @@ impl Identifiers {
         let features = features
             .filter(|(_, name)| names_identifier(name))
             .map(|(at, name)| (Some(at), name));
-        let watched = |(feature, name): (Option<usize>, &String)| Watched {
-            name: name.clone(),
-            feature,
-            is_named: names_identifier(name),
-            has_codes: true,
-            counts: BTreeMap::new(),
-        };
+        let watched = |(feature, name): (Option<usize>, &String)| Watched::new(name, feature);
         let mut all = Vec::from_iter(
             features
                 .chain(attributes.map(|column| (None, &column.name)))
@@ -111,34 +139,39 @@ impl Identifiers {
             .iter_mut()
             .filter(|column| column.is_named || column.has_codes)
         {
-            let mut hasher = DefaultHasher::new();
             if let Some(at) = column.feature {
-                let number = source
-                    .views
-                    .values()
-                    .next()
-                    .and_then(View::numbers)
-                    .and_then(|numbers| numbers.get(at));
-                let Some(number) = number.filter(|number| !number.is_nan()) else {
-                    continue;
-                };
-                number.to_bits().hash(&mut hasher);
-            } else {
-                let Some(text) = source.attributes.get(&column.name).filter(|text| !is_gap(text)) else {
-                    continue;
-                };
-                // Such as P-00417, and unlike words, dates and short codes.
-                column.has_codes &= text.len() >= 6
-                    && !text.contains([' ', ':'])
-                    && text.contains(char::is_alphabetic)
-                    && text.bytes().filter(u8::is_ascii_digit).count() >= 4;
-                text.hash(&mut hasher);
-            }
-            *column.counts.entry(hasher.finish()).or_default() += 1;
-            if column.counts.len() > VALUES_MAX {
-                column.counts.pop_last();
+                let view = source.views.values().next();
+                let number = view.and_then(View::numbers).and_then(|numbers| numbers.get(at));
+                if let Some(number) = number.filter(|number| !number.is_nan()) {
+                    column.count(number.to_bits());
+                }
+            } else if let Some(text) = source.attributes.get(&column.name) {
+                column.count_text(text);
             }
         }
+    }
+
+    /// Counts the cells of a table of scores or predictions, unless it names persons or has several rows for a record.
+    pub(super) fn of_scores(samples: &Samples) -> Self {
+        let records = || samples.records.iter().chain(&samples.unlabelled);
+        if records().any(|record| record.person.is_some() || record.view.is_some()) {
+            return Self(Vec::new());
+        }
+        let watch = |(at, name): (usize, &Option<String>)| {
+            // In a benchmark's results, `subject` is the topic.
+            let name = name
+                .as_deref()
+                .filter(|name| !name.eq_ignore_ascii_case("subject"))?;
+            let mut column = Watched::new(name, None);
+            for record in records() {
+                if !column.is_named && !column.has_codes {
+                    break;
+                }
+                column.count_text(record.cells.lines().nth(at).unwrap_or_default());
+            }
+            Some(column)
+        };
+        Self(samples.columns.iter().enumerate().filter_map(watch).collect())
     }
 
     /// Reads a file again, for as long as a column may be an identifier. Whoever reads it next reports its errors.
