@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Mapping
-from typing import Any
 
 from fieldmark import exporting
 from fieldmark.connection import Connection, Data, LabelMap, Names, mappings, option, options, warned

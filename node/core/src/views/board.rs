@@ -16,6 +16,7 @@ use fieldmark_results::Warning;
 
 use crate::aggregation::params::{noises, noises_of, schema_params};
 use crate::aggregation::reveal;
+use crate::specs::challenges::omissions::covering_slices;
 use crate::specs::challenges::{per_person, ranking};
 
 mod calibration;
@@ -47,7 +48,7 @@ pub use fieldmark_api::boards::{
     Publication, Range, Seat, Strength, Strengths, Trend, TrendWindow, Verification, Without, WithoutGroups,
 };
 pub(crate) use metrics::context;
-pub(crate) use omissions::{covering_slices, record_share};
+pub(crate) use omissions::record_share;
 pub use origin::scoring;
 pub use provenance::provenance;
 pub use sampling::sampled_epsilon;

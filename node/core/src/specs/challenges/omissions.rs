@@ -4,15 +4,20 @@
 //! that a company agrees to.
 
 use fieldmark_fl::cast::to_u32;
+use fieldmark_fl::interval::Release;
 use fieldmark_fl::omissions::Omissions;
-use fieldmark_ledger::batch;
+use fieldmark_fl::schema::Schema;
+use fieldmark_ledger::batch::{self, BatchView, Phase};
 use fieldmark_ledger::series::Window;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Extra, LABEL_VERSION, LossEncoding, TARGET_MICRO_MAX, TargetRange};
+use fieldmark_protocol::task::{
+    Extra, FIELD_SLICE, LABEL_VERSION, LossEncoding, TARGET_MICRO_MAX, TargetRange, Task,
+};
 
 use super::SpecError;
 use super::scoring::invalid;
-use crate::views::board::{covering_slices, noisy_sum};
+use crate::aggregation::params::{noises, schema_params};
+use crate::aggregation::reveal;
 
 /// The version of the last release that did not count omissions.
 const EARLIER_VERSION: u32 = LABEL_VERSION - 1;
@@ -51,7 +56,7 @@ pub(crate) fn widen(store: &dyn Read, windows: &[Window], next: &mut Extra) -> R
     }
     for window in windows.iter().rev() {
         let task = &window.task.task;
-        let sum = noisy_sum(task, &batch::batch(store, window.task.batch())?);
+        let sum = released(task, &batch::batch(store, window.task.batch())?);
         if let Some(sum) = sum.filter(|sum| sum.shows_any())
             && let Some(found) = Omissions::of(&sum, &covering_slices(task))
         {
@@ -82,6 +87,23 @@ pub(crate) fn widen_by(measured: &Extra, found: &Omissions<'_>, models: u16, nex
     next.conditions.loss = LossEncoding::Residual {
         scale_micro: raised.max(scale).min(1_000_000),
     };
+}
+
+/// The slices of a series of which each labelled request is in exactly one; none for another task.
+pub(crate) fn covering_slices(task: &Task) -> Vec<u16> {
+    let slices = || task.statistics.slices.iter().zip(0_u16..);
+    // Every request is in `field`. Without that slice, each is in one of the others.
+    match slices().find(|(name, _)| *name == FIELD_SLICE) {
+        _ if task.recurrence.is_none() => Vec::new(),
+        Some((_, at)) => vec![at],
+        None => slices().map(|(_, at)| at).collect(),
+    }
+}
+
+fn released(task: &Task, batch: &BatchView) -> Option<Release> {
+    let sum = reveal::sum(task, batch).filter(|_| batch.phase == Phase::Released)?;
+    let schema = Schema::new(&schema_params(task)).ok()?;
+    Release::new(&schema, &sum, task.privacy.sigma_squared, noises(task)).ok()
 }
 
 fn condition_scale(extra: &Extra) -> Option<u32> {

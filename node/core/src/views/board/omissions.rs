@@ -7,25 +7,14 @@ use fieldmark_fl::omissions::{self as counts, Share};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_fl::registry::released::Reader;
 use fieldmark_ledger::board::BoardInputs;
-use fieldmark_protocol::task::{Extra, FIELD_SLICE, ScoreKind, Task};
+use fieldmark_protocol::task::{Extra, ScoreKind};
 use fieldmark_results::number::significant;
 
-use super::{Board, Fixed, model_name};
+use super::{Board, Fixed, covering_slices, model_name};
 use crate::specs::challenges::ranking;
 
 /// The chance that a model that guesses is called worse than that.
 const FALSE_ALARM_RATE: f64 = 0.001;
-
-/// The slices of a series of which each labelled request is in exactly one; none for another task.
-pub(crate) fn covering_slices(task: &Task) -> Vec<u16> {
-    let slices = || task.statistics.slices.iter().zip(0_u16..);
-    // Every request is in `field`. Without that slice, each is in one of the others.
-    match slices().find(|(name, _)| *name == FIELD_SLICE) {
-        _ if task.recurrence.is_none() => Vec::new(),
-        Some((_, at)) => vec![at],
-        None => slices().map(|(_, at)| at).collect(),
-    }
-}
 
 /// A share as the API has it.
 pub(crate) fn record_share(share: Share) -> RecordShare {
