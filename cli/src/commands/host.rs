@@ -9,10 +9,12 @@ use std::sync::atomic::AtomicBool;
 
 use fieldmark_api::datasets::Datasets;
 use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_api::series::Consents;
 use fieldmark_ledger::catalogue;
 use fieldmark_node::datasets::{fingerprint, registered, trained};
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_core::series::consent;
 use fieldmark_package::{Original, Package, RunnerBuilder};
 use fieldmark_pipeline::{Context, Host, Registered, TrainingSplit};
 use fieldmark_prediction::Signature;
@@ -175,21 +177,35 @@ impl Host for Command {
         if name.starts_with('/') || name.contains(':') {
             return Ok(None);
         }
-        let known = Client::connect(&self.global)
-            .ok()
-            .and_then(|client| client.get::<Datasets>("datasets").ok());
-        let dataset = match (known, self.home()) {
-            (Some(known), _) => known
-                .into_read()
-                .datasets
-                .into_iter()
-                .find(|dataset| dataset.name == name),
-            (None, Some(home)) => datasets::dataset(&home.read_ledger()?, name)?,
-            (None, None) => None,
+        let known = Client::connect(&self.global).ok().and_then(|client| {
+            let datasets = client.get::<Datasets>("datasets").ok()?.into_read().datasets;
+            let consents = client.get::<Consents>("consents").ok();
+            Some((
+                datasets,
+                consents.map(|all| all.into_read().consents).unwrap_or_default(),
+            ))
+        });
+        let (dataset, consents) = match (known, self.home()) {
+            (Some((known, consents)), _) => {
+                (known.into_iter().find(|dataset| dataset.name == name), consents)
+            }
+            (None, Some(home)) => {
+                let store = home.read_ledger()?;
+                (datasets::dataset(&store, name)?, consent::list(&store)?)
+            }
+            (None, None) => (None, Vec::new()),
         };
-        let Some(dataset) = dataset else {
+        let Some(mut dataset) = dataset else {
             return Ok(None);
         };
+        // Where its joins agree on what its labels mean, that holds locally too.
+        let joins = consents
+            .iter()
+            .filter(|row| row.dataset == name && !row.label_map.is_empty());
+        let mut maps = joins.map(|row| &row.label_map);
+        if let Some(map) = maps.next().filter(|first| maps.all(|other| other == *first)) {
+            dataset.label_map.clone_from(map);
+        }
         let home = data_dir(&self.global)?;
         let mut found = registered(&home, &dataset)?;
         found.sample = fingerprint::describe(&home, &dataset);

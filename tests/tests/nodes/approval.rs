@@ -222,7 +222,7 @@ fn standing_consents(network: &Consortium, acme: &Participant, token: &str) -> R
             anyhow::Ok(
                 at(&network.ask(ACME, "consents")?, "/consents")?
                     .to_string()
-                    .contains(name),
+                    .contains(&format!("\"{name}\"")),
             )
         };
         let request = waiting(network, &line)?;

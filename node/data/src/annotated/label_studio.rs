@@ -163,7 +163,9 @@ pub(crate) fn open(
 }
 
 /// The rows of an export and, for a directory, the keys of each task's data.
-fn source(path: &Path, options: &ReadOptions) -> Result<(Box<dyn Table>, Option<Vec<Keys>>), DataError> {
+type Export = (Box<dyn Table>, Option<Vec<Keys>>);
+
+fn source(path: &Path, options: &ReadOptions) -> Result<Export, DataError> {
     if path.is_dir() {
         let directory = Directory::read(path)?;
         let keys = directory.keys();

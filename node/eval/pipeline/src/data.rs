@@ -8,7 +8,7 @@ use fieldmark_node_data::{
     columns_of_labels, open_with,
 };
 use fieldmark_prediction::{
-    Classifier, Decoder, Independent, LabelRules, Regressor, Signature, class_of_column,
+    CLASS_SEPARATOR, Classifier, Decoder, Independent, LabelRules, Regressor, Signature, class_of_column,
 };
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_results::{AnalysisWarning, CommandError, Sample};
@@ -31,9 +31,18 @@ pub fn open(
         return found(name, stated.clone(), models);
     };
     let mut stated = stated.clone();
-    let label_map = stated
+    let mut label_map = stated
         .mapping
         .take_labels(|_| matches_labels(&dataset.options, models));
+    let of_joins = dataset.options.label_map.entries();
+    let is_class = |name: &str| {
+        let knows = |model: &&Signature| LabelRules::default().class(name.trim(), &model.labels).is_some();
+        name.is_empty() || models.iter().any(knows)
+    };
+    let fits = |names: &String| is_class(names) || names.split(CLASS_SEPARATOR).all(is_class);
+    if label_map.is_empty() && of_joins.values().all(fits) {
+        label_map.clone_from(of_joins);
+    }
     if serde_json::to_value(&stated)? != serde_json::to_value(ReadOptions::default())? {
         return Err(invalid(format!(
             "'{name}' is a registered dataset and is read with the options it was added with; to use other options, pass the \
