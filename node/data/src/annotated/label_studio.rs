@@ -163,9 +163,9 @@ pub(crate) fn open(
 }
 
 /// The rows of an export and, for a directory, the keys of each task's data.
-type Export = (Box<dyn Table>, Option<Vec<Keys>>);
+type ExportRows = (Box<dyn Table>, Option<Vec<Keys>>);
 
-fn source(path: &Path, options: &ReadOptions) -> Result<Export, DataError> {
+fn source(path: &Path, options: &ReadOptions) -> Result<ExportRows, DataError> {
     if path.is_dir() {
         let directory = Directory::read(path)?;
         let keys = directory.keys();
