@@ -303,14 +303,18 @@ impl Trusted<'_> {
         for candidate in &candidates {
             notes.extend(candidate.complete()?);
         }
+        notes.extend(self.binding_notes(entrants, file));
+        Ok((sums, notes))
+    }
+
+    fn binding_notes(&self, entrants: &[Entrant], file: &DatasetFile) -> Vec<String> {
         let terms = Terms {
             task: self.task,
             mode: Mode::Trusted,
             models: &Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature)),
             trains_network: false,
         };
-        notes.extend(terms.bind(self.dataset, Some(file), Records::Unread).lines());
-        Ok((sums, notes))
+        Vec::from_iter(terms.bind(self.dataset, Some(file), Records::Unread).lines())
     }
 }
 

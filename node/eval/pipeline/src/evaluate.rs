@@ -303,8 +303,8 @@ fn compare(
 ) -> anyhow::Result<(Evaluated, Vec<WorstRecord>)> {
     let name = request.name.as_deref().unwrap_or(request.data());
     let advance = |done| run.bar.iter().for_each(|bar| bar.inc(done as u64));
-    let found =
-        models.ask(async |entrants| compare_in_detail(entrants, (name, file), run, &advance, sink).await);
+    let found = models
+        .ask(async |entrants| Box::pin(compare_in_detail(entrants, (name, file), run, &advance, sink)).await);
     run.bar.iter().for_each(indicatif::ProgressBar::finish_and_clear);
     found
 }

@@ -147,7 +147,7 @@ fn code(label: &str) -> Option<f64> {
 fn in_order(classes: &[String], mapping: &LabelMapping, open: &[&String]) -> Vec<Map> {
     // Once one code is open, the matches of the others are in doubt too.
     let has_code = open.iter().any(|label| is_code(label));
-    let is_settled = |label: &String| !open.contains(&label) && !(has_code && is_code(label));
+    let is_settled = |label: &String| !(open.contains(&label) || has_code && is_code(label));
     let (settled, mut labels): (Vec<&String>, Vec<&String>) =
         mapping.classes.keys().partition(|label| is_settled(label));
     labels.retain(|label| !open.contains(label));
