@@ -84,7 +84,9 @@ cases = [
     classifier("neutral", ["NEGATIVE", "POSITIVE"], with_neutral),
     classifier("flags", ["no", "yes"], as_flags),
     classifier("codes", ["fraud", "legit"], coded_at_one_company),
-    classifier("synonyms", ["mouse, computer mouse", "notebook, laptop", "mug"], lambda label, _: (label.split(", ")[-1], True)),
+    classifier(
+        "synonyms", ["mouse, computer mouse", "notebook, laptop", "mug"], lambda label, _: (label.split(", ")[-1], True)
+    ),
     classifier("floats", [1, 2, 3], lambda label, at: (f"{label}.0", True) if at % 9 else ("9.5", False)),
     classifier("inverted", ["ham", "spam"], lambda label, _: (label, True)),
     regressor("growth", lambda labels: labels * random.uniform(1.25, 1.3)),
