@@ -123,7 +123,8 @@ fn every_metric_of_models_can_rank_a_challenge_and_a_campaign() {
         assert_eq!(Ranked::of(&compared), Ranked::of(&task.statistics.extra));
     }
     for keys in ["", "metric = 'accuracy'", "metric = 'brier-score'"] {
-        assert_eq!(Draft(&spec(keys)).extra().unwrap().least_version(), 1);
+        let earlier = spec(&format!("{keys}\ntask_version = 12"));
+        assert_eq!(Draft(&earlier).extra().unwrap().least_version(), 1);
     }
 }
 
