@@ -219,14 +219,14 @@ fn create_tasks(network: &Consortium, company: &str) -> Result<()> {
     ] {
         node.ask_until_found(&words, Duration::from_secs(60), || Ok(()))?;
     }
-    let rows = (0..400).map(|at| format!("r{at},{}\n", if at % 2 == 0 { "cat" } else { "dog" }));
+    let rows = (0..400).map(|at| format!("r{at},2026-12-01T12:00:00Z,{}\n", ["cat", "dog"][at % 2]));
     fs::write(
         network.path("log.csv"),
-        format!("id,guess\n{}", String::from_iter(rows)),
+        format!("id,time,guess\n{}", String::from_iter(rows)),
     )?;
     network.ask(
         company,
-        "feedback log own log.csv --id id --prediction guess --classes cat,dog",
+        "feedback log own log.csv --id id --time time --prediction guess --classes cat,dog",
     )?;
     // A join then ends with its request for approval, so that the next file can join too.
     Ok(fs::write(node.data.join("policy.toml"), "approval = 'required'")?)
