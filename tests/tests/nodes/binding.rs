@@ -123,11 +123,9 @@ fn case(check: Check) -> Case {
         Check::UnknownMappedClass => case("mapped", "the label map names 'dgo'", with_both),
         Check::RepeatedIdentifier => case("mixed", "pass --person 'customer_id'", with_columns),
         Check::UnappliedWeights => case("mixed", "'sample_weight' looks like sample weights", with_columns),
-        Check::BelowChance => case(
-            "mixed",
-            "pets@1.0.0 scores significantly below chance",
-            |command| command.may_run,
-        ),
+        Check::BelowChance => case("mixed", "scores significantly below chance", |command| {
+            command.may_run
+        }),
     }
 }
 
@@ -266,8 +264,10 @@ fn every_check_of_data_applies_to_every_command() -> Result<()> {
                 .and_then(Value::as_array)
                 .cloned();
             let predicted = std::mem::replace(&mut dry_run, messages.filter(|_| line.contains("--dry-run")));
+            // A refused join prints only its error.
             for warning in predicted
                 .iter()
+                .filter(|_| !is_refused)
                 .flatten()
                 .filter(|warning| !warning["code"].to_string().contains("chance"))
             {
