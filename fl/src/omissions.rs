@@ -43,6 +43,17 @@ impl Share {
         }
     }
 
+    /// The factor by which a range should be wider after it clipped this share; 1 unless that is significant.
+    #[must_use]
+    pub fn range_factor(self) -> u32 {
+        match self.value {
+            _ if !self.is_significant => 1,
+            ..0.1 => 2,
+            ..0.5 => 4,
+            _ => 8,
+        }
+    }
+
     /// The share of records that a model could not be scored on, beside those that it was.
     pub(crate) fn of_unscored(unscored: Estimate, scored: Estimate) -> Self {
         Self::new(unscored, scored, COUNT_DEVIATIONS)
@@ -110,13 +121,7 @@ impl<'r> Omissions<'r> {
     /// The factor by which the next task's range should be wider; 1 unless it is significantly too narrow.
     pub fn range_factor(&self) -> u32 {
         let shares = (0..=self.release.schema().params().models).filter_map(|model| self.clipped(model));
-        let significant = shares.filter(|share| share.is_significant);
-        match significant.map(|share| share.value).reduce(f64::max) {
-            None => 1,
-            Some(..0.1) => 2,
-            Some(..0.5) => 4,
-            Some(_) => 8,
-        }
+        shares.map(Share::range_factor).max().unwrap_or(1)
     }
 
     /// The cap that a regressor's conditions need, in widths of the range, if theirs is significantly too low for its errors.

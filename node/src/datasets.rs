@@ -36,6 +36,12 @@ pub fn registered(home: &Path, data: &Dataset) -> Result<Registered, CommandErro
     locate(home, data)
 }
 
+/// Why a dataset with so many `rows` or `persons` cannot have this bound on them.
+#[must_use]
+pub fn bound_refusal(found: u64, most: u64, what: &str) -> Option<String> {
+    (found > most).then(|| format!("the dataset has {found} {what}, more than --{what}-max {most}"))
+}
+
 /// How a dataset is read, with the label map of its join; the defaults if its stored options are damaged.
 #[must_use]
 pub fn reading(data: &Dataset) -> ReadOptions {
@@ -63,6 +69,7 @@ fn locate(home: &Path, data: &Dataset) -> Result<Registered, CommandError> {
         version: data.version.clone(),
         snapshot: snapshots::path(home, data),
         sample: fieldmark_results::Sample::default(),
+        join_maps: Vec::new(),
     })
 }
 

@@ -44,6 +44,8 @@ def classifier(name: str, classes: list[str] | list[int], spell: Spelling) -> di
     edges = np.quantile(latent(own), np.linspace(0, 1, len(classes) + 1)[1:-1])
     model = HistGradientBoostingClassifier(max_iter=20, max_depth=3, random_state=0)
     model.fit(own, np.array(classes)[np.digitize(latent(own), edges)])
+    if name == "empty":
+        rows.loc[ROWS:, "gaps"] = np.nan
     truth = np.array(classes)[np.digitize(latent(rows), edges)]
     if name == "inverted":
         truth = np.where(truth == classes[0], classes[1], classes[0])
@@ -89,6 +91,7 @@ cases = [
     ),
     classifier("floats", [1, 2, 3], lambda label, at: (f"{label}.0", True) if at % 9 else ("9.5", False)),
     classifier("inverted", ["ham", "spam"], lambda label, _: (label, True)),
+    classifier("empty", ["no", "yes"], lambda label, _: (label, True)),
     regressor("growth", lambda labels: labels * random.uniform(1.25, 1.3)),
     regressor("tail", lambda labels: labels + 10 * random.lognormal(0, 2, len(labels))),
 ]

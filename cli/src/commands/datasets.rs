@@ -15,7 +15,7 @@ use fieldmark_api::persons::Period;
 use fieldmark_node::datasets::model_inputs::with_missing;
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::conformance::Findings;
-use fieldmark_node_data::{DataKind, Range, ReadOptions, Report, open_with, views};
+use fieldmark_node_data::{DataError, DataKind, DatasetFile, Range, ReadOptions, Report, open_with, views};
 use fieldmark_pipeline::binding::{Binding, Facts, Identifiers, Purpose, bind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
@@ -294,7 +294,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let persons = persons(path, &options, &mut report)?;
     let own = task
         .is_none()
-        .then(|| bind_alone(path, &mut report))
+        .then(|| bind_alone(path, &mut report, out.is_json()))
         .transpose()?;
     spinner.finish_and_clear();
     out.observe(&Fact::of_data(report.summary.kind));
@@ -371,16 +371,25 @@ fn compare(
     Ok(found)
 }
 
-/// Binds a valid file without a task, and adds the warnings to its report. That reads it again if a column may identify persons.
-fn bind_alone(path: &Path, report: &mut Report) -> anyhow::Result<Binding> {
-    if !report.errors.is_empty() || !Identifiers::are_possible(&report.profile) {
+/// Binds a valid file without a task, and adds the warnings to its report. The file is opened again only if a column may identify
+/// persons, or for the columns' roles if `lists_columns`.
+fn bind_alone(path: &Path, report: &mut Report, lists_columns: bool) -> anyhow::Result<Binding> {
+    if !report.errors.is_empty() {
         return Ok(Binding::default());
     }
-    let binding = bind(&Facts::of(
-        &open_with(path, &report.reading)?,
-        &[],
-        Purpose::Registration,
-    ));
+    let is_table = !matches!(report.summary.kind, DataKind::Pictures | DataKind::Audio);
+    let binding = if lists_columns && is_table || Identifiers::are_possible(&report.profile) {
+        bind(&Facts::of(
+            &open_with(path, &report.reading)?,
+            &[],
+            Purpose::Registration,
+        ))
+    } else {
+        bind(&Facts {
+            features: report.summary.columns.clone(),
+            ..Facts::unread(&report.reading, Purpose::Registration)
+        })
+    };
     let warnings = binding.warnings.iter().map(ToString::to_string);
     let new = Vec::from_iter(warnings.filter(|line| !report.profile.warnings.contains(line)));
     report.profile.warnings.extend(new);
@@ -392,17 +401,23 @@ fn persons(path: &Path, options: &ReadOptions, report: &mut Report) -> anyhow::R
     if !report.errors.is_empty() || options.person.is_none() {
         return Ok(None);
     }
-    let (roster, mut count) = (open_with(path, options)?.roster(&[0; 32])?, 0);
-    let without = roster.rows_without_person;
-    roster.each(|_| {
-        count += 1;
-        Ok::<_, fieldmark_node_data::DataError>(())
-    })?;
+    let (count, without) = count_persons(&open_with(path, options)?)?;
     report
         .profile
         .notes
         .push(format!("{count} persons; rows without a person: {without}"));
     Ok(Some(count))
+}
+
+/// The persons of a file, and its rows without one.
+fn count_persons(file: &DatasetFile) -> Result<(u64, u64), DataError> {
+    let (roster, mut count) = (file.roster(&[0; 32])?, 0);
+    let without = roster.rows_without_person;
+    roster.each(|_| {
+        count += 1;
+        Ok::<_, DataError>(())
+    })?;
+    Ok((count, without))
 }
 
 fn list(global: &Global, out: &Output) -> anyhow::Result<()> {

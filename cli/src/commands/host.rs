@@ -195,20 +195,14 @@ impl Host for Command {
             }
             (None, None) => (None, Vec::new()),
         };
-        let Some(mut dataset) = dataset else {
+        let Some(dataset) = dataset else {
             return Ok(None);
         };
-        // Where its joins agree on what its labels mean, that holds locally too.
-        let joins = consents
-            .iter()
-            .filter(|row| row.dataset == name && !row.label_map.is_empty());
-        let mut maps = joins.map(|row| &row.label_map);
-        if let Some(map) = maps.next().filter(|first| maps.all(|other| other == *first)) {
-            dataset.label_map.clone_from(map);
-        }
         let home = data_dir(&self.global)?;
         let mut found = registered(&home, &dataset)?;
         found.sample = fingerprint::describe(&home, &dataset);
+        let joins = consents.into_iter().filter(|row| row.dataset == name);
+        found.join_maps = joins.map(|row| row.label_map).collect();
         Ok(Some(found))
     }
 

@@ -6,6 +6,7 @@ pub mod helper;
 pub mod jobs;
 pub mod leader;
 pub mod member;
+pub(crate) mod noisy;
 pub mod params;
 pub mod progress;
 pub(crate) mod receipts;

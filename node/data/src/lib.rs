@@ -122,7 +122,7 @@ pub use label_names::{
 };
 pub use layout::Layout;
 pub use limits::{FEATURES_MAX, GROUPS_MAX, LABELS_MAX, ROWS_MAX};
-pub use mapping::{LabelMap, Mapping, boolean, column_names};
+pub use mapping::{LabelMap, Mapping, boolean, column_names, is_boolean_word};
 pub use matrix::Matrix;
 pub use media_sizes::{ASPECT_RATIO_MAX, FileAllowance, MediaUsage, SizeLimits};
 pub use npy::holds_pickle;

@@ -45,6 +45,13 @@ impl Mapping {
         entry.map(|(_, class)| class.as_str())
     }
 
+    /// Whether it gives a label of another map a different class.
+    #[must_use]
+    pub fn contradicts(&self, other: &BTreeMap<String, String>) -> bool {
+        let differs = |(value, class): (&String, &String)| self.label(value).is_some_and(|own| own != class);
+        other.iter().any(differs)
+    }
+
     /// Removes and returns the `wanted` entries of the label map. Those for missing values stay, because they decide which rows are read.
     pub fn take_labels(&mut self, wanted: impl Fn(&str) -> bool) -> BTreeMap<String, String> {
         let is_missing = |value: &str| value.is_empty() || crate::is_gap(value) || crate::is_sql_null(value);
@@ -177,10 +184,10 @@ impl LabelMap {
         if self.entries.is_empty() {
             return None;
         }
-        let entry = self.entries.get(label);
-        entry
-            .or_else(|| self.by_value.get(&canonical(label)))
-            .map(String::as_str)
+        // Beside a code 2, the code 1 is an index, which `True` is not.
+        let is_comparable = !is_boolean_word(label) || !self.by_value.contains_key("2");
+        let by_value = || self.by_value.get(&canonical(label)).filter(|_| is_comparable);
+        self.entries.get(label).or_else(by_value).map(String::as_str)
     }
 }
 
@@ -254,6 +261,14 @@ pub fn boolean(text: &str) -> Option<bool> {
     let whole = crate::whole_number(text).unwrap_or(text);
     let is = |digit: &str, word: &str| whole == digit || text.eq_ignore_ascii_case(word);
     (is("1", "true") || is("0", "false")).then(|| is("1", "true"))
+}
+
+/// Whether a text is `true` or `false`, in any case.
+#[must_use]
+pub fn is_boolean_word(text: &str) -> bool {
+    ["true", "false"]
+        .iter()
+        .any(|word| text.eq_ignore_ascii_case(word))
 }
 
 /// The names of a table's columns, after renaming; none if it cannot be opened.

@@ -513,14 +513,29 @@ impl Survey {
         })
     }
 
+    fn may_be_input(&self, (at, name, ..): &Surveyed<'_>, layout: &Layout) -> bool {
+        let is_attribute = name.starts_with("attr.") || layout.attributes.iter().any(|stated| stated == name);
+        !name.is_empty() && !is_attribute && Some(*at) != self.roles.other_id
+    }
+
+    /// Makes the partition columns attributes if a positional input is complete without them.
+    fn spare_partitions(&self, columns: &[Surveyed<'_>], layout: &mut Layout, options: &ReadOptions) {
+        let is_input = |column: &&Surveyed<'_>| {
+            column.2 == Kind::Numbers
+                && self.may_be_input(column, layout)
+                && !self.partitions.iter().any(|name| name == column.1)
+        };
+        if options.layout.is_none() && options.used.width == Some(columns.iter().filter(is_input).count()) {
+            layout.attributes.extend(self.partitions.iter().cloned());
+            layout.attributes.sort_unstable();
+            layout.attributes.dedup();
+        }
+    }
+
     /// Makes columns without any value numeric where the models declare numbers: by name, if they accept missing values, or because
     /// these columns are exactly what a positional input lacks.
     fn type_empty_inputs(&self, columns: &mut [Surveyed<'_>], layout: &Layout, options: &ReadOptions) {
-        let is_free = |(at, name, ..): &Surveyed<'_>| {
-            let is_attribute =
-                name.starts_with("attr.") || layout.attributes.iter().any(|stated| stated == name);
-            !name.is_empty() && !is_attribute && Some(*at) != self.roles.other_id
-        };
+        let is_free = |column: &Surveyed<'_>| self.may_be_input(column, layout);
         let is_empty = |(at, _, kind, _): &Surveyed<'_>| {
             *kind != Kind::Numbers && self.seen_in(*at).is_some_and(|seen| seen.filled == 0)
         };
@@ -563,6 +578,7 @@ impl Survey {
         };
         let columns = columns.filter(|(at, _)| !roles.has(*at)).map(column);
         let mut columns: Vec<Surveyed<'_>> = columns.collect::<Result<_, DataError>>()?;
+        self.spare_partitions(&columns, &mut layout, options);
         self.type_empty_inputs(&mut columns, &layout, options);
         find_texts(&mut layout, &known, options, &columns);
         layout.textual &= !self.pictures && options.target != TargetKind::Preference;

@@ -10,12 +10,13 @@ use fieldmark_api::consents::ConsentRow;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::consent;
 use fieldmark_node_data::{DatasetFile, TargetKind};
-use fieldmark_pipeline::binding::{Classes, Facts, Purpose, Records, bind, complete_map};
-use fieldmark_prediction::{CLASS_SEPARATOR, Decoder, LabelRules, Signature};
+use fieldmark_pipeline::binding::{
+    Classes, Facts, Purpose, Records, bind, complete_map, inherited_map, listed,
+};
+use fieldmark_prediction::{Decoder, LabelRules, Signature};
 use fieldmark_protocol::task::Task;
 
 use super::conformance::{Findings, question};
-use super::declared::listed;
 use super::{invalid, storage};
 use crate::services::handle::NodeHandle;
 
@@ -45,28 +46,20 @@ impl Terms<'_> {
     /// dataset's other joins that maps to this task's classes.
     #[must_use]
     pub fn earlier_map(&self, consents: &[ConsentRow], dataset: &str) -> BTreeMap<String, String> {
-        let classes = self.classes();
-        let is_class = |name: &str| {
-            classes
-                .iter()
-                .any(|own| LabelRules::default().class(name, &own.names).is_some())
-        };
-        let fits = |(label, names): (&String, &String)| match names.is_empty() {
-            true => !classes.is_empty() && !is_class(label),
-            false => is_class(names) || names.split(CLASS_SEPARATOR).all(|name| is_class(name.trim())),
-        };
-        let mut rows = Vec::from_iter(
-            consents
-                .iter()
-                .filter(|row| row.dataset == dataset && takes_label_map(self.task)),
-        );
-        if let Some(same) = rows.iter().find(|row| row.name == self.task.name) {
-            return same.label_map.clone();
+        let is_own = |row: &&ConsentRow| row.dataset == dataset && takes_label_map(self.task);
+        let rows = || consents.iter().filter(is_own);
+        match rows().find(|row| row.name == self.task.name) {
+            Some(same) => same.label_map.clone(),
+            None => inherited_map(rows().map(|row| &row.label_map), &self.classes()),
         }
-        rows.retain(|row| !row.label_map.is_empty() && row.label_map.iter().all(fits));
-        let first = rows.first().map(|row| &row.label_map);
-        let only = first.filter(|map| rows.iter().all(|row| row.label_map == **map));
-        only.cloned().unwrap_or_default()
+    }
+
+    fn purpose(&self) -> Purpose<'_> {
+        Purpose::Task {
+            extra: &self.task.statistics.extra,
+            is_campaign: self.task.training.is_some(),
+            trains_network: self.trains_network,
+        }
     }
 
     /// A dataset's label map with the models' own codes, and without the entries that its reader has applied already.
@@ -77,8 +70,7 @@ impl Terms<'_> {
         }
         data.label_map
             .retain(|label, class| stored.get(label) != Some(class));
-        let extra = &self.task.statistics.extra;
-        complete_map(self.models, &crate::datasets::reading(&data), Some(extra))
+        complete_map(self.models, &crate::datasets::reading(&data), self.purpose())
     }
 
     /// Binds a dataset, whose `file` has the number of records with each label.
@@ -98,11 +90,7 @@ impl Terms<'_> {
             records,
             models: self.models,
             classes: self.classes(),
-            purpose: Purpose::Task {
-                extra: &self.task.statistics.extra,
-                is_campaign: self.task.training.is_some(),
-                trains_network: self.trains_network,
-            },
+            purpose: self.purpose(),
         });
         let renamed = self.models.iter().filter_map(|model| {
             let names = question(self.task).names_for(&model.labels)?;

@@ -10,13 +10,13 @@ use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{
     DataError, DatasetFile, Profile, ReadOptions, Source, Summary, View, alike, as_written, boolean, is_gap,
 };
-use fieldmark_pipeline::binding::{Binding, Records};
+use fieldmark_pipeline::binding::{Binding, Records, listed};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{ColumnKind, Contract, Task};
 use serde::Serialize;
 
 use super::binding::Terms;
-use super::declared::{Declared, listed};
+use super::declared::Declared;
 use super::judge::Question;
 use super::media::{DECODING_MARGIN, planned_pixels};
 use super::structured::Bounds;
@@ -351,7 +351,10 @@ pub fn note(name: &str, summary: &Summary, profile: &Profile, reading: &ReadOpti
 }
 
 /// Opens a dataset's snapshot, or else its file, which need not be registered.
-pub(super) fn open(home: &Path, data: &Dataset) -> Result<DatasetFile, CommandError> {
+///
+/// # Errors
+/// It cannot be read.
+pub fn open(home: &Path, data: &Dataset) -> Result<DatasetFile, CommandError> {
     match data.snapshot {
         Some(_) => crate::datasets::open(home, data),
         None => fieldmark_node_data::open_with(&data.path, &crate::datasets::reading(data)).map_err(invalid),

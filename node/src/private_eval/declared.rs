@@ -12,9 +12,6 @@ use fieldmark_prediction::{DatasetSchema, PixelRange};
 use super::structured::Passages;
 use crate::datasets::{encoded_images, without_sizes};
 
-/// Most labels that a warning lists.
-const LISTED_MAX: usize = 5;
-
 /// All that a trial knows of a dataset, so all that can decide whether and when a report is sent.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Declared {
@@ -68,11 +65,4 @@ fn schema(data: &Dataset) -> Option<DatasetSchema> {
         range,
     };
     complete.then(|| without_sizes(schema, data))
-}
-
-/// The first few names, in quotes.
-pub(super) fn listed<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
-    let mut names = names.into_iter();
-    let quoted = Vec::from_iter(names.by_ref().take(LISTED_MAX).map(|name| format!("'{name}'")));
-    quoted.join(", ") + names.next().map_or("", |_| ", …")
 }

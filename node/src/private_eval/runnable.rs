@@ -233,7 +233,7 @@ fn decoder(
     let mut taken = ColumnSpec::of_inputs(&signature.inputs);
     taken.retain(|column| !stated.is_empty() && !stated.iter().any(|own| alike(&own.name, &column.name)));
     if !taken.is_empty() {
-        let names = super::declared::listed(taken.iter().map(|column| &column.name));
+        let names = fieldmark_pipeline::binding::listed(taken.iter().map(|column| &column.name));
         return refuse(&format!(
             "it reads {names}, which the data contract lacks; add a [[column]] for each"
         ));

@@ -66,7 +66,8 @@ fn member(store: &dyn Read, id: &ServedId) -> Result<Vec<served::Prediction>, Co
     }
 }
 
-/// A member with its label, or else the series' default label; `None` without either, or if it is outside the contract. `own` are the classes of its model.
+/// A member with its label, or else the series' default label; `None` without either, or before version 13 if it is outside the contract.
+/// `own` are the classes of its model.
 fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) -> Option<Source> {
     let Some(truth) = kept.reported_truth() else {
         let default = (question.extra.default_label.clone()).filter(|_| !kept.is_too_large())?;
@@ -76,7 +77,7 @@ fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) 
     let is_index = truth.by_position && question.extra.counts_omissions;
     let target = match question.extra.target_range {
         Some(_) => Target::Value(logs::number(&truth.label)?),
-        None if is_index => Target::Class(own.iter().position(|class| *class == truth.label)?.to_string()),
+        None if is_index => Target::Class(kept.label_index(own)?.to_string()),
         // The label is stored in the served model's spelling, which may be 0 or 1.
         None if kept.is_logged() => respelled(
             &truth.label,
@@ -85,9 +86,9 @@ fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) 
         ),
         None => respelled(&truth.label, own, question.names_for(own)),
     };
-    let is_outside = question.is_unlabelled(&target)
-        || truth.by_position && !is_index && question.extra.contract.is_some();
-    (!is_outside).then(|| source_of(&kept.request_id, target))
+    let is_outside =
+        question.is_unlabelled(&target) || truth.by_position && question.extra.contract.is_some();
+    (question.extra.counts_omissions || !is_outside).then(|| source_of(&kept.request_id, target))
 }
 
 fn source_of(id: &ServedId, target: Target) -> Source {
@@ -373,6 +374,7 @@ impl<'a> Scorer<'a> {
         sums.add_outcome(&outcome, views.chunks(question.slices.len().max(1)));
         if let Some((source, view)) = member.source.as_ref().zip(found.views.first())
             && sums.counts.records > before
+            && !question.is_unlabelled(&source.target)
         {
             let own = member.served.as_ref().map_or(&[][..], |model| &model.labels);
             let first = self.challengers.first().map(|first| first.decoder.classes());

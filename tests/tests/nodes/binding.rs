@@ -26,8 +26,10 @@ struct Command {
     /// Whether its scores stay on this machine.
     is_local: bool,
     may_run: bool,
-    /// Whether it reads the label column alone.
+    /// Whether its labels are those of logged requests, which have their predictions.
     is_log: bool,
+    /// Whether it reads more than the labels.
+    has_columns: bool,
 }
 
 const TASK: Command = Command {
@@ -37,6 +39,7 @@ const TASK: Command = Command {
     is_local: false,
     may_run: false,
     is_log: false,
+    has_columns: true,
 };
 
 const fn task(line: &'static str, models: usize, may_run: bool) -> Command {
@@ -49,7 +52,7 @@ const fn task(line: &'static str, models: usize, may_run: bool) -> Command {
 }
 
 /// Each dry run precedes its join, and the first join registers the file.
-const COMMANDS: [Command; 13] = [
+const COMMANDS: [Command; 14] = [
     Command {
         is_local: true,
         ..task("evaluate pets wild --dataset FILE.csv", 2, true)
@@ -83,12 +86,23 @@ const COMMANDS: [Command; 13] = [
     Command {
         is_local: true,
         is_log: true,
+        has_columns: false,
         ..task("feedback import FILE.csv --id id --label label --force", 1, false)
     },
     Command {
         is_local: true,
         is_log: true,
+        has_columns: false,
         ..task("feedback show own", 1, true)
+    },
+    Command {
+        is_local: true,
+        is_log: true,
+        ..task(
+            "feedback log log-FILE FILE-log.csv --id id --time time --prediction guess --label label --classes cat,dog",
+            1,
+            false,
+        )
     },
 ];
 
@@ -107,10 +121,10 @@ fn case(check: Check) -> Case {
         applies,
     };
     let with_classes: fn(&Command) -> bool = |command| command.has_classes;
-    let with_columns: fn(&Command) -> bool = |command| !command.is_log;
+    let with_columns: fn(&Command) -> bool = |command| command.has_columns;
     let with_both: fn(&Command) -> bool = |command| command.has_classes && !command.is_log;
     match check {
-        Check::MissingValues => case("gaps", "--fill", with_columns),
+        Check::MissingValues => case("gaps", "--fill", |command| !command.is_log),
         Check::NoMatchingLabel => case("letters", "no label ('A', 'B') is a class of", with_classes),
         Check::LabelsByPosition => case("codes", "by position (0 → cat, 1 → dog)", |command| {
             command.is_local
@@ -122,14 +136,20 @@ fn case(check: Check) -> Case {
         }),
         Check::UnknownMappedClass => case("mapped", "the label map names 'dgo'", with_both),
         Check::RepeatedIdentifier => case("mixed", "pass --person 'customer_id'", with_columns),
-        Check::UnappliedWeights => case("mixed", "'sample_weight' looks like sample weights", with_columns),
+        Check::UnappliedWeights => case("mixed", "sample weights", with_columns),
         Check::BelowChance => case("mixed", "scores significantly below chance", |command| {
             command.may_run
         }),
     }
 }
 
-/// Writes the 400 rows of a file, on which `x0` is positive in every other row. Returns its options.
+/// The time and the prediction of a logged row.
+fn logged(at: usize) -> String {
+    let guess = if at.is_multiple_of(2) { "cat" } else { "dog" };
+    format!("2026-12-01T12:00:00Z,{guess}")
+}
+
+/// Writes the 400 rows of a file, on which `x0` is positive in every other row, and the same rows as a log. Returns their options.
 fn write(network: &Consortium, file: &str) -> Result<&'static str> {
     let labels = match file {
         "letters" => ["A", "B"].repeat(5),
@@ -161,6 +181,14 @@ fn write(network: &Consortium, file: &str) -> Result<&'static str> {
         };
         text += &format!("r{at},{label},{sign}1.{at:03},{second}{more}\n");
     }
+    let log = text
+        .lines()
+        .enumerate()
+        .map(|(at, line)| match at.checked_sub(1) {
+            Some(at) => format!("{file}-{line},{}\n", logged(at)),
+            None => format!("{line},time,guess\n"),
+        });
+    fs::write(network.path(&format!("{file}-log.csv")), String::from_iter(log))?;
     fs::write(network.path(&format!("{file}.csv")), text)?;
     Ok(if file == "mapped" {
         " --label-map dog=dog|dgo"
@@ -217,7 +245,7 @@ fn create_tasks(network: &Consortium, company: &str) -> Result<()> {
     ] {
         node.ask_until_found(&words, Duration::from_secs(60), || Ok(()))?;
     }
-    let rows = (0..400).map(|at| format!("r{at},2026-12-01T12:00:00Z,{}\n", ["cat", "dog"][at % 2]));
+    let rows = (0..400).map(|at| format!("r{at},{}\n", logged(at)));
     fs::write(
         network.path("log.csv"),
         format!("id,time,guess\n{}", String::from_iter(rows)),
@@ -231,7 +259,7 @@ fn create_tasks(network: &Consortium, company: &str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow: runs 13 commands on 6 files, and pads each check for scores below chance"]
+#[ignore = "slow: runs 14 commands on 6 files, and pads each check for scores below chance"]
 fn every_check_of_data_applies_to_every_command() -> Result<()> {
     let (network, [acme, _]) = (Consortium::start()?, COMPANIES);
     create_tasks(&network, acme)?;
@@ -304,14 +332,13 @@ fn one_dataset_joins_two_models_with_a_map_for_each() -> Result<()> {
             )?;
         }
         // The second model never predicts the first class of `A`.
-        let local = network.ask(
-            acme,
-            &format!("evaluate {model} --dataset letters --label-map {map}"),
-        )?;
-        assert_eq!(
-            (at(&local, "/records")?, at(&local, "/models/0/score")?),
-            (&json!(records), &json!(1.0))
-        );
+        for options in [format!(" --label-map {map}"), String::new()] {
+            let local = network.ask(acme, &format!("evaluate {model} --dataset letters{options}"))?;
+            assert_eq!(
+                (at(&local, "/records")?, at(&local, "/models/0/score")?),
+                (&json!(records), &json!(1.0))
+            );
+        }
         let board = network.board(&name)?;
         ensure!(at(&board, "/models/0/score")?.as_f64() > Some(0.8), "{board}");
     }

@@ -266,6 +266,14 @@ fn a_dataset_above_the_limit_is_thinned_at_the_printed_budget_once_it_has_a_boun
             "{dry_run}"
         );
         refused(&network, company, join, &["epsilon"])?;
+        for (bound, is_refused) in [(2_999, true), (3_100, false)] {
+            let dry_run = network.ask(company, &format!("{join} {flag} {bound} --dry-run"))?;
+            let refusal = at(&dry_run, "/refused")?;
+            ensure!(
+                refusal.is_null() != is_refused && refusal.to_string().contains("more than") == is_refused,
+                "{dry_run}"
+            );
+        }
         refused(&network, company, &format!("{join} {flag} 2999"), &["more than"])?;
         let joined = network.ask(company, &format!("{join} {flag} 3100"))?;
         ensure!(

@@ -280,7 +280,14 @@ impl<'a> Joining<'a> {
             runner: (may_run && args.scores.is_empty()).then_some(&args.runner),
             may_ask: !args.yes && !args.dry_run && self.is_new(),
         };
-        review.bind(named, &self.data())
+        let mut found = review.bind(named, &self.data())?;
+        // The node refuses the labels only of a new report that it scores itself.
+        if !args.scores.is_empty() || !self.is_new() {
+            found
+                .errors
+                .retain(|error| !found.binding.refusals.contains(error));
+        }
+        Ok(found)
     }
 
     /// Obtains the restricted models, and adds what they show about the data to what was `found` without them.

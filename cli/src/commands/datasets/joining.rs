@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
 use fieldmark_api::series::JoinKind;
-use fieldmark_node::datasets::{fingerprint, model_inputs};
+use fieldmark_node::datasets::{bound_refusal, fingerprint, model_inputs};
 use fieldmark_node::private_eval::binding::takes_label_map;
-use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_node::private_eval::conformance::{self, Findings};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
@@ -116,7 +116,7 @@ impl Named {
         args: &DataChoice<'_>,
         label_map: &BTreeMap<String, String>,
     ) -> Findings {
-        match self {
+        let mut found = match self {
             Self::Registered(data) if args.refreshes && fingerprint::has_changed(data) => {
                 let known = ReadOptions::of_note(&data.reading).unwrap_or_default();
                 reread(check, data, &known.clone().fresh().following(&known), label_map)
@@ -127,7 +127,11 @@ impl Named {
             Self::Remapped(known, options) => reread(check, known, options, label_map),
             Self::File(path, _) => findings(check, path, args, label_map),
             Self::Unknown(_) => Findings::default(),
-        }
+        };
+        let data = found.data.as_deref().filter(|_| found.errors.is_empty());
+        let exceeded = data.and_then(|data| exceeded_bound(client.home(), data, args.registration));
+        found.errors.extend(exceeded);
+        found
     }
 
     /// Refuses what would keep a file from joining once it is registered.
@@ -194,7 +198,9 @@ pub(in crate::commands) fn find(
         }
         let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
         let is_by_path = path.as_deref() == Some(dataset.path.as_ref());
-        return reuse(dataset, args, args.may_remap && is_idle && is_by_path);
+        let may_change = args.may_remap && is_idle;
+        let takes_bounds = may_change && args.task.training.is_some() && has_new_bounds(dataset, args);
+        return reuse(dataset, args, may_change && is_by_path, takes_bounds);
     }
     let Some(path) = path else {
         if args
@@ -243,16 +249,19 @@ fn free_name(path: &Path, known: &[Dataset]) -> String {
         .unwrap_or(stem.clone())
 }
 
-/// A registered dataset, if the stated options agree with it or only correct its label map.
-fn reuse(dataset: &Dataset, args: &DataChoice<'_>, may_remap: bool) -> anyhow::Result<Named> {
+/// A registered dataset, if the stated options agree with it or only correct its label map. `takes_bounds` holds in a dry run whose
+/// join would call [`state_bounds`].
+fn reuse(
+    dataset: &Dataset,
+    args: &DataChoice<'_>,
+    may_remap: bool,
+    takes_bounds: bool,
+) -> anyhow::Result<Named> {
     let mut options = ReadOptions::of_note(&dataset.reading)?;
     let (mut stated, of_join) = args.split()?;
     let stored = &options.mapping.labels;
     // The reader has replaced these values already, so no map of the join can.
-    if of_join
-        .iter()
-        .any(|(value, class)| stored.get(value).is_some_and(|own| own != class))
-    {
+    if options.mapping.contradicts(&of_join) {
         stated.mapping.labels.extend(of_join);
     }
     let is_remapped = may_remap
@@ -264,7 +273,7 @@ fn reuse(dataset: &Dataset, args: &DataChoice<'_>, may_remap: bool) -> anyhow::R
     if is_remapped {
         options.mapping.labels.clone_from(&stated.mapping.labels);
     }
-    refuse_contradictions(dataset, &options, &stated, args)?;
+    refuse_contradictions(dataset, &options, &stated, args, takes_bounds)?;
     let dataset = Box::new(dataset.clone());
     if !is_remapped {
         return Ok(Named::Registered(dataset));
@@ -301,9 +310,8 @@ pub(in crate::commands) fn state_bounds(
     let &[dataset] = matching(&datasets, args).as_slice() else {
         return Ok(());
     };
-    let bound = dataset.persons.map_or(rows_max, |_| persons_max);
     let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
-    if bound.is_none() || bound == dataset.stated_max || !is_idle || fingerprint::warning(dataset).is_some() {
+    if !is_idle || !has_new_bounds(dataset, args) {
         return Ok(());
     }
     let body = AddDataset {
@@ -317,6 +325,22 @@ pub(in crate::commands) fn state_bounds(
         dataset.name
     ));
     Ok(())
+}
+
+fn has_new_bounds(dataset: &Dataset, args: &DataChoice<'_>) -> bool {
+    let stated = args.registration;
+    let bound = dataset.persons.map_or(stated.rows_max, |_| stated.persons_max);
+    bound.is_some() && bound != dataset.stated_max && fingerprint::warning(dataset).is_none()
+}
+
+/// Why the node would not register data with the stated bounds, so that a dry run refuses it too.
+fn exceeded_bound(home: &Path, data: &Dataset, stated: &Registration) -> Option<String> {
+    stated.rows_max.or(stated.persons_max)?;
+    let file = conformance::open(home, data).ok()?;
+    let persons = stated.persons_max.filter(|_| file.reading().person.is_some());
+    let of_persons = || bound_refusal(super::count_persons(&file).ok()?.0, persons?, "persons");
+    let of_rows = || bound_refusal(file.summary().rows, stated.rows_max?, "rows");
+    persons.and_then(|_| of_persons()).or_else(of_rows)
 }
 
 /// The request that registers a dataset's file again under its name.
@@ -398,6 +422,7 @@ fn refuse_contradictions(
     reading: &ReadOptions,
     stated: &ReadOptions,
     args: &DataChoice<'_>,
+    takes_bounds: bool,
 ) -> anyhow::Result<()> {
     let (known, default) = (fields(reading)?, fields(&ReadOptions::default())?);
     let mut flags = Vec::new();
@@ -441,11 +466,13 @@ fn refuse_contradictions(
         ),
         (
             "--persons-max",
-            stated.persons_max.is_some() && stated.persons_max != persons.map(|persons| persons.persons_max),
+            !takes_bounds
+                && stated.persons_max.is_some()
+                && stated.persons_max != persons.map(|persons| persons.persons_max),
         ),
         (
             "--rows-max",
-            stated.rows_max.is_some_and(|rows| rows != dataset.rows_max()),
+            !takes_bounds && stated.rows_max.is_some_and(|rows| rows != dataset.rows_max()),
         ),
     ];
     flags.extend(

@@ -177,27 +177,37 @@ fn json_rows(text: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         .collect()
 }
 
-/// The header `label,class` is optional.
+/// The header `label,class` is optional. Columns before it are ignored, such as the index that pandas writes.
 fn table_rows(text: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
-    let delimiter = if text.contains('\t') { b'\t' } else { b',' };
+    let is_in_all = |separator: &u8| {
+        text.lines()
+            .all(|line| line.trim().is_empty() || line.as_bytes().contains(separator))
+    };
+    let delimiter = [b'\t', b',', b';'].into_iter().find(is_in_all).unwrap_or(b',');
     let mut builder = csv::ReaderBuilder::new();
     builder
         .has_headers(false)
         .flexible(true)
         .trim(csv::Trim::All)
         .delimiter(delimiter);
-    let mut rows = Vec::new();
+    let (mut rows, mut first) = (Vec::new(), 0);
     for (at, row) in builder.from_reader(text.as_bytes()).into_records().enumerate() {
         let cells = Vec::from_iter(row?.iter().map(str::to_owned));
-        let [label, class, others @ ..] = cells.as_slice() else {
+        let is_header = |pair: &[String]| matches!(pair, [label, class] if label.eq_ignore_ascii_case("label") && class.to_lowercase().starts_with("class"));
+        if let Some(column) = cells.windows(2).position(is_header).filter(|_| at == 0) {
+            first = column;
+            continue;
+        }
+        if cells.iter().all(String::is_empty) {
+            continue;
+        }
+        let Some([label, class, others @ ..]) = cells.get(first..) else {
             anyhow::bail!(
                 "row {} needs a label and a class; leave the class empty for a label that is not scored",
                 at + 1
             );
         };
-        let is_header =
-            at == 0 && label.eq_ignore_ascii_case("label") && class.to_lowercase().starts_with("class");
-        rows.extend((!is_header).then(|| (label.clone(), [std::slice::from_ref(class), others].concat())));
+        rows.push((label.clone(), [std::slice::from_ref(class), others].concat()));
     }
     Ok(rows)
 }
@@ -316,6 +326,8 @@ mod tests {
         for text in [
             "label,class\npc,\"laptop, portable\"\npc,notebook\nopen,\n",
             "pc\tlaptop, portable\tnotebook\nopen\t\n",
+            ",label,class\n0,pc,\"laptop, portable\"\n1,pc,notebook\n2,open,\n",
+            "Label;Class\r\npc;laptop, portable\r\npc;notebook\r\nopen;\r\n;\r\n",
             r#"{"pc": ["laptop, portable", "notebook"], "open": null}"#,
         ] {
             assert_eq!(parse(text).unwrap(), expected, "{text}");

@@ -106,6 +106,8 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if windows.iter().filter(|window| window.phase == "released").count() < 2 {
         lines.push("a trend needs at least two windows with a result".to_owned());
+    } else if trend.models.iter().any(ModelTrend::has_uncompared) {
+        lines.push("windows with different metrics or error caps are not compared".to_owned());
     } else if windows.iter().all(|window| window.label_bias.is_none())
         && changes().all(|change| change.observed() == Direction::Unclear)
     {

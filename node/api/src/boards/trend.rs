@@ -32,22 +32,27 @@ pub struct Trend {
 }
 
 impl Trend {
-    /// A line for each kind of warning: the latest window that has it, the earlier ones, and the latest message.
+    /// The messages of each kind of warning in the latest window that has it, each with the earlier windows that have that kind.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let mut by_code = BTreeMap::<_, Vec<_>>::new();
+        let mut by_code = BTreeMap::<_, Vec<(RecordId, &String, Vec<&Warning>)>>::new();
         for window in &self.windows {
             for warning in &window.warnings {
                 let same = by_code.entry((warning.severity, &warning.code)).or_default();
-                same.push((&window.name, warning));
+                match same.last_mut() {
+                    Some((id, _, warnings)) if *id == window.challenge => warnings.push(warning),
+                    _ => same.push((window.challenge, &window.name, vec![warning])),
+                }
             }
         }
-        let lines = by_code.values().filter_map(|same| {
-            let ((latest, warning), earlier) = same.split_last()?;
-            Some(match earlier {
+        let latest = by_code.values().filter_map(|same| same.split_last());
+        let lines = latest.flat_map(|((_, latest, warnings), earlier)| {
+            warnings.iter().map(move |warning| match earlier {
                 [] => format!("{latest}: {warning}"),
-                [(only, _)] => format!("{latest} (also {only}): {warning}"),
-                [(first, _), ..] => format!("{latest} (and {} more since {first}): {warning}", earlier.len()),
+                [(_, only, _)] => format!("{latest} (also {only}): {warning}"),
+                [(_, first, _), ..] => {
+                    format!("{latest} (and {} more since {first}): {warning}", earlier.len())
+                }
             })
         });
         // Nodes up to 0.4.0 list no warnings.
@@ -129,6 +134,15 @@ pub struct ModelTrend {
     pub changes: Vec<Change>,
     /// Score pooled over the windows of the latest measurement that has records, if there are several.
     pub pooled: Option<Cell>,
+}
+
+impl ModelTrend {
+    /// Whether two consecutive scores were not compared, because their windows have different metrics or error caps.
+    #[must_use]
+    pub fn has_uncompared(&self) -> bool {
+        let scored = self.points.iter().filter(|point| point.field.score.is_some());
+        scored.count() > self.changes.len() + 1
+    }
 }
 
 /// A model's scores in a window.

@@ -27,6 +27,9 @@ pub struct SelectionVerdict {
     /// Those on which the parent's error exceeds the width of the target range, and counts as that; from task version 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clipped: Option<RecordShare>,
+    /// Whether the parent scores significantly below a model that guesses; from task version 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_below_chance: bool,
     /// The release that the campaign started from.
     pub parent: NamedRelease,
     /// ID of the selection's Task record.
@@ -142,6 +145,10 @@ impl SelectionVerdict {
             format!("; {share} of the parent's errors are clipped, so each MAE is at least the one shown")
         });
         let omitted = unmatched.or(clipped).unwrap_or_default();
-        format!("{decision}{kept}{loss}{omitted}{caveat}")
+        let chance = match self.is_below_chance {
+            true => "; the parent scores significantly below chance, so the labels may be inverted",
+            false => "",
+        };
+        format!("{decision}{kept}{loss}{omitted}{chance}{caveat}")
     }
 }

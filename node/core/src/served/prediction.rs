@@ -307,6 +307,13 @@ impl Prediction {
             .filter(|_| self.output.is_text() && !self.is_marked())
     }
 
+    /// The index that its label was given as, if that was matched with its model's `classes` by position.
+    #[must_use]
+    pub fn label_index(&self, classes: &[String]) -> Option<usize> {
+        let truth = self.truth.as_ref().filter(|truth| truth.by_position)?;
+        classes.iter().position(|class| *class == truth.label)
+    }
+
     /// The truth, if it may enter a report.
     #[must_use]
     pub fn reported_truth(&self) -> Option<&Truth> {

@@ -276,9 +276,7 @@ impl Report {
                 .entry(if is_listed { label } else { "…" }.to_owned())
                 .or_default() += 1;
         }
-        if let Some(truth) = kept.truth.as_ref().filter(|truth| truth.by_position)
-            && let Some(index) = self.classes.iter().position(|class| *class == truth.label)
-        {
+        if let Some((index, truth)) = kept.label_index(&self.classes).zip(kept.truth.as_ref()) {
             self.by_position.insert(index.to_string(), truth.label.clone());
         }
         self.is_free_text |= kept.is_free_text;

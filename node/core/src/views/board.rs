@@ -14,7 +14,9 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::Warning;
 
-use crate::aggregation::params::{noises, noises_of, schema_params};
+pub(crate) use crate::aggregation::noisy::noisy_sum;
+use crate::aggregation::noisy::release;
+use crate::aggregation::params::{noises, schema_params};
 use crate::aggregation::reveal;
 use crate::specs::challenges::omissions::covering_slices;
 use crate::specs::challenges::{per_person, ranking};
@@ -294,28 +296,6 @@ fn complete(
     omissions::complete(board, inputs, &release);
     sites::complete(board, inputs, &release);
     labelling::complete(board, &release);
-}
-
-/// The sum of a released batch with its noise; `None` before the release, or if it does not fit the task or is refused.
-pub(crate) fn noisy_sum(task: &Task, batch: &BatchView) -> Option<interval::Release> {
-    let sums = reveal::group_sums(task, batch).filter(|_| batch.phase == Phase::Released)?;
-    release(task, &Schema::new(&schema_params(task)).ok()?, &sums).ok()
-}
-
-/// The release with these sums of its groups. If those are sites, its scores are means within them.
-fn release(
-    task: &Task,
-    schema: &Schema,
-    sums: &[Vec<i128>],
-) -> Result<interval::Release, interval::ReleaseError> {
-    let sigma_squared = task.privacy.sigma_squared;
-    match task.is_per_site() {
-        true => {
-            let variance = u128::from(sigma_squared) * u128::from(noises_of(task, 1));
-            interval::Release::of_sites(schema, sums, variance)
-        }
-        false => interval::Release::new(schema, &reveal::total(sums), sigma_squared, noises(task)),
-    }
 }
 
 /// The table of the sum of all groups, and what every model would be without one of them.

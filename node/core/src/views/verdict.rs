@@ -144,12 +144,12 @@ fn of_comparison(
     let Some(difference) = difference(&aggregate) else {
         return Ok(None);
     };
-    let ranking = crate::specs::challenges::ranking::describe(&step.task.statistics.extra);
+    let warnings = board::warnings(store, &board_inputs(store, step, &batch)?, trust)?;
+    let ranking = crate::specs::challenges::ranking::describe_under(&step.task.statistics.extra, &warnings);
     // Under these metrics, all constant predictions have the same score.
     let ignores_constants = ranking
         .iter()
         .any(|metric| ["auroc", "average-precision", "balanced-accuracy"].contains(&metric.name.as_str()));
-    let warnings = board::warnings(store, &board_inputs(store, step, &batch)?, trust)?;
     Ok(Some(Verdict {
         untrained_parent: !ignores_constants && course::is_table(store, step)?,
         per_site: step.task.is_per_site(),

@@ -160,6 +160,11 @@ fn a_numeric_partition_is_a_feature_at_its_place_in_the_schema() {
     ] {
         assert_eq!(features(options), json!([[30.0, -2.0, 40.0], [10.0, 1.5, 20.0]]));
     }
+    for (width, expected) in [(2, json!([30.0, 40.0])), (3, json!([30.0, -2.0, 40.0]))] {
+        let mut by_position = ReadOptions::default();
+        by_position.used.width = Some(width);
+        assert_eq!(features(&by_position).get(0), Some(&expected));
+    }
     // As earlier releases registered it.
     let layout = stored.layout.as_mut().unwrap();
     layout.partitions.clear();

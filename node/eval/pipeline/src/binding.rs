@@ -9,7 +9,7 @@ use fieldmark_node_data::{
     DatasetFile, LabelMap, ReadOptions, SchemaColumn, TargetKind, alike, ignored_weights_warning,
     looks_like_weights, unapplied_weights,
 };
-use fieldmark_prediction::{Decoder, Independent, LabelRules, Signature, own_codes};
+use fieldmark_prediction::{Decoder, Independent, LabelRules, Signature};
 use fieldmark_protocol::task::Extra;
 use fieldmark_results::{BindingWarning, CommandError, Warning};
 use serde_json::{Value, json};
@@ -19,12 +19,14 @@ use crate::host::invalid;
 mod advice;
 mod identifiers;
 mod labels;
+mod maps;
 #[cfg(test)]
 mod tests;
 
-pub use advice::{describe_map, map_option};
+pub use advice::{describe_map, listed, map_option};
 pub use identifiers::Identifiers;
 use labels::Labels;
+pub use maps::{complete_map, inherited_map};
 
 /// Declares [`Check`], so that no variant is missing from [`Check::ALL`].
 macro_rules! checks {
@@ -110,6 +112,15 @@ impl Classes {
             sets: None,
         }
     }
+
+    /// Those that a model declares.
+    #[must_use]
+    pub fn of(model: &Signature) -> Self {
+        match Decoder::of(model) {
+            Decoder::Class(own) => Self::new(&model.title, &own.classes),
+            _ => Self::new(&model.title, &[]),
+        }
+    }
 }
 
 /// How far the records can be read.
@@ -150,10 +161,6 @@ impl<'a> Facts<'a> {
     #[must_use]
     pub fn of(file: &'a DatasetFile, models: &'a [&'a Signature], purpose: Purpose<'a>) -> Self {
         let (summary, profile) = (file.summary(), file.profile());
-        let classes = |model: &&Signature| match Decoder::of(model) {
-            Decoder::Class(own) => Classes::new(&model.title, &own.classes),
-            _ => Classes::new(&model.title, &[]),
-        };
         Self {
             reading: file.reading(),
             label_column: LabelRules::of(file.reading()).column,
@@ -166,7 +173,24 @@ impl<'a> Facts<'a> {
             attributes: Vec::from_iter(profile.attributes.iter().map(|column| column.name.clone())),
             records: Records::Readable(file),
             models,
-            classes: models.iter().map(classes).collect(),
+            classes: models.iter().map(|model| Classes::of(model)).collect(),
+            purpose,
+        }
+    }
+
+    /// Of records that are not read, and of which nothing is known yet.
+    #[must_use]
+    pub fn unread(reading: &'a ReadOptions, purpose: Purpose<'a>) -> Self {
+        Self {
+            reading,
+            label_column: [""; 2],
+            labels: BTreeMap::new(),
+            count: 0,
+            features: Vec::new(),
+            attributes: Vec::new(),
+            records: Records::Unread,
+            models: &[],
+            classes: Vec::new(),
             purpose,
         }
     }
@@ -260,11 +284,7 @@ impl Binding {
 #[must_use]
 pub fn bind(facts: &Facts<'_>) -> Binding {
     let mut reading = facts.reading.clone();
-    let extra = match facts.purpose {
-        Purpose::Task { extra, .. } => Some(extra),
-        _ => None,
-    };
-    reading.label_map = LabelMap::new(complete_map(facts.models, &reading, extra));
+    reading.label_map = LabelMap::new(complete_map(facts.models, &reading, facts.purpose));
     let labels = Labels::new(facts, &reading);
     let mut binding = labels.binding();
     if let Records::Readable(file) = facts.records
@@ -315,35 +335,21 @@ pub fn bind_log(
     let mut labels = unknown.clone();
     labels.extend(mapped.keys().map(|label| (label.clone(), 0)));
     bind(&Facts {
-        reading: &ReadOptions::default(),
         label_column: [column; 2],
         labels,
         count,
-        features: Vec::new(),
-        attributes: Vec::new(),
-        records: Records::Unread,
-        models: &[],
         classes: vec![classes],
-        purpose: Purpose::Log(mapped),
+        ..Facts::unread(&ReadOptions::default(), Purpose::Log(mapped))
     })
 }
 
-/// A file's label map with the models' own codes. A data contract names its classes, and older tasks have no such map.
+/// Binds the other columns of a log, as far as its rows have been counted. Its labels can arrive later.
 #[must_use]
-pub fn complete_map(
-    models: &[&Signature],
-    reading: &ReadOptions,
-    task: Option<&Extra>,
-) -> BTreeMap<String, String> {
-    let mut map = reading.label_map.entries().clone();
-    let is_classifier = |model: &&Signature| matches!(Decoder::of(model), Decoder::Class(_));
-    if reading.target == TargetKind::Class
-        && task.is_none_or(|extra| extra.counts_omissions && extra.contract.is_none())
-        && models.iter().all(is_classifier)
-    {
-        map.extend(own_codes(models, reading));
-    }
-    map
+pub fn bind_log_columns(identifiers: &Identifiers) -> Binding {
+    bind(&Facts {
+        records: Records::Counted(identifiers),
+        ..Facts::unread(&ReadOptions::default(), Purpose::Log(&BTreeMap::new()))
+    })
 }
 
 fn missing_values(facts: &Facts<'_>) -> Vec<String> {

@@ -8,11 +8,12 @@ use fieldmark_node_data::{
     columns_of_labels, open_with,
 };
 use fieldmark_prediction::{
-    CLASS_SEPARATOR, Classifier, Decoder, Independent, LabelRules, Regressor, Signature, class_of_column,
+    Classifier, Decoder, Independent, LabelRules, Regressor, Signature, class_of_column,
 };
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_results::{AnalysisWarning, CommandError, Sample};
 
+use crate::binding::{Classes, inherited_map};
 use crate::host::{Host, absolute, invalid};
 
 /// Records on which class indices are compared with columns of class names.
@@ -34,16 +35,13 @@ pub fn open(
     let mut label_map = stated
         .mapping
         .take_labels(|_| matches_labels(&dataset.options, models));
-    let of_joins = dataset.options.label_map.entries();
-    let is_class = |name: &str| {
-        let knows = |model: &&Signature| LabelRules::default().class(name.trim(), &model.labels).is_some();
-        name.is_empty() || models.iter().any(knows)
-    };
-    let fits = |names: &String| is_class(names) || names.split(CLASS_SEPARATOR).all(is_class);
-    if label_map.is_empty() && of_joins.values().all(fits) {
-        label_map.clone_from(of_joins);
+    // The reader has replaced these values already, so no other map can.
+    let is_replaced = dataset.options.mapping.contradicts(&label_map);
+    if label_map.is_empty() {
+        let classes = Vec::from_iter(models.iter().map(|model| Classes::of(model)));
+        label_map = inherited_map(&dataset.join_maps, &classes);
     }
-    if serde_json::to_value(&stated)? != serde_json::to_value(ReadOptions::default())? {
+    if is_replaced || serde_json::to_value(&stated)? != serde_json::to_value(ReadOptions::default())? {
         return Err(invalid(format!(
             "'{name}' is a registered dataset and is read with the options it was added with; to use other options, pass the \
              path of its file"

@@ -1,5 +1,6 @@
 //! What the pipeline needs from the command that runs it.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -84,6 +85,8 @@ pub struct Registered {
     pub snapshot: Option<PathBuf>,
     /// The age of that copy, and whether it is outdated. Only [`Host::dataset`] looks that up; private tasks do not.
     pub sample: Sample,
+    /// The label maps of its joins, which also only [`Host::dataset`] looks up.
+    pub join_maps: Vec<BTreeMap<String, String>>,
 }
 
 impl Registered {
@@ -196,6 +199,7 @@ mod tests {
             version: file.summary().version.clone(),
             snapshot: Some(snapshot),
             sample: Sample::default(),
+            join_maps: Vec::new(),
         };
         assert_eq!(dataset.load(&dataset.options).unwrap().rows.len(), 2);
         std::fs::write(&dataset.path, "id,text,label\n3,late,post\n4,lost,post\n").unwrap();

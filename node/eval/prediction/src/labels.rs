@@ -2,7 +2,7 @@
 //!
 //! The first rule that applies decides:
 //!
-//! 1. the label map, whose classes are then found by rules 2 and 4;
+//! 1. the label map, whose classes are then found by the other rules;
 //! 2. the same name up to case and separators, an equal number, or one of a class's comma-separated synonyms;
 //! 3. the name of the label column: in `is_fraud`, 1 means `fraud`;
 //! 4. two classes whose names imply 0 and 1, such as `no` and `yes`, or `not fraud` and `fraud`.
@@ -11,7 +11,9 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean, is_negative, is_opposite, whole_number};
+use fieldmark_node_data::{
+    LabelGroup, ReadOptions, alike, boolean, is_boolean_word, is_negative, is_opposite, whole_number,
+};
 use fieldmark_protocol::task::Extra;
 
 use crate::{Classification, Named, Prediction, Signature};
@@ -102,7 +104,13 @@ impl<'a> LabelRules<'a> {
                 .or_else(|| self.by_column(label, classes))
                 .or_else(|| self.by_sign(label, classes));
         };
-        let find = |name: &str| by_name(name, classes).or_else(|| Self::default().by_sign(name, classes));
+        // A map can also give a label a code, which the column's name or another entry then explains.
+        let find = |name: &str| {
+            by_name(name, classes)
+                .or_else(|| self.by_column(name, classes))
+                .or_else(|| Self::default().by_sign(name, classes))
+                .or_else(|| by_name(number(name).and(self.stated(name))?, classes))
+        };
         find(names).or_else(|| names.split(CLASS_SEPARATOR).find_map(|name| find(name.trim())))
     }
 
@@ -206,8 +214,13 @@ impl<'a> LabelRules<'a> {
 ///
 /// A Hugging Face checkpoint has codes in its `id2label`, and so has a model that outputs its class as a number. One that was trained
 /// on strings, or only lists names for its scores, has none. Models must agree on them, and a stated code rules out all others.
+/// So does a `positive` class whose code would be 0.
 #[must_use]
-pub fn own_codes(models: &[&Signature], reading: &ReadOptions) -> BTreeMap<String, String> {
+pub fn own_codes(
+    models: &[&Signature],
+    reading: &ReadOptions,
+    positive: Option<&str>,
+) -> BTreeMap<String, String> {
     let Some(first) = models.first().filter(|first| first.labels.len() <= CODES_MAX) else {
         return BTreeMap::new();
     };
@@ -219,8 +232,12 @@ pub fn own_codes(models: &[&Signature], reading: &ReadOptions) -> BTreeMap<Strin
         .all(|(at, class)| number(class) == Some(f64::from(at)));
     let agree = |model: &&Signature| model.labels == *classes && (is_numbered || has_codes(model));
     // A label encoder numbers `fraud` before `legit`, but in data 1 marks the rare event.
-    let is_inverted = matches!(classes.as_slice(), [one, other] if order.is_empty()
-        && (is_negative(other) || first.rules.decision.positive.as_ref() == Some(one)));
+    let positive = positive.or(first.rules.decision.positive.as_deref());
+    let is_inverted = match (classes.as_slice(), order) {
+        ([one, other], []) => is_negative(other) || positive.is_some_and(|positive| alike(one, positive)),
+        ([_, other], [_, second]) => !is_numbered && is_negative(other) != is_negative(second),
+        _ => false,
+    };
     let has_other_numbers = !is_numbered && classes.iter().any(|class| number(class).is_some());
     if states_code || is_inverted || has_other_numbers || !models.iter().all(agree) {
         return BTreeMap::new();
@@ -322,7 +339,12 @@ fn by_name<'c>(label: &str, classes: &'c [String]) -> Option<&'c String> {
         return Some(class);
     }
     if let Some(value) = number(label) {
-        return only(classes, |class| number(class) == Some(value));
+        // `True` is no index among more than two classes.
+        let is_comparable =
+            |class: &str| classes.len() <= 2 || is_boolean_word(class) == is_boolean_word(label);
+        return only(classes, |class| {
+            number(class) == Some(value) && is_comparable(class)
+        });
     }
     label.chars().find(|c| ![' ', '-', '_'].contains(c))?;
     // `alike` ignores hyphens, but the grade `A-` is not `A`, and the range `1-2` is not 12.

@@ -235,7 +235,8 @@ fn said(trend: &Trend, model: &ModelTrend) -> Markup {
                 "[" (text::change(change.lo.to_f64())) ", " (text::change(change.hi.to_f64())) "] in " (name(change.to))
                 @if let Some(others) = change.contributors { (others.caveat()) }
             }
-        } @else if newest.is_none() { span.none { "one window" } }
+        } @else if model.has_uncompared() { span.none { "not all windows are comparable" } }
+        @else if newest.is_none() { span.none { "one window" } }
         @else if others.is_none() { span.none { "no significant change" } }
         @if let Some((others, window)) = others { span.interval { "≠ " (others) " in " (name(window)) } }
     }

@@ -62,10 +62,8 @@ pub(super) fn declare(
         (count, declared.persons_max, "persons"),
         (dataset.rows, declared.rows_max, "rows"),
     ] {
-        if found > most {
-            return Err(Failure::invalid(format!(
-                "the dataset has {found} {what}, more than --{what}-max {most}"
-            )));
+        if let Some(refusal) = crate::datasets::bound_refusal(found, most, what) {
+            return Err(Failure::invalid(refusal));
         }
     }
     if count == 0 {
@@ -90,13 +88,10 @@ fn declare_records(node: &NodeHandle, add: &AddDataset, dataset: &mut Dataset) -
     dataset.stated_max = add
         .rows_max
         .or(before.stated_max.filter(|_| before.persons.is_none()));
-    match dataset.stated_max {
-        Some(most) if dataset.rows > most => Err(Failure::invalid(format!(
-            "the dataset has {} rows, more than --rows-max {most}",
-            dataset.rows
-        ))),
-        _ => Ok(()),
-    }
+    let refusal = dataset
+        .stated_max
+        .and_then(|most| crate::datasets::bound_refusal(dataset.rows, most, "rows"));
+    refusal.map_or(Ok(()), |refusal| Err(Failure::invalid(refusal)))
 }
 
 /// Counts the persons of a dataset, and those whom its population knows.

@@ -1,5 +1,6 @@
 //! Feedback series: joining one, and what became of each window.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fieldmark_api::approvals::PendingJoin;
@@ -128,7 +129,7 @@ async fn plan_traffic(
     super::read_with(handle, move |node, _| {
         let found = offer.window()?;
         let view = &found.task;
-        let (outlook, mut shown) = preview(node, view, &enrolment, &price)?;
+        let (outlook, mut shown) = preview(node, view, &enrolment, &price, &joining.label_map)?;
         shown.vendor_trust = joining.vendor_trust;
         shown.costs = (price.per_person || joining.source.is_some()).then(|| price.clone());
         let mut expected = expectation(node, found, shown, outlook.warnings)?;
@@ -199,6 +200,7 @@ fn preview(
     view: &TaskView,
     enrolment: &Enrolment,
     price: &Price,
+    label_map: &BTreeMap<String, String>,
 ) -> Result<(Outlook, JoinPreview), Failure> {
     private_eval::replayable(node, &view.task, &enrolment.traffic)?;
     let mut preview = super::preview::terms(node, view.id, &view.task, enrolment.mode)?;
@@ -206,7 +208,10 @@ fn preview(
     let windows = view.task.windows_per_person().filter(|_| price.per_person);
     exposure::add_spending(&node.store, &mut preview.reveals, price, windows.unwrap_or(1))?;
     let stored = Stored::read(&node.store, &view.task, enrolment)?;
-    let outlook = stored.outlook(node, &view.task, enrolment.mode);
+    let mut outlook = stored.outlook(node, &view.task, enrolment.mode);
+    outlook
+        .warnings
+        .extend(stored.label_warnings(&view.task, label_map));
     let (persons, without) = (stored.persons, stored.without_person);
     if !price.per_person {
         let warning = super::populations::unit_warning(node, enrolment, !persons.is_empty())?;

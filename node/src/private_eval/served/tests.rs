@@ -143,7 +143,7 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
 }
 
 #[test]
-fn under_a_contract_class_indices_and_other_labels_count_as_unlabelled() {
+fn under_a_contract_class_indices_and_other_labels_are_not_scored() {
     let classes = ["cat", "dog"].map(str::to_owned);
     let class = |name| ContractClass {
         name,
@@ -163,6 +163,15 @@ fn under_a_contract_class_indices_and_other_labels_count_as_unlabelled() {
         assert_eq!(labelled(&question, &kept, &[]).is_some(), counts, "{label}");
     }
     assert!(outcome(&question, None, &[None]).details.unwrap().is_unlabelled);
+
+    let extra = Extra {
+        counts_omissions: true,
+        ..extra.clone()
+    };
+    let question = Question::new(&slices, &extra, extra.least_version());
+    let bird = labelled(&question, &served(Some("bird"), false), &[]);
+    let counted = outcome(&question, bird.as_ref(), &[Some(ViewOutcome::default())]);
+    assert!(counted.details.unwrap().is_unmatched);
 }
 
 #[test]

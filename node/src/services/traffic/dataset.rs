@@ -22,6 +22,7 @@ use fieldmark_node_data::{
     OwnedCell as Cell, ReadOptions, RowSource, SliceRule, TargetKind, alike, cell_number, is_gap, is_total,
 };
 use fieldmark_pipeline::Request;
+use fieldmark_pipeline::binding::{Classes, bind_log};
 use fieldmark_prediction::Signature;
 use fieldmark_prompts::chat::{self, Chat};
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -242,12 +243,15 @@ impl Selection {
             found.models.insert(model.id, model.clone());
             let labels = Labels::saved(store, model, now_ms())?;
             let check = found.check_labels(store, model, &labels, metric)?;
-            let before = found.requests.len();
+            let (before, mut by_position) = (found.requests.len(), BTreeMap::new());
             labels.scope.each(store, &model.id, |kept| {
                 match kept.truth.as_ref().filter(|truth| !truth.local) {
                     Some(truth) if truth.is_mark || truth.label.trim().is_empty() => found.marks += 1,
-                    Some(_) => {
+                    Some(truth) => {
                         found.add(store, &kept)?;
+                        if let Some(index) = kept.label_index(&model.labels) {
+                            by_position.insert(index.to_string(), truth.label.clone());
+                        }
                         kept.slice
                             .iter()
                             .for_each(|slice| *slices.entry(slice.to_ascii_lowercase()).or_default() += 1);
@@ -258,6 +262,11 @@ impl Selection {
             })?;
             check.add_to(&mut found.margins, found.requests.len() - before, &model.labels);
             found.sample.merge(check.sample);
+            // The rows have these labels as class names, so their binding cannot tell.
+            let classes = Classes::new(&model.title(), &model.labels);
+            for warning in bind_log(classes, "", &by_position, &BTreeMap::new(), 0).warnings {
+                found.sample.warn(warning);
+            }
             found.scopes.insert(model.id, labels.scope);
         }
         if let Some(kind) = structured

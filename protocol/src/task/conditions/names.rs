@@ -98,7 +98,19 @@ impl Measure {
             (None, None) => "of any value".to_owned(),
         };
         let (records, unit, [lowest, highest]) = match self {
-            Self::Column(name) => return format!("rows with '{name}' {}", bounds("")),
+            Self::Column(name) => {
+                // The smallest positive edge is how a task separates zero from positive amounts.
+                let is_above_zero = |edge: &f64| *edge > 0.0 && *edge <= from_micro(1);
+                let range = match (low, high) {
+                    (None, Some(high)) if is_above_zero(&high) => "0 or less".to_owned(),
+                    (Some(low), Some(high)) if is_above_zero(&high) && low < 0.0 => format!("{low} to 0"),
+                    (Some(_), Some(high)) if is_above_zero(&high) => "= 0".to_owned(),
+                    (Some(low), None) if is_above_zero(&low) => "above 0".to_owned(),
+                    (Some(low), Some(high)) if is_above_zero(&low) => format!("above 0 and under {high}"),
+                    _ => bounds(""),
+                };
+                return format!("rows with '{name}' {range}");
+            }
             Self::TextLength => ("texts", " characters", ["short", "long"]),
             Self::Duration => ("recordings", " seconds", ["short", "long"]),
             Self::Brightness => ("images", "", ["dark", "bright"]),

@@ -134,6 +134,25 @@ fn a_contract_gives_a_few_of_its_edges_or_whole_quarters() {
 }
 
 #[test]
+fn the_edge_between_zero_and_positive_amounts_is_named_as_zero() {
+    for (edges_micro, expected) in [
+        (vec![1], vec!["0 or less", "above 0"]),
+        (
+            vec![0, 1, 5_000_000],
+            vec!["under 0", "= 0", "above 0 and under 5", "5 or more"],
+        ),
+        (vec![-2_000_000, 1], vec!["under -2", "-2 to 0", "above 0"]),
+    ] {
+        let measure = Measure::Column("debt".to_owned());
+        let names = ConditionFamily::Range { measure, edges_micro }.level_names();
+        assert_eq!(
+            names,
+            Vec::from_iter(expected.iter().map(|range| format!("rows with 'debt' {range}")))
+        );
+    }
+}
+
+#[test]
 fn a_column_whose_name_a_task_cannot_hold_is_left_out_alone() {
     let column = |name: &str| ContractColumn {
         name: name.to_owned(),

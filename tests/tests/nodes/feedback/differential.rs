@@ -222,7 +222,7 @@ fn check(network: &Consortium, case: &Value, board: &Board) -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow: four nodes, eight series, and downloads Python packages"]
+#[ignore = "slow: four nodes, nine series, and downloads Python packages"]
 fn a_default_series_without_noise_equals_evaluate_and_scikit_learn() -> Result<()> {
     let Some(packages) = prepared("FIELDMARK_MODULE") else {
         return Ok(());

@@ -235,12 +235,6 @@ fn shared_conclusion(labels: Labels, metrics: &[&str]) -> Result<Value> {
         let expected = ask(&file)?;
         for route in &others {
             let other = ask(route).unwrap_or_else(|error| format!("{error:#}").into());
-            let mut expected = expected.clone();
-            // A log's other columns are not stored, so traffic cannot show that a customer repeats.
-            if let Some(Value::Array(codes)) = expected.get_mut("warnings").filter(|_| route.contains("live"))
-            {
-                codes.retain(|code| code != "repeated-identifier");
-            }
             found.extend(differences(
                 &format!("{route} {flag} {metric}: "),
                 &expected,

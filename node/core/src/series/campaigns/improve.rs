@@ -11,16 +11,19 @@ use fieldmark_protocol::campaign::{Campaign, CampaignKind};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::next_version;
 use fieldmark_protocol::task::{
-    BATCH_MIN, ColumnLevels, Extra, IMPROVEMENT_VERSION, PIXELS_DEFAULT, RECORDS_MAX,
+    BATCH_MIN, ColumnLevels, Extra, IMPROVEMENT_VERSION, PIXELS_DEFAULT, RECORDS_MAX, TargetRange,
 };
 
 use super::compose::compose_for;
 use super::draft::{FIRST_ROUND_SECONDS, known, refused, wishes};
 use super::{Stage, Trained, progress, table, with_selection};
+use crate::aggregation::course;
 use crate::privacy::budgets::DELTA_DEFAULT;
 use crate::series::feedback::{IMPROVEMENT_EPSILON, RECORDS_DEFAULT};
+use crate::specs::challenges::omissions::widened;
 use crate::specs::challenges::{is_slow, text_limit};
 use crate::specs::spec_file::{Refused, Spec as _};
+use crate::views::verdict::campaign_of;
 
 mod series;
 
@@ -71,7 +74,10 @@ impl Improvable {
         let classes = if labels.is_empty() { &extra.classes } else { labels }.clone();
         if classes.is_empty() {
             let stated = series.and_then(|series| series.task.statistics.extra.target_range);
-            spec.target_range = stated.map(|range| range.ends().into()).or(self.target_range);
+            let ranges = stated.into_iter().chain(self.range_after_training(store)?);
+            let widest = ranges.max_by_key(|range| range.high_micro - range.low_micro);
+            let widest = stated.filter(|_| extra.contract.is_some()).or(widest);
+            spec.target_range = widest.map(|range| range.ends().into()).or(self.target_range);
         }
         let trained = self.add_training(&mut spec, &classes, records)?;
         let mut wishes = wishes(&spec, store, now_ms, (self.base.id, trained))?;
@@ -90,6 +96,18 @@ impl Improvable {
             .and_then(|campaign| with_selection(campaign, self.columns.clone(), classes))
             .map_err(|error| refused(&error, self.head.as_ref().map(|_| labels.len().max(1))))?;
         Ok((campaign, self.forecast(spec, records)))
+    }
+
+    /// The range of the campaign that made the base, widened as far as its held-out records were clipped.
+    fn range_after_training(&self, store: &dyn Read) -> Result<Option<TargetRange>, StoreError> {
+        let Some((view, last)) = campaign_of(store, &self.base)?.zip(self.base.release.trained) else {
+            return Ok(None);
+        };
+        let clipped = course::finished(store, &view, last)?.and_then(|finished| finished.selection?.omitted);
+        let range = view.campaign.round.statistics.extra.target_range;
+        Ok(range
+            .zip(clipped)
+            .map(|(range, share)| widened(range, share.range_factor())))
     }
 
     /// The request with its defaults, except for the settings of the trainer.

@@ -80,12 +80,26 @@ pub(super) fn verdict(
                 .collect(),
             unmatched: omitted.filter(|_| view.campaign.loss == Loss::CrossEntropy),
             clipped: omitted.filter(|_| view.campaign.loss == Loss::SquaredError),
+            is_below_chance: omitted.is_some() && is_below_chance(&selection),
             parent: named(store, finished.lesson.base)?,
             task: step.id,
             trusted: board::ranks(store, trust, step, &ledger_batch::batch(store, step.batch())?)?,
         }));
     }
     Ok(None)
+}
+
+/// Whether a classifier's accuracy is below that of a uniform guess, and so is its mean recall if all classes have one.
+fn is_below_chance(selection: &Selection) -> bool {
+    let classes = selection.recalls.len() as f64;
+    let recalls = selection
+        .recalls
+        .iter()
+        .map(|recall| Some(recall.as_ref()?.parent.high));
+    let is_low = |accuracy: Compared| accuracy.parent.high * classes < 1.0;
+    classes > 1.0
+        && selection.headline.is_some_and(is_low)
+        && recalls.sum::<Option<f64>>().is_none_or(|sum| sum < 1.0)
 }
 
 fn metrics(selection: &Selection, loss: Loss) -> Vec<MetricChange> {

@@ -4,10 +4,8 @@
 //! that a company agrees to.
 
 use fieldmark_fl::cast::to_u32;
-use fieldmark_fl::interval::Release;
 use fieldmark_fl::omissions::Omissions;
-use fieldmark_fl::schema::Schema;
-use fieldmark_ledger::batch::{self, BatchView, Phase};
+use fieldmark_ledger::batch;
 use fieldmark_ledger::series::Window;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{
@@ -16,8 +14,7 @@ use fieldmark_protocol::task::{
 
 use super::SpecError;
 use super::scoring::invalid;
-use crate::aggregation::params::{noises, schema_params};
-use crate::aggregation::reveal;
+use crate::aggregation::noisy::noisy_sum;
 
 /// The version of the last release that did not count omissions.
 const EARLIER_VERSION: u32 = LABEL_VERSION - 1;
@@ -56,7 +53,7 @@ pub(crate) fn widen(store: &dyn Read, windows: &[Window], next: &mut Extra) -> R
     }
     for window in windows.iter().rev() {
         let task = &window.task.task;
-        let sum = released(task, &batch::batch(store, window.task.batch())?);
+        let sum = noisy_sum(task, &batch::batch(store, window.task.batch())?);
         if let Some(sum) = sum.filter(|sum| sum.shows_any())
             && let Some(found) = Omissions::of(&sum, &covering_slices(task))
         {
@@ -100,12 +97,6 @@ pub(crate) fn covering_slices(task: &Task) -> Vec<u16> {
     }
 }
 
-fn released(task: &Task, batch: &BatchView) -> Option<Release> {
-    let sum = reveal::sum(task, batch).filter(|_| batch.phase == Phase::Released)?;
-    let schema = Schema::new(&schema_params(task)).ok()?;
-    Release::new(&schema, &sum, task.privacy.sigma_squared, noises(task)).ok()
-}
-
 fn condition_scale(extra: &Extra) -> Option<u32> {
     match extra.conditions.loss {
         LossEncoding::Residual { scale_micro } => Some(scale_micro),
@@ -114,7 +105,7 @@ fn condition_scale(extra: &Extra) -> Option<u32> {
 }
 
 /// Both ends move, because a result does not say at which of them the labels are.
-fn widened(range: TargetRange, factor: u32) -> TargetRange {
+pub(crate) fn widened(range: TargetRange, factor: u32) -> TargetRange {
     let margin = (range.high_micro - range.low_micro).saturating_mul(i64::from(factor) - 1) / 2;
     TargetRange {
         low_micro: range.low_micro.saturating_sub(margin).max(-TARGET_MICRO_MAX),

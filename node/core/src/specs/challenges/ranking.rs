@@ -9,6 +9,7 @@ use fieldmark_fl::schema::{Schema, SchemaParams};
 use fieldmark_protocol::release::{ClassScores, Release, TensorSpec};
 use fieldmark_protocol::submission::Admission;
 use fieldmark_protocol::task::{BINS_MAX, Extra, PERSON_ROWS_MAX, Pairing, PersonRows, Ranking, Task};
+use fieldmark_results::Warning;
 
 use super::scoring::invalid;
 use super::{Draft, SpecError, edges, structure};
@@ -278,6 +279,16 @@ pub fn describe(extra: &Extra) -> Option<RankingMetric> {
 /// The same for scores that are only bounds, because errors were clipped.
 pub(crate) fn describe_bound(extra: &Extra) -> Option<RankingMetric> {
     described(extra, true)
+}
+
+/// Whichever of the two applies to a leaderboard with these warnings.
+pub(crate) fn describe_under(extra: &Extra, warnings: &[Warning]) -> Option<RankingMetric> {
+    described(extra, is_clipped(warnings))
+}
+
+/// Whether a leaderboard with these warnings has a score that is only a bound.
+pub(crate) fn is_clipped(warnings: &[Warning]) -> bool {
+    warnings.iter().any(|warning| warning.code == "clipped-errors")
 }
 
 fn described(extra: &Extra, is_bound: bool) -> Option<RankingMetric> {

@@ -86,6 +86,7 @@ pub(super) fn over_windows(windows: &[(&Statistics, &WindowScores)]) -> Vec<Pair
     let is_alike = |(own, scores): &&(&Statistics, &WindowScores)| {
         !own.extra.per_site
             && (&own.slices, own.extra.metric()) == (&newest.slices, newest.extra.metric())
+            && own.extra.error_cap() == newest.extra.error_cap()
             && scores.ranked.map(Ranked::quantity) == measured.ranked.map(Ranked::quantity)
     };
     let alike = Vec::from_iter(

@@ -83,12 +83,17 @@ fn class_count(inputs: &BoardInputs) -> Option<usize> {
     }
 }
 
-/// By the ranking metric if that has a value for chance, and otherwise by the accuracy of a uniform guess.
+/// By the ranking metric, or another from the same sums, that has a value for chance; otherwise by the accuracy of a uniform guess.
 fn is_below_chance(release: &Release, model: u16, extra: &Extra, classes: Option<usize>) -> bool {
     let z = upper_quantile(FALSE_ALARM_RATE);
-    if let Some(ranked) = Reader::of(release)
-        && let Some(chance) = ranked.metric().chance()
-    {
+    let of_guess = |reader: Reader<'_>| match reader.metric().name {
+        "balanced-accuracy" => classes.map(|classes| 1.0 / classes as f64),
+        _ => reader.metric().chance(),
+    };
+    let mut readers = Reader::of(release)
+        .into_iter()
+        .flat_map(|ranked| std::iter::once(ranked).chain(ranked.related()));
+    if let Some((ranked, chance)) = readers.find_map(|reader| Some((reader, of_guess(reader)?))) {
         let interval = ranked.score(model, None, z).full();
         return release.shows_any() && interval.is_some_and(|interval| interval.high.to_f64() < chance);
     }

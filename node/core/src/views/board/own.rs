@@ -59,6 +59,10 @@ pub(crate) fn scores(
         mark_worse(&mut rows);
         let of_model = unclipped.iter().map(|slice| *slice.get(usize::from(model))?);
         unclip(&mut rows, &Vec::from_iter(of_model));
+        if ranking::is_clipped(&warnings) {
+            let means = rows.iter_mut().filter(|row| row.scope != ScoreScope::Condition);
+            means.for_each(|row| row.metric += "; the others' errors are clipped");
+        }
         scores.append(&mut rows);
     }
     Some(OwnScores {

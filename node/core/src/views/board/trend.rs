@@ -228,7 +228,7 @@ pub fn trend(
         models.push(ModelTrend {
             name: name.unwrap_or_else(|| release.short()),
             points: points(&found, &places),
-            changes: changes(&places),
+            changes: changes(&found, &places),
             pooled: own.and_then(|(_, at)| pooled.get(*at).cloned()),
             release,
         });
@@ -324,13 +324,15 @@ fn points(windows: &[Window], places: &[Place<'_>]) -> Vec<Point> {
     places.iter().filter_map(point).collect()
 }
 
-fn changes(places: &[Place<'_>]) -> Vec<Change> {
+/// Scores under different error caps are not compared: a wider cap alone changes them.
+fn changes(windows: &[Window], places: &[Place<'_>]) -> Vec<Change> {
+    let cap = |at: usize| windows.get(at)?.task.task.statistics.extra.error_cap();
     let mut shown = places.to_vec();
     shown.retain(|(_, scores, at)| scores.fields.get(*at).and_then(|field| field.value()).is_some());
     let pairs = shown.iter().zip(shown.iter().skip(1));
     pairs
         .filter_map(|(&(from, older, before), &(to, newer, after))| {
-            let change = field_change(older, before, newer, after)?;
+            let change = field_change(older, before, newer, after).filter(|_| cap(from) == cap(to))?;
             let mut change = Change {
                 from,
                 to,

@@ -110,7 +110,10 @@ fn across_boards(
     theirs: &Measured,
 ) -> Option<Found> {
     let (newer, older) = ours.place(&release.id).zip(theirs.place(&before.id))?;
-    let [one, other] = [ours, theirs].map(|board| ranking::label(&board.inputs.task.task.statistics.extra));
+    let [one, other] = [ours, theirs].map(|board| {
+        let extra = &board.inputs.task.task.statistics.extra;
+        (ranking::label(extra), extra.error_cap())
+    });
     if one != other || ours.is_per_site() || theirs.is_per_site() {
         return None;
     }

@@ -98,7 +98,7 @@ impl Measured {
     /// The display name of the metric that ranks.
     pub(super) fn metric(&self) -> String {
         let extra = &self.inputs.task.task.statistics.extra;
-        match (ranking::describe(extra), extra.metric()) {
+        match (ranking::describe_under(extra, &self.warnings), extra.metric()) {
             (Some(metric), _) => metric.label,
             (None, "supplied") => "supplied score".to_owned(),
             (None, name) => score_label(name).to_owned(),

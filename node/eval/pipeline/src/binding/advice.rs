@@ -113,7 +113,8 @@ pub(super) fn is_code(label: &str) -> bool {
 }
 
 /// The first few names, in quotes.
-pub(super) fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+#[must_use]
+pub fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let mut names = names.into_iter();
     let quoted = Vec::from_iter(
         names

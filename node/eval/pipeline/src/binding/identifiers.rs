@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use fieldmark_eval::Samples;
-use fieldmark_node_data::{DataKind, DatasetFile, Source, View, is_gap, open_with};
+use fieldmark_node_data::{DataKind, DatasetFile, Source, TableStream, View, is_gap, open_with};
 
 /// Words in the names of such columns. Those in the second list count only as the whole name, or before an identifying word.
 const IDENTIFYING: [&str; 8] = ["id", "uuid", "guid", "mrn", "ssn", "iban", "email", "pseudonym"];
@@ -31,13 +31,13 @@ const VALUES_MIN: usize = 10;
 const DECODED_MAX: usize = 512;
 
 /// Counts the values of the columns that may identify persons.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Identifiers(Vec<Watched>);
 
 #[derive(Debug)]
 struct Watched {
     name: String,
-    /// Its index among the features, if it is one.
+    /// Its index among the features, if it is one, or among the columns of a log.
     feature: Option<usize>,
     /// Whether its name, or else every value so far, looks like that of an identifier.
     is_named: bool,
@@ -108,18 +108,31 @@ impl Identifiers {
             .filter(|(_, name)| names_identifier(name))
             .map(|(at, name)| (Some(at), name));
         let watched = |(feature, name): (Option<usize>, &String)| Watched::new(name, feature);
-        let mut all = Vec::from_iter(
-            features
-                .chain(attributes.map(|column| (None, &column.name)))
-                .map(watched),
-        );
+        let columns = features.chain(attributes.map(|column| (None, &column.name)));
+        Self::watching(columns.filter(|_| file.reading().person.is_none()).map(watched))
+    }
+
+    /// For the columns of a log that have no role, each with its index. [`Self::add_row`] then takes its rows.
+    #[must_use]
+    pub fn of_log<'n>(columns: impl Iterator<Item = (usize, &'n String)>) -> Self {
+        Self::watching(columns.map(|(at, name)| Watched::new(name, Some(at))))
+    }
+
+    fn watching(columns: impl Iterator<Item = Watched>) -> Self {
+        let mut all = Vec::from_iter(columns);
         all.sort_by_key(|column| !column.is_named);
-        all.truncate(if file.reading().person.is_some() {
-            0
-        } else {
-            COLUMNS_MAX
-        });
+        all.truncate(COLUMNS_MAX);
         Self(all)
+    }
+
+    /// Counts the current row of a log.
+    pub fn add_row(&mut self, table: &TableStream) {
+        self.0.retain(|column| column.is_named || column.has_codes);
+        for column in &mut self.0 {
+            if let Some(at) = column.feature {
+                column.count_text(&table.text(at));
+            }
+        }
     }
 
     /// Whether a file with these columns can have one, so that opening it again is worth the time.

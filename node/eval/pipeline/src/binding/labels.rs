@@ -143,13 +143,14 @@ impl<'a> Labels<'a> {
     /// A label that matches by itself may still belong to another coding: 1 of 1 and 2, or of 0, 1 and 2 for two classes.
     pub(super) fn check_coding(&self, binding: &mut Binding) {
         let unmatched = self.unmatched();
-        // A log does not list the labels that were stored as they are.
-        if unmatched.is_empty() || matches!(self.facts.purpose, Purpose::Log(_)) {
+        if unmatched.is_empty() {
             return;
         }
+        // A log does not list the labels that were stored as they are, so any class may be in use.
+        let is_log = matches!(self.facts.purpose, Purpose::Log(_));
         for (own, mapping) in self.named().filter(|(_, mapping)| !mapping.classes.is_empty()) {
             let used = BTreeSet::from_iter(mapping.classes.values().flatten());
-            let has_free_class = used.len() < own.names.len();
+            let has_free_class = !is_log && used.len() < own.names.len();
             let is_doubtful_code = |(label, classes): (&String, &Vec<String>)| {
                 let is_implied =
                     self.rules.stated(label).is_none() && !classes.iter().any(|class| is_code(class));
@@ -251,7 +252,10 @@ impl<'a> Labels<'a> {
 
     fn mapping(&self, own: &Classes) -> LabelMapping {
         let of = |label: &String| match (&own.sets, self.facts.purpose) {
-            (Some(sets), _) => Vec::from_iter(sets.canonical(label).is_ok().then(|| label.clone())),
+            (Some(sets), _) => {
+                let stated = self.rules.stated(label).unwrap_or(label);
+                Vec::from_iter(sets.canonical(stated).is_ok().then(|| stated.to_owned()))
+            }
             _ if own.names.is_empty() => vec![label.clone()],
             (_, Purpose::Log(stored)) => Vec::from_iter(stored.get(label).cloned()),
             _ => Vec::from_iter(self.rules.classes(label, &own.names).into_iter().cloned()),

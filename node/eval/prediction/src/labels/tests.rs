@@ -155,8 +155,9 @@ fn only_a_model_that_was_trained_on_codes_has_them() {
         rules: Default::default(),
         requests: Default::default(),
     };
-    let codes =
-        |models: &[&Signature], stated| Vec::from_iter(own_codes(models, &mapped(stated)).into_values());
+    let codes = |models: &[&Signature], stated| {
+        Vec::from_iter(own_codes(models, &mapped(stated), None).into_values())
+    };
     let news = model("world;sports;tech", "INT64");
     assert_eq!(codes(&[&news], &[]), news.labels);
     assert_eq!(codes(&[&news], &[("2", "")]), ["world", "sports"]);
@@ -165,6 +166,9 @@ fn only_a_model_that_was_trained_on_codes_has_them() {
     assert_eq!(codes(&[&news, &checkpoint], &[]), news.labels);
     assert!(codes(&[&news], &[("1", "world")]).is_empty());
     assert!(codes(&[&news, &model("sports;world;tech", "INT64")], &[]).is_empty());
+    let churn = model("churn;stay", "INT64");
+    assert_eq!(codes(&[&churn], &[]), churn.labels);
+    assert!(own_codes(&[&churn], &mapped(&[]), Some("churn")).is_empty());
     for (classes, datatype) in [
         ("sports;tech;world", "BYTES"),
         ("fraud;legit", "INT64"),
@@ -172,6 +176,31 @@ fn only_a_model_that_was_trained_on_codes_has_them() {
     ] {
         assert!(codes(&[&model(classes, datatype)], &[]).is_empty(), "{classes}");
     }
+}
+
+#[test]
+fn a_boolean_is_no_index_among_three_classes() {
+    let (classes, reading) = (
+        names("negative;neutral;positive"),
+        mapped(&[("0", "negative"), ("1", "neutral"), ("2", "positive")]),
+    );
+    assert_eq!(LabelRules::of(&reading).class("1.0", &classes), classes.get(1));
+    assert_eq!(LabelRules::of(&reading).class("True", &classes), None);
+    assert_eq!(LabelRules::default().class("True", &names("0;1;2")), None);
+}
+
+#[test]
+fn a_map_to_codes_follows_the_column_or_the_entries_of_those_codes() {
+    let (classes, reading) = (names("fraud;legit"), mapped(&[("A", "1"), ("B", "0")]));
+    let mut rules = LabelRules::of(&reading);
+    assert_eq!(rules.class("A", &classes), None);
+    rules.column = ["is_fraud"; 2];
+    assert_eq!(
+        [rules.class("A", &classes), rules.class("B", &classes)],
+        [classes.first(), classes.last()]
+    );
+    let reading = mapped(&[("A", "1"), ("1", "legit")]);
+    assert_eq!(LabelRules::of(&reading).class("A", &classes), classes.last());
 }
 
 #[test]

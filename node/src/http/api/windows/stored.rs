@@ -8,14 +8,19 @@ use fieldmark_fl::selection::{Census, Key, assess};
 use fieldmark_node_core::series::feedback::{self, Traffic};
 use fieldmark_node_core::served::totals::{self, HOUR_MS};
 use fieldmark_node_core::served::{self, Prediction, view};
+use fieldmark_node_data::{LabelMap, ReadOptions};
+use fieldmark_pipeline::binding::{Classes, Facts, Purpose, bind};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{PersonId, RecordId};
+use fieldmark_results::traffic::ServedModel;
 
 use crate::home::now_ms;
 use crate::private_eval::{LogSample, chat, log_problems};
 use crate::services::handle::NodeHandle;
 
+/// From so many labels, further ones without a class are counted together.
+const LABELS_MAX: usize = 100;
 const LOG_AGAIN: &str = "predictions that were logged before you joined enter no window. Once you have joined, repeat `fieldmark \
     feedback log` and `fieldmark feedback import` for those that should; nothing is stored or counted twice";
 const NEW_RELEASES: &str = "this series follows new releases. Once one enters, a request without inputs counts only if it is logged \
@@ -34,6 +39,8 @@ pub(super) struct Stored {
     traffic: Option<Traffic>,
     /// How that model's labels differ from a random sample.
     label_bias: Option<String>,
+    /// That model's classes, and its labels as a report reads them.
+    labels: Option<(Classes, BTreeMap<String, u64>)>,
 }
 
 /// What the owner should know before joining.
@@ -51,8 +58,11 @@ struct Due {
     /// Those of the last period.
     recent: u64,
     latest: Option<Prediction>,
+    model: String,
     classes: Vec<String>,
     census: Census,
+    /// The requests with each label, also those that are not due yet.
+    labels: BTreeMap<String, u64>,
 }
 
 impl Stored {
@@ -67,8 +77,7 @@ impl Stored {
         };
         let until_ms = now_ms().saturating_sub(series.label_delay_ms);
         let from_ms = until_ms.saturating_sub(series.period_ms);
-        let mut by_model =
-            BTreeMap::from_iter(models.iter().map(|model| (model.id, Due::new(&model.labels))));
+        let mut by_model = BTreeMap::from_iter(models.iter().map(|model| (model.id, Due::new(model))));
         let mut last_logged: BTreeMap<RecordId, Prediction> = BTreeMap::new();
         view::each(store, |kept| {
             let Some(due) = by_model.get_mut(&kept.release) else {
@@ -81,6 +90,9 @@ impl Stored {
             stored.add(&kept, is_in, enrolment.since_ms);
             if kept.is_logged() {
                 keep_latest(&mut last_logged, &kept);
+            }
+            if is_in {
+                due.count_label(&kept);
             }
             if is_in && kept.at_ms < until_ms {
                 due.count_class(&kept);
@@ -111,7 +123,9 @@ impl Stored {
         stored.logs.sort_by_key(|log| logged_order(&log.prediction));
         let busiest = by_model
             .into_values()
-            .max_by_key(|due| (due.recent > 0, due.with_feedback, due.requests));
+            .max_by_key(|due| (due.recent > 0, due.with_feedback, due.requests, due.labels.len()));
+        stored.labels =
+            (busiest.as_ref()).map(|due| (Classes::new(&due.model, &due.classes), due.labels.clone()));
         stored.label_bias = busiest.as_ref().and_then(Due::label_bias);
         stored.traffic = busiest.map_or(Ok(None), |due| due.traffic(store, (from_ms, until_ms)))?;
         Ok(stored)
@@ -123,6 +137,31 @@ impl Stored {
         self.without_person += u64::from(kept.person.is_none());
         self.persons.extend(kept.person);
         self.has_earlier_logs |= logged_order(kept).0.is_some_and(|at_ms| at_ms < joined_at_ms);
+    }
+
+    /// The warnings of the binding of the stored labels, in a task that guesses no code.
+    pub(super) fn label_warnings(&self, task: &Task, label_map: &BTreeMap<String, String>) -> Vec<String> {
+        let extra = &task.statistics.extra;
+        let applies = extra.counts_omissions && !task.reports_ratings();
+        let Some((classes, labels)) = self.labels.clone().filter(|_| applies) else {
+            return Vec::new();
+        };
+        let reading = ReadOptions {
+            label_map: LabelMap::new(label_map.clone()),
+            ..ReadOptions::default()
+        };
+        let purpose = Purpose::Task {
+            extra,
+            is_campaign: false,
+            trains_network: false,
+        };
+        let binding = bind(&Facts {
+            count: labels.values().sum(),
+            labels,
+            classes: vec![classes],
+            ..Facts::unread(&reading, purpose)
+        });
+        binding.warnings.iter().map(ToString::to_string).collect()
     }
 
     pub(super) fn outlook(&self, node: &NodeHandle, task: &Task, mode: Mode) -> Outlook {
@@ -180,12 +219,27 @@ impl Stored {
 }
 
 impl Due {
-    fn new(classes: &[String]) -> Self {
+    fn new(model: &ServedModel) -> Self {
         Self {
-            classes: classes.to_vec(),
-            census: Census::new(classes.len()),
+            model: model.title(),
+            classes: model.labels.clone(),
+            census: Census::new(model.labels.len()),
             ..Self::default()
         }
+    }
+
+    fn count_label(&mut self, kept: &Prediction) {
+        let Some(label) = kept.label().filter(|_| !self.classes.is_empty()) else {
+            return;
+        };
+        let label = match kept.label_index(&self.classes) {
+            Some(index) => index.to_string(),
+            None if self.classes.iter().any(|class| class == label) => label.to_owned(),
+            None if kept.unknown_label(&self.classes).is_none() => return,
+            None if self.labels.len() < LABELS_MAX || self.labels.contains_key(label) => label.to_owned(),
+            None => "…".to_owned(),
+        };
+        *self.labels.entry(label).or_default() += 1;
     }
 
     /// Counts a classifier's request by its predicted class and its label.

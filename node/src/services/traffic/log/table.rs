@@ -6,6 +6,7 @@ use fieldmark_node_core::served::sources;
 use fieldmark_node_data::{
     PathEnd, PathOptions, ReadOptions, RowKind, Skipped, TableFile, TableStream, alike,
 };
+use fieldmark_pipeline::binding::{Identifiers, bind_log_columns};
 use fieldmark_protocol::machine::Read;
 use fieldmark_results::Sample;
 use fieldmark_results::traffic::{LISTED_MAX, LogSource, ServedModel};
@@ -128,6 +129,7 @@ pub struct LogReader {
     filter: Vec<(usize, String)>,
     /// What the other columns say.
     surveyed: LogSource,
+    identifiers: Identifiers,
     /// The description of the rows read so far.
     pub sample: Sample,
     pub progress: Progress,
@@ -179,6 +181,7 @@ impl LogReader {
             images.ids = store.and_then(|_| super::RequestIds::open(home));
         }
         let mut reader = Self {
+            identifiers: identifiers(&table, &columns),
             layout,
             table,
             columns,
@@ -345,6 +348,9 @@ impl LogReader {
         source
             .sample
             .merge(scores.map_err(|why| invalid(format!("{why}. Nothing was logged")))?);
+        for warning in bind_log_columns(&self.identifiers).warnings {
+            source.sample.warn(warning);
+        }
         self.sample = source.sample.clone();
         content.recorded.sources.insert(0, source);
         Ok(Some(content).filter(|content| !content.recorded.samples.is_empty()))
@@ -354,6 +360,7 @@ impl LogReader {
         if self.table.is_rounded(self.columns.id) {
             return Err("the id has lost digits as a floating-point number; write ids as strings".to_owned());
         }
+        self.identifiers.add_row(&self.table);
         self.upload.add(
             &self.layout,
             &self.columns.map(|at| self.table.text(*at)),
@@ -362,6 +369,15 @@ impl LogReader {
             &mut self.consistency,
         )
     }
+}
+
+/// The columns that may identify persons: the inputs and those without a role, unless the log names its persons.
+fn identifiers(table: &TableStream, columns: &Fields<usize>) -> Identifiers {
+    let mut roles = Vec::new();
+    columns.map(|at| roles.push(*at));
+    let is_free = |at: &usize| !roles.contains(at) || columns.inputs.contains(at) && *at != columns.id;
+    let names = table.names().iter().enumerate();
+    Identifiers::of_log(names.filter(|(at, _)| columns.person.is_none() && is_free(at)))
 }
 
 /// Names each path after its last key, so that `response.p_fraud` means what a column `p_fraud` does. Paths that end with the same

@@ -5,10 +5,7 @@ fieldmark budget --json >budget.json
 fieldmark identity show --json >identity.json
 fieldmark audit --verify
 fieldmark audit --json >audit.jsonl
-# The labels of `initech` are codes, and a join's label map belongs to that join.
-map=()
-if [[ $PWD == */initech ]]; then map=(--label-map 1=fraud,0=legit); fi
-fieldmark evaluate fraud-a fraud-b fraud-joint --dataset payments "${map[@]}" --metric auroc --positive fraud --json >evaluate.json
+fieldmark evaluate fraud-a fraud-b fraud-joint --dataset payments --metric auroc --positive fraud --json >evaluate.json
 test "$(id -u)" != 0
 grep -E '^CapEff:\s0+$' /proc/self/status
 if unshare --user true || unshare --mount true; then false; fi

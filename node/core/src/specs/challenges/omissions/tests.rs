@@ -1,6 +1,7 @@
 //! The version of a new task, and the caps of its next window.
 
-use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
+use fieldmark_fl::interval::Release;
+use fieldmark_fl::schema::{Details, RecordOutcome, Schema, ViewOutcome};
 use fieldmark_protocol::task::LevelSet;
 
 use super::*;

@@ -358,6 +358,64 @@ fn a_leaderboard_of_accuracy_shows_imbalance_and_the_binning_error() {
 }
 
 #[test]
+fn a_trend_compares_no_windows_with_different_caps_and_warns_of_each_model() {
+    let spec = spec("target_range = [0.0, 10.0]");
+    let (mut store, mut operator) = (MemoryStore::new(), Signer::identity(1));
+    let mut committee = [2, 3].map(|seed| Signer::aggregator(seed, &mut store));
+    let releases = ["a", "b"].map(|name| {
+        let release = Release {
+            name: name.to_owned(),
+            ..Release::example()
+        };
+        operator.say(&mut store, Record::Release, release.encode())
+    });
+    let (draft, seats) = (Draft(&spec), committee.iter().map(Signer::seat).collect());
+    let (mut task, mut challenge) = draft
+        .task_and_challenge(releases.into(), seats, draft.stand_ins(), 0)
+        .unwrap();
+    let mut trend = None;
+    for _ in 0..2 {
+        challenge.task = operator.say(&mut store, Record::Task, task.encode());
+        let id = operator.say(&mut store, Record::Challenge, challenge.encode());
+        let (schema, range) = (
+            Schema::new(&schema_params(&task)).unwrap(),
+            task.statistics.extra.target_range.unwrap(),
+        );
+        let outcomes = Vec::from_iter([1.0, 1.0, 15.0].repeat(300).into_iter().map(|error| {
+            RecordOutcome::detailed(Details {
+                views: vec![vec![ViewOutcome::of_residual(5.0, 5.0 + error, range.ends()); 2]; 2],
+                ..Details::default()
+            })
+        }));
+        let sum = schema.release(&schema.measure(&outcomes).unwrap());
+        publish(&mut store, &mut committee, (challenge.task, &task), 2, &sum);
+        trend = crate::views::board::trend(&store, &id, &Default::default(), &mut Default::default()).ok();
+        let later = next(
+            &store,
+            "risk",
+            &operator.author,
+            &NextWindow::default(),
+            task.closes_at_ms,
+        )
+        .unwrap();
+        (task, challenge) = (later.task, later.challenge);
+    }
+    let trend = trend.unwrap();
+    assert_eq!(task.statistics.extra.error_cap(), Some(40.0));
+    assert!(
+        trend
+            .models
+            .iter()
+            .all(|model| model.changes.is_empty() && model.has_uncompared())
+    );
+    let clipped = trend
+        .warnings()
+        .into_iter()
+        .filter(|line| line.contains("above the cap"));
+    assert_eq!(clipped.count(), 2);
+}
+
+#[test]
 fn later_windows_refine_their_edges_and_only_equal_ones_pool_their_scores() {
     let spec = spec(&format!("metric = 'auroc'\n{CLASSES}"));
     let (mut store, mut operator) = (MemoryStore::new(), Signer::identity(1));

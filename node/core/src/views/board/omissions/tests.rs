@@ -35,6 +35,17 @@ fn codes(board: &Board) -> Vec<String> {
         .collect()
 }
 
+fn ranking(metric: &str) -> Ranking {
+    Ranking {
+        metric: metric.to_owned(),
+        multi_label: false,
+        edges: Vec::new(),
+        structure: None,
+        has_constant_base: false,
+        pairing: None,
+    }
+}
+
 /// Of 100 records, so many have another label, and so many are correct.
 fn classifier(unmatched: usize, correct: usize) -> Board {
     let mut field = Field::new();
@@ -68,14 +79,7 @@ fn regressors(errors: [[f64; 2]; 2]) -> Board {
     };
     let extra = Extra {
         score: ScoreKind::Closeness,
-        ranking: Some(Ranking {
-            metric: "mae".to_owned(),
-            multi_label: false,
-            edges: Vec::new(),
-            structure: None,
-            has_constant_base: false,
-            pairing: None,
-        }),
+        ranking: Some(ranking("mae")),
         target_range: Some(TargetRange {
             low_micro: 0,
             high_micro: 100_000_000,
@@ -132,6 +136,35 @@ fn other_labels_are_a_share_beside_the_score() {
 fn only_a_score_significantly_below_chance_warns() {
     assert_eq!(codes(&classifier(0, 5)), ["best-below-chance"]);
     assert_eq!(codes(&classifier(0, 49)), [""; 0]);
+}
+
+#[test]
+fn a_screening_model_with_many_false_alarms_is_not_below_chance() {
+    for (metric, is_inverted) in [("balanced-accuracy", false), ("f1", false), ("f1", true)] {
+        let mut field = Field::new();
+        let model = field.ada.release(&mut field.store, "1.0.0");
+        let extra = Extra {
+            classes: vec!["no".into(), "yes".into()],
+            positive: Some(1),
+            ranking: Some(ranking(metric)),
+            ..Extra::default()
+        };
+        // It finds all positives, which are a tenth, and flags 70% of the others.
+        let board = board(&mut field, &[model], extra, |record| {
+            let truth = record % 10 == 0;
+            let predicted = (truth || record / 10 % 10 < 7) != is_inverted;
+            let view = ViewOutcome {
+                observation: Observation::without_scores(2, truth.into(), Some(predicted.into()), Some(1)),
+                ..ViewOutcome::of_score(f64::from(predicted == truth))
+            };
+            Details {
+                views: vec![vec![Some(view)]],
+                ..Details::default()
+            }
+        });
+        let warns = codes(&board).contains(&"best-below-chance".to_owned());
+        assert_eq!(warns, is_inverted, "{metric}");
+    }
 }
 
 #[test]

@@ -1,0 +1,101 @@
+//! The entries of a label map that its owner did not state for this use: a model's own codes, and the map of an earlier join.
+
+use std::collections::BTreeMap;
+
+use fieldmark_node_data::{ReadOptions, TargetKind};
+use fieldmark_prediction::{CLASS_SEPARATOR, Decoder, LabelRules, Signature, own_codes};
+
+use super::{Classes, Purpose};
+
+/// A file's label map with the models' own codes. A data contract names its classes, and older tasks have no such map.
+#[must_use]
+pub fn complete_map(
+    models: &[&Signature],
+    reading: &ReadOptions,
+    purpose: Purpose<'_>,
+) -> BTreeMap<String, String> {
+    let (takes_codes, positive) = match purpose {
+        Purpose::Task { extra, .. } => {
+            let positive = extra.positive.and_then(|at| extra.classes.get(usize::from(at)));
+            (
+                extra.counts_omissions && extra.contract.is_none(),
+                positive.map(String::as_str),
+            )
+        }
+        Purpose::Local { positive, .. } => (true, positive),
+        Purpose::Registration | Purpose::Log(_) => (true, None),
+    };
+    let mut map = reading.label_map.entries().clone();
+    let is_classifier = |model: &&Signature| matches!(Decoder::of(model), Decoder::Class(_));
+    if takes_codes && reading.target == TargetKind::Class && models.iter().all(is_classifier) {
+        map.extend(own_codes(models, reading, positive));
+    }
+    map
+}
+
+/// The only one among the maps of a dataset's `joins` that fits these classes; empty if there are none or several.
+///
+/// A map fits if it names only these classes, and takes no label from a class of that name without giving the class another.
+#[must_use]
+pub fn inherited_map<'m>(
+    joins: impl IntoIterator<Item = &'m BTreeMap<String, String>>,
+    classes: &[Classes],
+) -> BTreeMap<String, String> {
+    let class = |name: &str| {
+        let mut all = classes.iter();
+        all.find_map(|own| LabelRules::default().class(name.trim(), &own.names))
+    };
+    let fits = |map: &&BTreeMap<String, String>| {
+        let named = |names: &String| match class(names) {
+            None if !names.is_empty() => names.split(CLASS_SEPARATOR).map(class).collect(),
+            whole => Some(Vec::from_iter(whole)),
+        };
+        let targets: Option<Vec<Vec<&String>>> = map.values().map(named).collect();
+        let targets = targets.map(|targets| targets.concat());
+        let mut taken = map.keys().filter_map(|label| class(label));
+        !map.is_empty() && targets.is_some_and(|targets| taken.all(|class| targets.contains(&class)))
+    };
+    let has_classes = classes.iter().any(|own| !own.names.is_empty());
+    let mut fitting = joins.into_iter().filter(fits);
+    let only = fitting
+        .next()
+        .filter(|first| has_classes && fitting.all(|other| other == *first));
+    only.cloned().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_map_that_fits_the_classes_is_inherited() {
+        let map = |text: &str| -> BTreeMap<String, String> {
+            let entries = text.split(',').filter_map(|entry| entry.split_once('='));
+            entries
+                .map(|(label, class)| (label.to_owned(), class.to_owned()))
+                .collect()
+        };
+        for (joins, classes, expected) in [
+            ("1=fraud,0=legit", "fraud,legit", "1=fraud,0=legit"),
+            ("1=fraud,0=legit;;1=cat,0=dog", "fraud,legit", "1=fraud,0=legit"),
+            ("1=fraud,0=legit;0=fraud,1=legit", "fraud,legit", ""),
+            ("0=1,1=0", "0,1", "0=1,1=0"),
+            (
+                "pc=laptop|notebook,open=",
+                "laptop,notebook",
+                "pc=laptop|notebook,open=",
+            ),
+            ("neutral=negative", "negative,positive", "neutral=negative"),
+            ("neutral=negative", "negative,neutral,positive", ""),
+            ("neutral=", "negative,neutral,positive", ""),
+        ] {
+            let names = Vec::from_iter(classes.split(',').map(str::to_owned));
+            let maps = Vec::from_iter(joins.split(';').map(map));
+            assert_eq!(
+                inherited_map(&maps, &[Classes::new("a", &names)]),
+                map(expected),
+                "{joins} for {classes}"
+            );
+        }
+    }
+}
