@@ -466,7 +466,7 @@ fn refuse_contradictions(
         ),
         (
             "--persons-max",
-            !takes_bounds
+            (!takes_bounds || persons.is_none())
                 && stated.persons_max.is_some()
                 && stated.persons_max != persons.map(|persons| persons.persons_max),
         ),

@@ -114,8 +114,7 @@ impl Classes {
     }
 
     /// Those that a model declares.
-    #[must_use]
-    pub fn of(model: &Signature) -> Self {
+    fn of(model: &Signature) -> Self {
         match Decoder::of(model) {
             Decoder::Class(own) => Self::new(&model.title, &own.classes),
             _ => Self::new(&model.title, &[]),

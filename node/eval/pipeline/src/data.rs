@@ -38,7 +38,11 @@ pub fn open(
     // The reader has replaced these values already, so no other map can.
     let is_replaced = dataset.options.mapping.contradicts(&label_map);
     if label_map.is_empty() {
-        let classes = Vec::from_iter(models.iter().map(|model| Classes::of(model)));
+        let classes = Vec::from_iter(
+            models
+                .iter()
+                .map(|model| Classes::new(&model.title, &model.labels)),
+        );
         label_map = inherited_map(&dataset.join_maps, &classes);
     }
     if is_replaced || serde_json::to_value(&stated)? != serde_json::to_value(ReadOptions::default())? {

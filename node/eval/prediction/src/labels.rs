@@ -104,12 +104,12 @@ impl<'a> LabelRules<'a> {
                 .or_else(|| self.by_column(label, classes))
                 .or_else(|| self.by_sign(label, classes));
         };
-        // A map can also give a label a code, which the column's name or another entry then explains.
+        // A map can also give a label a code, which another entry or the column's name then explains.
         let find = |name: &str| {
             by_name(name, classes)
+                .or_else(|| by_name(number(name).and(self.stated(name))?, classes))
                 .or_else(|| self.by_column(name, classes))
                 .or_else(|| Self::default().by_sign(name, classes))
-                .or_else(|| by_name(number(name).and(self.stated(name))?, classes))
         };
         find(names).or_else(|| names.split(CLASS_SEPARATOR).find_map(|name| find(name.trim())))
     }

@@ -249,9 +249,8 @@ impl Selection {
                     Some(truth) if truth.is_mark || truth.label.trim().is_empty() => found.marks += 1,
                     Some(truth) => {
                         found.add(store, &kept)?;
-                        if let Some(index) = kept.label_index(&model.labels) {
-                            by_position.insert(index.to_string(), truth.label.clone());
-                        }
+                        let index = kept.label_index(&model.labels);
+                        by_position.extend(index.map(|index| (index.to_string(), truth.label.clone())));
                         kept.slice
                             .iter()
                             .for_each(|slice| *slices.entry(slice.to_ascii_lowercase()).or_default() += 1);
@@ -262,11 +261,7 @@ impl Selection {
             })?;
             check.add_to(&mut found.margins, found.requests.len() - before, &model.labels);
             found.sample.merge(check.sample);
-            // The rows have these labels as class names, so their binding cannot tell.
-            let classes = Classes::new(&model.title(), &model.labels);
-            for warning in bind_log(classes, "", &by_position, &BTreeMap::new(), 0).warnings {
-                found.sample.warn(warning);
-            }
+            found.warn_of_positions(model, &by_position);
             found.scopes.insert(model.id, labels.scope);
         }
         if let Some(kind) = structured
@@ -305,6 +300,14 @@ impl Selection {
             .map(|(slice, _)| slice)
             .collect();
         Ok(found)
+    }
+
+    /// The rows have these labels as class names, so their binding cannot tell that they were indices.
+    fn warn_of_positions(&mut self, model: &ServedModel, by_position: &BTreeMap<String, String>) {
+        let classes = Classes::new(&model.title(), &model.labels);
+        for warning in bind_log(classes, "", by_position, &BTreeMap::new(), 0).warnings {
+            self.sample.warn(warning);
+        }
     }
 
     fn model(&self, id: &RecordId) -> Option<&ServedModel> {

@@ -3,7 +3,10 @@
 //! Features often have the values of the label, so values cannot tell them from predictions. All other columns become attributes of
 //! the records, except the probabilities that accompany a prediction.
 
+use std::collections::HashMap;
+
 use super::columns::{Column, names_of};
+use super::keys::distinct;
 use super::names::{
     OUTPUTS, Role, is_bare_prediction, is_in, is_named_prediction, plain, says_predicted, words,
 };
@@ -13,6 +16,8 @@ use super::{Table, TableProblem};
 use crate::Options;
 use crate::error::list;
 
+/// With more values, a column called `model` may be a feature.
+const MODELS_MAX: usize = 8;
 /// Names of metrics that features have too.
 const AMBIGUOUS_METRICS: &str = "score scores grade rating result success reward loss";
 
@@ -48,6 +53,7 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) -> Result<(), T
     let is_other = |column: &&Column| match column.role {
         Role::Other | Role::Prediction | Role::Metric | Role::Detail => !named.contains(column),
         Role::Target => table.label.is_some_and(|at| at != column.at),
+        Role::Model => is_feature(table, column),
         _ => false,
     };
     let classes = if label.cells.fractional == 0 {
@@ -84,6 +90,20 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) -> Result<(), T
     table.notes.extend(note);
     table.names_predictions = true;
     Ok(())
+}
+
+/// Whether a column called `model` describes the records, as that of a car does: it has many values, which do not share records.
+fn is_feature(table: &Table, column: &Column) -> bool {
+    let mut rows = HashMap::<&str, usize>::new();
+    for row in &table.rows {
+        *rows.entry(column.cell(row)).or_default() += 1;
+    }
+    let sizes = || rows.values().copied();
+    rows.len() > MODELS_MAX
+        && match table.id_columns().as_slice() {
+            [] => sizes().max() > sizes().min().map(|least| 2 * least),
+            ids => distinct(table, ids) == table.rows.len(),
+        }
 }
 
 /// The columns that `--prediction` names, or else those whose names say that they are predicted, or else responses.

@@ -102,7 +102,10 @@ pub(super) const OUTPUTS: &str =
     "response output completion generation answer modelanswer modeloutput modelresponse actualoutput";
 /// Last words of the names of details that can be predicted, and of columns that only describe a prediction.
 const AMOUNTS: &str = "price cost usd duration count length";
-const ABOUT_PREDICTION: &str = "date timestamp at lower upper low high std version status";
+const ABOUT_PREDICTION: &str = "date timestamp at lower upper low high std version status horizon step hour day week month \
+    year source type threshold interval residual diff";
+/// Words that relate something to the time of a prediction, as in `days_since_prediction`.
+const RELATIONS: &str = "since until at";
 
 /// Names that say that a column holds scores, but not of which metric.
 const GENERIC: &str = "score scores correct iscorrect accuracy acc exactmatch right result";
@@ -163,7 +166,10 @@ pub(super) fn is_named_prediction(name: &str, role: Role) -> bool {
     let last = words.last().map_or("", String::as_str);
     says_predicted(name)
         && match role {
-            Role::Prediction | Role::Other => !is_in(ABOUT_PREDICTION, last),
+            Role::Prediction | Role::Other => {
+                let is_related = |pair: &[String]| matches!(pair, [one, next] if is_in(RELATIONS, one) && is_in(PREDICTED, next));
+                !is_in(ABOUT_PREDICTION, last) && !words.windows(2).any(is_related)
+            }
             Role::Detail => is_in(AMOUNTS, last) && !name.to_lowercase().contains("prediction"),
             _ => false,
         }

@@ -1,6 +1,6 @@
 //! Tables that hold predictions beside the ground truth, and how they are told from tables of scores if no name decides.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use fieldmark_node_data::whole_number;
 
@@ -10,11 +10,14 @@ use super::names::{Role, is_bare_prediction, plain};
 use super::probabilities::{Distribution, is_fraction};
 use super::{Table, TableProblem};
 use crate::Options;
+use crate::error::list;
 use crate::predictions::ABSOLUTE_ERROR;
 
 /// With more distinct whole numbers, labels are amounts, unless a model predicts this fraction of them exactly.
 const NUMERIC_CLASSES_MAX: usize = 50;
 const EXACT_SHARE_MIN: f64 = 0.25;
+/// With fewer rows, a model may miss a class that it has.
+const UNPREDICTED_ROWS_MIN: usize = 20;
 
 /// The column with the ground truth, and how predictions are compared with it.
 pub(super) struct Target<'t> {
@@ -113,6 +116,46 @@ impl Predicted<'_> {
         } else {
             "accuracy"
         }
+    }
+
+    /// Names the frequent labels that no model ever predicts. The table does not say whether the models have these classes.
+    pub(super) fn unpredicted_note(&self, table: &Table) -> Option<String> {
+        let (target, mut rows) = (&self.target, BTreeMap::<&str, usize>::new());
+        let has_classes = !self.is_regression && target.values.len() <= NUMERIC_CLASSES_MAX;
+        if !has_classes
+            || is_binary(target.column)
+            || self.columns.iter().any(|c| c.role == Role::Probability)
+        {
+            return None;
+        }
+        let cells = table
+            .rows
+            .iter()
+            .flat_map(|row| self.columns.iter().map(|column| column.cell(row)));
+        let predicted: HashSet<String> = HashSet::<&str>::from_iter(cells)
+            .iter()
+            .map(|cell| target.spelling(cell))
+            .collect();
+        for label in table
+            .rows
+            .iter()
+            .map(|row| target.column.cell(row))
+            .filter(|label| !label.is_empty())
+        {
+            *rows.entry(label).or_default() += 1;
+        }
+        let labelled: usize = rows.values().sum();
+        rows.retain(|label, count| {
+            *count >= UNPREDICTED_ROWS_MIN && !predicted.contains(&target.spelling(label))
+        });
+        let percent = 100.0 * rows.values().sum::<usize>() as f64 / labelled as f64;
+        (!rows.is_empty()).then(|| {
+            format!(
+                "{percent:.0}% of the records have a label that no model predicts ({}), and count as errors. If the models have no such \
+                 class, remove these rows to score them on their own classes.",
+                list(&Vec::from_iter(rows.into_keys().map(str::to_owned)))
+            )
+        })
     }
 
     /// Of `response` and `prediction`, only the second is compared.
@@ -264,7 +307,7 @@ impl<'t> Target<'t> {
             && predictions.iter().all(is_rarely_exact)
     }
 
-    /// The columns that are named as predicted classes. Refuses them if none has a class.
+    /// The columns that are named as predicted classes. Refuses them if none has a class, and one that has codes in place of classes.
     fn named_classes(&self, table: &'t Table) -> Result<Vec<&'t Column>, TableProblem> {
         // Under a `--metric` that names per-record scores, probabilities have kept this role.
         let is_class = |column: &&Column| !is_fraction(column) || self.column.cells.fractional > 0;
@@ -272,10 +315,14 @@ impl<'t> Target<'t> {
         let has_class = |column: &&'t Column| {
             self.has_values_of(table, column) || self.agreement(table, column).known > 0
         };
-        match columns.is_empty() || columns.iter().any(has_class) {
+        let has_any = columns.iter().any(has_class);
+        let is_coded = |column: &Column| column.cells.texts == 0 && self.column.cells.texts > 0;
+        let mut unusable = columns.clone();
+        unusable.retain(|column| !has_class(column) && (!has_any || is_coded(column)));
+        match unusable.is_empty() {
             true => Ok(columns),
             false => Err(TableProblem::NoClasses {
-                columns: names_of(&columns),
+                columns: names_of(&unusable),
                 target: self.column.name.clone(),
             }),
         }

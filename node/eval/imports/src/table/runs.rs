@@ -8,7 +8,7 @@ use super::cell::Cell;
 use super::columns::{Column, names_of};
 use super::keys::{Keys, Model};
 use super::named::model_of;
-use super::names::{OUTCOMES, RECORD_DETAILS, Role, is_bare_prediction, is_generic, is_in, words};
+use super::names::{OUTCOMES, RECORD_DETAILS, Role, is_bare_prediction, is_generic, is_in, role, words};
 use super::predicted::{Predicted, is_binary};
 use super::probabilities::Distribution;
 use super::scored::Scores;
@@ -60,9 +60,15 @@ impl<'t> Content<'t> {
                 }
                 _ => false,
             };
-            // `gpt2_seconds` is about one of several models, but `price_new` is not about `price_pred`.
+            // `gpt2_seconds` is about one of several models, but `new_customer` is not about `new_pred`.
+            let is_of_response = match role(&column.name, None).0 {
+                Role::Metric | Role::Prediction => true,
+                Role::Detail => !words.last().is_some_and(|last| is_in(RECORD_DETAILS, last)),
+                _ => matches!(self, Self::Scores(_)),
+            };
             let mut models = self.columns().iter().filter_map(|own| model_of(own));
-            let is_of_model = self.columns().len() > 1 && models.any(|model| words.starts_with(&model));
+            let is_of_model =
+                is_of_response && self.columns().len() > 1 && models.any(|model| words.starts_with(&model));
             is_of_record && !is_of_model && !self.columns().contains(column)
         };
         let columns = table
@@ -337,6 +343,7 @@ fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Ve
         Content::Predictions(predicted) => {
             if predicted.columns.iter().any(|c| c.role != Role::Probability) {
                 notes.push(predictions_note(predicted));
+                notes.extend(predicted.unpredicted_note(table));
             }
             let has_gaps = |c: &&Column| c.role == Role::Probability && c.cells.scores < table.rows.len();
             let needed = match predicted.columns.iter().all(has_gaps) {

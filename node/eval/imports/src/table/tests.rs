@@ -151,6 +151,49 @@ fn only_named_predictions_are_models() {
 }
 
 #[test]
+fn columns_that_resemble_a_model_describe_the_records() {
+    let features = "model,new_customer,prediction_horizon,days_since_prediction";
+    let rows = generated(&format!("id,{features},new_seconds,old_pred,new_pred,y"), |at| {
+        format!(
+            "r{at},car{},{},{},{at},3,a,{3},{3}",
+            at % 12,
+            at % 2,
+            at % 7,
+            ["a", "b"][at % 2]
+        )
+    });
+    let read = table(&rows, "");
+    assert_eq!(summary(&read), "old_pred 50, new_pred 100 of 60");
+    assert_eq!(attributes(&read), features);
+}
+
+#[test]
+fn labels_that_a_model_cannot_predict_are_named() {
+    let label = |at: usize| ["sad", "glad", "neutral"][at % 3];
+    let rows = generated("y,y_pred", |at| format!("{},{}", label(at), label(at % 3 % 2)));
+    assert_noted(
+        &table(&rows, ""),
+        "33% of the records have a label that no model predicts (`neutral`)",
+    );
+    let rows = generated("y,a_pred,b_pred", |at| format!("{0},{0},{1}", label(at), at % 3));
+    assert_refused(&rows, "", &["no value in `b_pred` is a class of `y`"]);
+}
+
+#[test]
+fn a_class_called_na_is_scored_in_a_format_with_nulls() {
+    let row = |at: usize| {
+        let (label, predicted) = if at.is_multiple_of(2) {
+            ("EU", "EU")
+        } else {
+            ("NA", if at == 1 { "NA" } else { "EU" })
+        };
+        format!("{{\"id\":{at},\"y\":\"{label}\",\"y_pred\":\"{predicted}\"}}\n")
+    };
+    let read = testing::read(&[("scores.jsonl", &String::from_iter((0..20).map(row)))], "");
+    assert_eq!(summary(&read.unwrap()), "y_pred 55 of 20");
+}
+
+#[test]
 fn a_column_for_each_class_accompanies_a_named_prediction() {
     let header = "income,app_score,is_customer,y_pred_proba_gift_card,y_pred_proba_gold,y_pred_proba_basic,y_pred,y_true";
     let read = table(

@@ -11,6 +11,7 @@ use super::predicted::is_binary;
 use super::probabilities::{SEPARATION_MIN, is_fraction, says_probability, separation};
 use super::{Table, TableProblem};
 use crate::Options;
+use crate::run::has_nulls;
 
 /// Words of which the name of a ground truth may consist. A model could have such a name too, so the column is never taken unasked.
 const TRUTH: &str = "outcome outcomes observed diagnosis disease event fraud churn churned defaulted died death survived \
@@ -39,8 +40,11 @@ pub(super) fn clear_missing(table: &mut Table) {
                     * 5
                     > rows.count()
             };
+            // In a format with missing values of its own, one such prediction shows that it is a class.
+            let is_predicted =
+                |c: &Column| has_nulls(&table.path) && table.rows.iter().any(|row| c.cell(row) == marker);
             if (table.all(Role::Other).chain(table.all(Role::Prediction)))
-                .any(|c| agrees(c, true) && agrees(c, false))
+                .any(|c| (agrees(c, true) || is_predicted(c)) && agrees(c, false))
             {
                 continue;
             }

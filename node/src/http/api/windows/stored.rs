@@ -19,8 +19,6 @@ use crate::home::now_ms;
 use crate::private_eval::{LogSample, chat, log_problems};
 use crate::services::handle::NodeHandle;
 
-/// From so many labels, further ones without a class are counted together.
-const LABELS_MAX: usize = 100;
 const LOG_AGAIN: &str = "predictions that were logged before you joined enter no window. Once you have joined, repeat `fieldmark \
     feedback log` and `fieldmark feedback import` for those that should; nothing is stored or counted twice";
 const NEW_RELEASES: &str = "this series follows new releases. Once one enters, a request without inputs counts only if it is logged \
@@ -228,18 +226,21 @@ impl Due {
         }
     }
 
+    /// Counts a class or its index. Any other label could be a record's text, and the warnings are stored for the approver.
     fn count_label(&mut self, kept: &Prediction) {
-        let Some(label) = kept.label().filter(|_| !self.classes.is_empty()) else {
-            return;
+        let class = || {
+            self.classes
+                .iter()
+                .find(|class| Some(class.as_str()) == kept.label())
+                .cloned()
         };
-        let label = match kept.label_index(&self.classes) {
-            Some(index) => index.to_string(),
-            None if self.classes.iter().any(|class| class == label) => label.to_owned(),
-            None if kept.unknown_label(&self.classes).is_none() => return,
-            None if self.labels.len() < LABELS_MAX || self.labels.contains_key(label) => label.to_owned(),
-            None => "…".to_owned(),
-        };
-        *self.labels.entry(label).or_default() += 1;
+        if let Some(label) = kept
+            .label_index(&self.classes)
+            .map(|index| index.to_string())
+            .or_else(class)
+        {
+            *self.labels.entry(label).or_default() += 1;
+        }
     }
 
     /// Counts a classifier's request by its predicted class and its label.
