@@ -168,7 +168,10 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
         if scores is not None:
             expected = scores(original)
             is_tied = parity.ties(expected, parity.check_numbers(list(outputs)[1], expected, found[1]), classifier.threshold)
-        parity.check_classes(_labels(model.predict(original)), _labels(found[0]), is_tied)
+        # Many texts have no word of a small vocabulary, and a model with balanced classes is undecided on all of them.
+        compared = ~is_tied if any(feature.vocabulary for feature in features) else numpy.ones(len(rows), bool)
+        expected_classes, found_classes = (numpy.array(_labels(own))[compared].tolist() for own in (model.predict(original), found[0]))
+        parity.check_classes(expected_classes, found_classes, is_tied[compared])
     return serialised
 
 

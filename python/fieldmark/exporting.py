@@ -3,7 +3,7 @@
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -28,13 +28,29 @@ def table(data: Any, folder: Path, name: str = "data") -> str:
     elif hasattr(data, "to_csv") and hasattr(data, "columns"):
         # An index with a name is a column; one without only counts rows, and twice where tables were put together.
         names = [name for name in data.index.names if name is not None and name not in data.columns]
-        _lists_as_json(data.reset_index(names) if names else data).to_csv(file, index=False)
+        frame = _lists_as_json(data.reset_index(names) if names else data)
+        if _has_word_na(frame):
+            # In CSV it would be a missing value. That remains the format for what Parquet cannot hold, and without pyarrow.
+            with suppress(ImportError, ValueError, TypeError):
+                frame.to_parquet(file.with_suffix(".parquet"), index=False)
+                return str(file.with_suffix(".parquet"))
+        frame.to_csv(file, index=False)
     elif hasattr(data, "to_pandas"):
         return table(data.to_pandas(), folder, name)
     else:
         kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
         raise FieldmarkError(f"{name} must be {kinds}, not {type(data).__name__}", "usage")
     return str(file)
+
+
+def _has_word_na(frame: Any) -> bool:
+    """Whether `NA` is among the words of a column, as North America is among regions."""
+
+    def has_word(column: Any) -> bool:
+        words = {cell for cell in column if isinstance(cell, str)}
+        return "NA" in words and any(word[:1].isalpha() for word in words - {"NA"})
+
+    return any(has_word(column) for _, column in frame.items() if column.dtype.kind in "OTU")
 
 
 def _lists_as_json(frame: Any) -> Any:

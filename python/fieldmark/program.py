@@ -95,7 +95,7 @@ def ask(words: Sequence[str | os.PathLike[str]], *, lines: bool = False) -> Any:
 def report(kind: str, text: str) -> None:
     """Prints a warning or a note of a command."""
     # The temporary file of a registered DataFrame is always gone, and its snapshot is meant to be read.
-    if not re.search(rf"/{SCRATCH}\w+/data\.csv'? no longer exists; .* snapshot", text):
+    if not re.search(rf"/{SCRATCH}\w+/data\.\w+'? no longer exists; .* snapshot", text):
         print(f"{kind}: {_spoken(text)}", file=sys.stderr, flush=True)
 
 

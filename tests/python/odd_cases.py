@@ -11,7 +11,7 @@ import joblib
 import numpy as np
 import pandas as pd
 from sklearn.ensemble import HistGradientBoostingClassifier, HistGradientBoostingRegressor
-from sklearn.metrics import accuracy_score
+from sklearn.metrics import accuracy_score, balanced_accuracy_score
 
 COMPANIES = ("acme", "globex")
 ROWS = 600
@@ -55,6 +55,7 @@ def classifier(name: str, classes: list[str] | list[int], spell: Spelling) -> di
     return {
         "name": name,
         "accuracy": accuracy_score(truth[is_known], model.predict(rows)[is_known]),
+        "balanced": balanced_accuracy_score(truth[is_known], model.predict(rows)[is_known]),
         "unmatched": 1 - is_known.mean(),
         "zeros": (rows.amount[is_known] == 0).mean(),
     }
@@ -92,7 +93,7 @@ cases = [
     classifier("floats", [1, 2, 3], lambda label, at: (f"{label}.0", True) if at % 9 else ("9.5", False)),
     classifier("inverted", ["ham", "spam"], lambda label, _: (label, True)),
     classifier("empty", ["no", "yes"], lambda label, _: (label, True)),
-    regressor("growth", lambda labels: labels * random.uniform(1.25, 1.3)),
+    regressor("growth", lambda labels: labels * random.uniform(1.5, 1.55)),
     regressor("tail", lambda labels: labels + 10 * random.lognormal(0, 2, len(labels))),
 ]
 json.dump(cases, sys.stdout)

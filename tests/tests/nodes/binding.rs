@@ -125,7 +125,7 @@ fn case(check: Check) -> Case {
     let with_both: fn(&Command) -> bool = |command| command.has_classes && !command.is_log;
     match check {
         Check::MissingValues => case("gaps", "--fill", |command| !command.is_log),
-        Check::NoMatchingLabel => case("letters", "no label ('A', 'B') is a class of", with_classes),
+        Check::NoMatchingLabel => case("letters", "a class of", with_classes),
         Check::LabelsByPosition => case("codes", "by position (0 → cat, 1 → dog)", |command| {
             command.is_local
         }),

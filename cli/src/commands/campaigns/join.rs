@@ -253,6 +253,8 @@ impl<'a> Joining<'a> {
         let campaign = &self.campaign.summary;
         let path = format!("campaigns/{}", campaign.id);
         let mut terms = match preview::fetch(&self.client, &path, named.name(), mode) {
+            // These would be the terms of the dataset without its new bound.
+            _ if dataset.is_some() && named.is_pending(&self.data(check)) => None,
             // The refusal explains why the campaign's guarantee would not hold.
             Err(_) if refused.is_some() => None,
             terms => Some(terms?.into_read()),
@@ -304,7 +306,7 @@ impl<'a> Joining<'a> {
     /// Whether the node would join, with the label map that was `found` or else the stated one. It decides only about a registered dataset.
     fn verdict(&self, named: &Named, check: &Check<'_>, found: Option<&Findings>) -> anyhow::Result<()> {
         let data = self.data(check);
-        if matches!(named, Named::File(..)) {
+        if named.is_pending(&data) {
             anyhow::ensure!(!self.campaign.summary.has_ended(), "the campaign has ended");
             return named.check_options(&data);
         }

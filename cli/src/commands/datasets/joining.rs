@@ -134,6 +134,15 @@ impl Named {
         found
     }
 
+    /// Whether joining would register the data, or its new bound. Until then, the node cannot tell what a join costs.
+    pub(in crate::commands) fn is_pending(&self, args: &DataChoice<'_>) -> bool {
+        match self {
+            Self::File(..) => true,
+            Self::Registered(data) | Self::Remapped(data, _) => args.may_remap && has_new_bounds(data, args),
+            Self::Unknown(_) => false,
+        }
+    }
+
     /// Refuses what would keep a file from joining once it is registered.
     pub(in crate::commands) fn check_options(&self, args: &DataChoice<'_>) -> anyhow::Result<()> {
         match self {

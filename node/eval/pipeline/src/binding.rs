@@ -221,6 +221,32 @@ pub struct LabelMapping {
     pub guessed: BTreeSet<String>,
 }
 
+impl LabelMapping {
+    /// A name for each class that is the ground truth of several labels: the label that spells it, or else its name in the label map.
+    /// That does not depend on the model's spelling, so several models share it.
+    pub(crate) fn merged_names(&self, rules: &LabelRules<'_>) -> BTreeMap<String, String> {
+        let mut by_class = BTreeMap::<&String, Vec<&str>>::new();
+        for (label, class) in self
+            .classes
+            .iter()
+            .filter_map(|(label, classes)| Some((label, classes.first()?)))
+        {
+            by_class.entry(class).or_default().push(label);
+        }
+        let name = |(class, labels): (&String, Vec<&str>)| {
+            let first = labels.first().filter(|_| labels.len() > 1)?;
+            let stated = || {
+                rules
+                    .stated(first)
+                    .filter(|name| alike(name, class) && !self.classes.contains_key(*name))
+            };
+            let own = labels.iter().copied().find(|label| alike(label, class));
+            Some((class.clone(), own.or_else(stated).unwrap_or(first).to_owned()))
+        };
+        by_class.into_iter().filter_map(name).collect()
+    }
+}
+
 /// A file, bound to its models.
 #[derive(Debug, Clone, Default)]
 pub struct Binding {

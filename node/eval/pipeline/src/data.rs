@@ -38,12 +38,7 @@ pub fn open(
     // The reader has replaced these values already, so no other map can.
     let is_replaced = dataset.options.mapping.contradicts(&label_map);
     if label_map.is_empty() {
-        let classes = Vec::from_iter(
-            models
-                .iter()
-                .map(|model| Classes::new(&model.title, &model.labels)),
-        );
-        label_map = inherited_map(&dataset.join_maps, &classes);
+        label_map = map_of_joins(&dataset.join_maps, models);
     }
     if is_replaced || serde_json::to_value(&stated)? != serde_json::to_value(ReadOptions::default())? {
         return Err(invalid(format!(
@@ -57,6 +52,13 @@ pub fn open(
     check_missing(name, &file, models)?;
     let sample = describe(&file, models, dataset.sample);
     Ok((file, sample))
+}
+
+/// The label map with which models are evaluated on a registered dataset, given those of its `joins`.
+#[must_use]
+pub fn map_of_joins(joins: &[BTreeMap<String, String>], models: &[&Signature]) -> BTreeMap<String, String> {
+    let classes = |model: &&Signature| Classes::new(&model.title, &model.labels);
+    inherited_map(joins, &Vec::from_iter(models.iter().map(classes)))
 }
 
 /// Adds what a dataset states about its rows to what is `known` of them.

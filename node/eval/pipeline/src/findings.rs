@@ -63,14 +63,14 @@ impl RecordReader {
     }
 }
 
-/// `None` if the records have no score. `decoder` is that of the first model.
+/// `None` if the records have no score. `decoder` is that of the first model, and `labels` has one name for each true class.
 ///
 /// # Errors
 /// `usage` for topics that cannot be applied.
 pub(crate) fn plan(
     models: &[&Signature],
     decoder: &Decoder,
-    file: &DatasetFile,
+    (file, labels): (&DatasetFile, &[String]),
     run: &Run,
 ) -> Result<Option<(ConditionPlan, RecordReader)>, CommandError> {
     let Some(&first) = models.first().filter(|_| !matches!(decoder, Decoder::Vector(_))) else {
@@ -78,7 +78,7 @@ pub(crate) fn plan(
         return (run.topics.as_ref()).map_or(Ok(None), |_| Err(CommandError::usage(message)));
     };
     let labels = match (file.summary().target, decoder) {
-        (TargetKind::Class, Decoder::Class(_) | Decoder::Word(_)) => file.summary().labels.as_slice(),
+        (TargetKind::Class, Decoder::Class(_) | Decoder::Word(_)) => labels,
         _ => &[],
     };
     let inputs = inputs(file, first);

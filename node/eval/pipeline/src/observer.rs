@@ -223,8 +223,8 @@ impl ClassIndices {
         let Decoder::Class(classifier) = &fit.decoder else {
             return None;
         };
-        // Blocks of columns, which need these indices, know one class for each label.
-        if fit.has_alternatives() {
+        // Blocks of columns, which need these indices, know one class for each label, and one label for each class.
+        if fit.has_alternatives() || fit.has_merged_labels() {
             return None;
         }
         let index = |classes: &[String], class: &str| {
@@ -345,7 +345,7 @@ fn targets(fits: &[Fit], file: &DatasetFile, weights: Option<&WeightColumn>) -> 
     for (label, count) in labels.keys().zip(sizes).filter(|(label, _)| first.scores(label)) {
         counts
             .entry(first.class(label))
-            .or_insert((label.clone(), 0_u64))
+            .or_insert((first.truth(label).to_owned(), 0_u64))
             .1 += count;
     }
     let (mut classes, counts): (Vec<String>, Vec<u64>) = counts.into_values().unzip();

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use fieldmark_fl::registry::Kind;
 use fieldmark_node_data::{DatasetFile, Source, TargetKind};
 use fieldmark_prediction::{
-    DatasetSchema, Decoder, Prediction, Preparation, Record, RecordError, Regressor, Request, Settings,
-    Signature, Unfit, as_class,
+    DatasetSchema, Decoder, LabelRules, Prediction, Preparation, Record, RecordError, Regressor, Request,
+    Settings, Signature, Unfit, as_class,
 };
 use fieldmark_results::CommandError;
 use fieldmark_scorers::Target;
@@ -68,6 +68,8 @@ pub struct Fit {
     pub decoder: Decoder,
     /// The model's spelling of labels that the data spells differently.
     spellings: BTreeMap<String, String>,
+    /// The name under which results show each class that several labels spell.
+    merged: BTreeMap<String, String>,
     /// The classes of each label that has several.
     alternatives: BTreeMap<String, Vec<String>>,
     /// The labels whose records are not scored.
@@ -110,7 +112,7 @@ impl Fit {
             return Self::structured(signature, (dataset, file), kind, Settings::default());
         }
         let mapping = binding.labels.get(model).cloned().unwrap_or_default();
-        let (decoder, spellings) = match for_targets(signature, file, &mapping) {
+        let (decoder, mut spellings) = match for_targets(signature, file, &mapping) {
             Ok((decoder, spellings)) => (Ok(decoder), spellings),
             Err(error) => (Err(error), BTreeMap::new()),
         };
@@ -124,12 +126,18 @@ impl Fit {
                 fit.decoder.classes().join(", ")
             ));
         }
+        let merged = match fit.decoder {
+            Decoder::Class(_) => mapping.merged_names(&LabelRules::of(file.reading())),
+            _ => BTreeMap::new(),
+        };
+        spellings.extend(merged.iter().map(|(class, name)| (name.clone(), class.clone())));
         let alternatives = mapping
             .classes
             .into_iter()
             .filter(|(_, classes)| classes.len() > 1);
         Ok(Self {
             spellings,
+            merged,
             alternatives: alternatives.collect(),
             left_out: binding.left_out.clone(),
             ..fit
@@ -151,6 +159,11 @@ impl Fit {
     /// Whether a label has several classes.
     pub(crate) fn has_alternatives(&self) -> bool {
         !self.alternatives.is_empty()
+    }
+
+    /// Whether a class has several labels.
+    pub(crate) fn has_merged_labels(&self) -> bool {
+        !self.merged.is_empty()
     }
 
     /// Makes a prediction of another class of the record's label one of the first, which is its ground truth.
@@ -202,10 +215,13 @@ impl Fit {
 
     /// The data's spelling of a class of the model.
     pub(crate) fn label<'s>(&'s self, class: &'s str) -> &'s str {
-        let mut spellings = self.spellings.iter();
-        spellings
-            .find(|(_, own)| *own == class)
-            .map_or(class, |(label, _)| label)
+        let only = || Some(self.spellings.iter().find(|(_, own)| *own == class)?.0);
+        self.merged.get(class).or_else(only).map_or(class, String::as_str)
+    }
+
+    /// The name under which results show a label. It is the same for all labels of one class.
+    pub(crate) fn truth<'s>(&'s self, label: &'s str) -> &'s str {
+        self.merged.get(self.class(label)).map_or(label, String::as_str)
     }
 
     /// Scores a prediction for a record.
@@ -277,6 +293,7 @@ impl Fit {
             }),
             decoder,
             spellings: BTreeMap::new(),
+            merged: BTreeMap::new(),
             alternatives: BTreeMap::new(),
             left_out: BTreeSet::new(),
         })

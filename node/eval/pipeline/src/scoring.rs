@@ -1,5 +1,7 @@
 //! Scores the predictions of running models, and passes them to the analysis as rows.
 
+use std::collections::BTreeSet;
+
 use fieldmark_eval::{
     Analysis, Answer, Label, Labels, ModelInfo, RecordInfo, Row, RowPrediction, RunInfo, Scope, Scored,
     Slice, WorstRecord,
@@ -56,9 +58,12 @@ impl<'s> Scoring<'s> {
         let models = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
         let details = Details::new(candidates, file, run);
         let score = score_name(candidates)?;
+        let mut seen = BTreeSet::new();
+        let names = summary.labels.iter().map(|label| truth(candidates, label));
+        let labels = Vec::from_iter(names.filter(|name| seen.insert(*name)).map(str::to_owned));
         let plan = candidates
             .first()
-            .map(|first| findings::plan(&models, &first.fit.decoder, file, run));
+            .map(|first| findings::plan(&models, &first.fit.decoder, (file, &labels), run));
         let (plan, conditions) = plan.transpose()?.flatten().unzip();
         let mut sample = run.describe(file, &models);
         sample
@@ -71,12 +76,7 @@ impl<'s> Scoring<'s> {
                 .map(|candidate| candidate.fit.name.clone())
                 .collect(),
             slices: slices(file, run),
-            classes: summary
-                .labels
-                .iter()
-                .filter(|_| details.is_none())
-                .cloned()
-                .collect(),
+            classes: if details.is_none() { labels } else { Vec::new() },
             plan: observer.map(|observer| observer.plan.clone()),
             conditions: plan,
             labels: match (&run.labels, file.unlabelled()) {
@@ -148,7 +148,9 @@ impl<'s> Scoring<'s> {
                     .find(|at| self.run.selection.contains(*at))
                     .unwrap_or(0);
         }
-        let class = source.target.class().and_then(|class| self.analysis.class(class));
+        let name = source.target.class().map(|label| truth(self.candidates, label));
+        let class = name.and_then(|name| self.analysis.class(name));
+        let shown = || name.map_or_else(|| source.target.to_string(), str::to_owned);
         let label = class
             .map(Label::Class)
             .or(source.target.value().map(Label::Value));
@@ -188,7 +190,7 @@ impl<'s> Scoring<'s> {
             if let Some(sink) = sink.as_mut().filter(|_| !is_generated) {
                 sink(Scored {
                     text: view.and_then(text),
-                    truth: Some(source.target.to_string().into()),
+                    truth: Some(shown().into()),
                     view: (self.summary.file_slices.len() > 1).then(|| name.as_str().into()),
                     ..self.scored(source, record, row)
                 })?;
@@ -323,6 +325,11 @@ impl<'s> Scoring<'s> {
             ..Scored::default()
         }
     }
+}
+
+/// The name under which results show a label.
+fn truth<'s>(candidates: &'s [Candidate], label: &'s str) -> &'s str {
+    candidates.first().map_or(label, |first| first.fit.truth(label))
 }
 
 /// The slices of traffic are subsets of it, unless corruptions add views.

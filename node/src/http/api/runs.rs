@@ -10,7 +10,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
-use fieldmark_node_data::{DatasetFile, ReadOptions};
+use fieldmark_node_core::series::consent;
+use fieldmark_node_data::{DatasetFile, LabelMap, ReadOptions};
 use fieldmark_pipeline::{Entrant, Lineage, Run, compare, data};
 use fieldmark_prediction::{output_tensors, predictions, preprocess_images, raw_image_spec};
 use fieldmark_protocol::RecordId;
@@ -230,6 +231,10 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
     .await?;
     let watched = handle.evaluations.begin(evaluate.name, file.summary().records);
     let models = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
+    let mut joins = super::read(&handle, |store| Ok(consent::list(store)?)).await?;
+    joins.retain(|row| row.dataset == dataset);
+    let maps = Vec::from_iter(joins.into_iter().map(|row| row.label_map));
+    let file = file.with_label_map(LabelMap::new(data::map_of_joins(&maps, &models)));
     let run = Run {
         sample: data::describe(&file, &models, known),
         secret: handle.home.dataset_secret,

@@ -207,6 +207,13 @@ fn check(network: &Consortium, case: &Value, board: &Board) -> Result<()> {
         is_near(evaluated, reference),
         "evaluate has {evaluated} for {reference}"
     );
+    if let Ok(balanced) = number(case, "/balanced") {
+        let found = number(&local, "/models/0/balanced")?;
+        ensure!(
+            is_near(found, balanced),
+            "evaluate has a balanced accuracy of {found} for {balanced}"
+        );
+    }
 
     let tested = row.weaknesses.as_ref().and_then(|found| found.tested.as_ref());
     let mut amounts = tested.iter().flat_map(|tested| &tested.scores);

@@ -99,9 +99,27 @@ fn labels_that_could_be_misread_are_refused_or_named() -> Result<()> {
     assert_eq!(text(&checked, "/outcome")?, "insufficient-data");
     ensure!(text(&checked, "/message")?.contains("100 labels"), "{checked}");
 
+    let inline = "log inline t.csv --id id --time t --prediction p_fraud --label outcome";
+    assert_eq!(count(&ask(inline)?, "/stored")?, 300);
+    let shown = ask("show inline")?.to_string();
+    ensure!(
+        shown.contains("33% of the records (100 of 300) have another label"),
+        "{shown}"
+    );
+    ask(&format!("{inline} --label-map chargeback=fraud"))?;
+    let shown = ask("show inline")?;
+    ensure!(
+        (number(&shown, "/models/0/metrics/accuracy/value")? - 2.0 / 3.0).abs() < 1e-6,
+        "{shown}"
+    );
+    ensure!(!shown.to_string().contains("conflicting-labels"), "{shown}");
+
     ask("log churn t.csv --id id --time t --prediction p_churn")?;
     assert_eq!(
-        count(&ask("import t.csv --id id --label churned")?, "/rejected")?,
+        count(
+            &ask("import t.csv --id id --label churned --model churn")?,
+            "/rejected"
+        )?,
         300
     );
 

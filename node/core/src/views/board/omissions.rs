@@ -7,6 +7,7 @@ use fieldmark_fl::omissions::{self as counts, Share};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_fl::registry::released::Reader;
 use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::task::{Extra, ScoreKind};
 use fieldmark_results::number::significant;
 
@@ -56,7 +57,30 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
         board.ranking = ranking::describe_bound(extra);
     }
     board.notices.extend(omissions.notices());
+    board.notices.extend(fewer_classes(inputs));
     board.omissions = Some(omissions);
+}
+
+/// Names the models that have fewer classes than another.
+fn fewer_classes(inputs: &BoardInputs) -> Vec<String> {
+    let named = inputs
+        .releases
+        .iter()
+        .filter(|view| !view.release.labels.is_empty());
+    let counts = Vec::from_iter(named.map(|view| (view, view.release.labels.len())));
+    let most = counts.iter().map(|(_, count)| *count).max().unwrap_or(0);
+    let notice = |(view, count): (&ReleaseView, usize)| {
+        format!(
+            "{} has {count} classes, and another model has {most}. All are scored on the same records, so it is incorrect on those \
+             whose class it lacks.",
+            model_name(inputs, &view.id)
+        )
+    };
+    counts
+        .into_iter()
+        .filter(|(_, count)| *count < most)
+        .map(notice)
+        .collect()
 }
 
 /// Whether the metric is defined with a cap on errors that is within the task's.

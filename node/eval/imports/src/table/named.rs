@@ -3,7 +3,7 @@
 //! Features often have the values of the label, so values cannot tell them from predictions. All other columns become attributes of
 //! the records, except the probabilities that accompany a prediction.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use super::columns::{Column, names_of};
 use super::keys::distinct;
@@ -16,8 +16,6 @@ use super::{Table, TableProblem};
 use crate::Options;
 use crate::error::list;
 
-/// With more values, a column called `model` may be a feature.
-const MODELS_MAX: usize = 8;
 /// Names of metrics that features have too.
 const AMBIGUOUS_METRICS: &str = "score scores grade rating result success reward loss";
 
@@ -53,7 +51,7 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) -> Result<(), T
     let is_other = |column: &&Column| match column.role {
         Role::Other | Role::Prediction | Role::Metric | Role::Detail => !named.contains(column),
         Role::Target => table.label.is_some_and(|at| at != column.at),
-        Role::Model => is_feature(table, column),
+        Role::Model => is_feature(table, column, label),
         _ => false,
     };
     let classes = if label.cells.fractional == 0 {
@@ -71,7 +69,14 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) -> Result<(), T
         |column: &&Column| !(has_numbered && is_numbered(column)) && accompanies(column, &named, &classes);
     let (companions, attributes): (Vec<&Column>, Vec<&Column>) =
         table.columns.iter().filter(is_other).partition(is_companion);
-    let note = note(table, &target, &named, &attributes);
+    let unshared = attributes.iter().find(|column| column.role == Role::Model).map(|column| {
+        format!(
+            "The values of `{}` share no records, so it is read as an attribute. To compare them as models, give each record an id \
+             that they share.",
+            column.name
+        )
+    });
+    let notes = [note(table, &target, &named, &attributes), unshared];
     let roles = [
         (named, Role::Prediction),
         (companions, Role::Detail),
@@ -87,21 +92,34 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) -> Result<(), T
             (column.role, column.metric) = (role, None);
         }
     }
-    table.notes.extend(note);
+    table.notes.extend(notes.into_iter().flatten());
     table.names_predictions = true;
     Ok(())
 }
 
-/// Whether a column called `model` describes the records, as that of a car does: it has many values, which do not share records.
-fn is_feature(table: &Table, column: &Column) -> bool {
-    let mut rows = HashMap::<&str, usize>::new();
+/// Whether a column called `model` describes the records, as that of a car does, because its values share no records. Without ids,
+/// models have the same labels in the same order.
+fn is_feature(table: &Table, column: &Column, label: &Column) -> bool {
+    let mut labels = BTreeMap::<&str, Vec<&str>>::new();
     for row in &table.rows {
-        *rows.entry(column.cell(row)).or_default() += 1;
+        labels.entry(column.cell(row)).or_default().push(label.cell(row));
     }
-    let sizes = || rows.values().copied();
-    rows.len() > MODELS_MAX
+    let longest = labels.values().max_by_key(|own| own.len());
+    let is_grouped = [Role::Task, Role::Group, Role::Text]
+        .into_iter()
+        .any(|role| table.with(role).is_some());
+    labels.len() > 1
         && match table.id_columns().as_slice() {
-            [] => sizes().max() > sizes().min().map(|least| 2 * least),
+            [] if is_grouped
+                && labels
+                    .values()
+                    .all(|own| Some(own.len()) == longest.map(Vec::len)) =>
+            {
+                false
+            }
+            [] => labels
+                .values()
+                .any(|own| longest.is_some_and(|longest| !longest.starts_with(own))),
             ids => distinct(table, ids) == table.rows.len(),
         }
 }
@@ -128,7 +146,16 @@ fn named(table: &Table, is_stated: bool) -> Vec<&Column> {
     let predicted = filled
         .clone()
         .filter(|column| is_named_prediction(&column.name, column.role) || is_probability(column));
-    let predicted = Vec::from_iter(predicted);
+    let mut predicted = Vec::from_iter(predicted);
+    // Beside `y2_pred` for the label `y2`, `y1_pred` predicts the column `y1`.
+    let predicts =
+        |own: &Column, other: &Column| model_of(own).is_some_and(|model| model == words(&other.name));
+    if let Some(label) = table.label.and_then(|at| table.columns.get(at))
+        && predicted.iter().any(|own| predicts(own, label))
+    {
+        predicted
+            .retain(|own| predicts(own, label) || !table.columns.iter().any(|other| predicts(own, other)));
+    }
     if !predicted.is_empty() {
         return predicted;
     }

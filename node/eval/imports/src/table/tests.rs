@@ -165,11 +165,26 @@ fn columns_that_resemble_a_model_describe_the_records() {
     let read = table(&rows, "");
     assert_eq!(summary(&read), "old_pred 50, new_pred 100 of 60");
     assert_eq!(attributes(&read), features);
+    let cars = generated("model,price,estimate", |at| {
+        format!("{},{at}00,{at}02", ["Golf", "Polo", "Up"][at % 3])
+    });
+    let read = table(&cars, "--label price --prediction estimate --target value");
+    assert_eq!(
+        (&*summary(&read), &*attributes(&read)),
+        ("estimate 200 of 60", "model")
+    );
+    assert_read("model,y,y_pred a,x,x a,z,z b,x,x b,z,x", "", "a 100, b 50 of 2");
+    let outputs = generated("a,y1,y2,y1_pred,y2_pred", |at| {
+        format!("0.{at},{at}.5,{at}0.5,{at}.7,{at}2.5")
+    });
+    assert_read(&outputs, "--label y2", "y2_pred 200 of 60");
 }
 
 #[test]
 fn labels_that_a_model_cannot_predict_are_named() {
-    let label = |at: usize| ["sad", "glad", "neutral"][at % 3];
+    fn label(at: usize) -> &'static str {
+        ["sad", "glad", "neutral"][at % 3]
+    }
     let rows = generated("y,y_pred", |at| format!("{},{}", label(at), label(at % 3 % 2)));
     assert_noted(
         &table(&rows, ""),

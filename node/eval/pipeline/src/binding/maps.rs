@@ -1,6 +1,6 @@
 //! The entries of a label map that its owner did not state for this use: a model's own codes, and the map of an earlier join.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_data::{ReadOptions, TargetKind};
 use fieldmark_prediction::{CLASS_SEPARATOR, Decoder, LabelRules, Signature, own_codes};
@@ -33,7 +33,7 @@ pub fn complete_map(
     map
 }
 
-/// The only one among the maps of a dataset's `joins` that fits these classes; empty if there are none or several.
+/// The one among the maps of a dataset's `joins` that fits these classes and names most of them; empty if there is none, or a tie.
 ///
 /// A map fits if it names only these classes, and takes no label from a class of that name without giving the class another.
 #[must_use]
@@ -45,22 +45,22 @@ pub fn inherited_map<'m>(
         let mut all = classes.iter();
         all.find_map(|own| LabelRules::default().class(name.trim(), &own.names))
     };
-    let fits = |map: &&BTreeMap<String, String>| {
-        let named = |names: &String| match class(names) {
-            None if !names.is_empty() => names.split(CLASS_SEPARATOR).map(class).collect(),
-            whole => Some(Vec::from_iter(whole)),
-        };
-        let targets: Option<Vec<Vec<&String>>> = map.values().map(named).collect();
-        let targets = targets.map(|targets| targets.concat());
+    let named = |names: &String| match class(names) {
+        None if !names.is_empty() => names.split(CLASS_SEPARATOR).map(class).collect(),
+        whole => Some(Vec::from_iter(whole)),
+    };
+    let coverage = |map: &'m BTreeMap<String, String>| {
+        let targets: Vec<Vec<&String>> = map.values().map(named).collect::<Option<_>>()?;
+        let targets = BTreeSet::from_iter(targets.concat());
         let mut taken = map.keys().filter_map(|label| class(label));
-        !map.is_empty() && targets.is_some_and(|targets| taken.all(|class| targets.contains(&class)))
+        (!map.is_empty() && taken.all(|class| targets.contains(class))).then_some((targets.len(), map))
     };
     let has_classes = classes.iter().any(|own| !own.names.is_empty());
-    let mut fitting = joins.into_iter().filter(fits);
-    let only = fitting
-        .next()
-        .filter(|first| has_classes && fitting.all(|other| other == *first));
-    only.cloned().unwrap_or_default()
+    let mut fitting = BTreeSet::from_iter(joins.into_iter().filter(|_| has_classes).filter_map(coverage));
+    match (fitting.pop_last(), fitting.last()) {
+        (Some((most, map)), next) if next.is_none_or(|(fewer, _)| *fewer < most) => map.clone(),
+        _ => BTreeMap::new(),
+    }
 }
 
 #[cfg(test)]
@@ -79,6 +79,11 @@ mod tests {
             ("1=fraud,0=legit", "fraud,legit", "1=fraud,0=legit"),
             ("1=fraud,0=legit;;1=cat,0=dog", "fraud,legit", "1=fraud,0=legit"),
             ("1=fraud,0=legit;0=fraud,1=legit", "fraud,legit", ""),
+            (
+                "1=bad,2=,3=good;1=bad,2=fair,3=good",
+                "bad,fair,good",
+                "1=bad,2=fair,3=good",
+            ),
             ("0=1,1=0", "0,1", "0=1,1=0"),
             (
                 "pc=laptop|notebook,open=",

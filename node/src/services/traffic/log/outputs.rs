@@ -324,13 +324,24 @@ impl Outputs {
             ([_, second], None) => self.order == [1, 0] || classes::is_negative(second),
             _ => false,
         };
-        let class = label_of_item(&item, &self.model)?.filter(|found| !(found.by_position && is_doubtful()));
-        if class.is_none() && !labels.is_empty() {
-            return Err(not_a_class("label", label, &self.model)
-                + "; map it with "
-                + &self.label_map(cell, mapping));
+        if label_of_item(&item, &self.model)?.is_some_and(|found| found.by_position && is_doubtful()) {
+            return Err(self.unknown_label(cell, mapping));
         }
         Ok(Some(item))
+    }
+
+    /// The label of an item, if it is no class. It is stored, so that results can state the share of such labels.
+    pub(super) fn unmatched<'i>(&self, item: &'i Feedback) -> Option<&'i str> {
+        let is_unmatched =
+            !self.model.labels.is_empty() && matches!(label_of_item(item, &self.model), Ok(None));
+        item.label.as_deref().filter(|_| is_unmatched)
+    }
+
+    /// Says that the label in a cell is no class, and how to map it.
+    pub(super) fn unknown_label(&self, cell: &str, mapping: &Mapping) -> String {
+        not_a_class("label", mapping.label(cell).unwrap_or(cell), &self.model)
+            + "; map it with "
+            + &self.label_map(cell, mapping)
     }
 
     fn prediction(&self, column: &str, cell: &str, mapping: &Mapping) -> Result<String, String> {

@@ -330,17 +330,8 @@ impl LogReader {
             }
         }
         self.progress.skipped = self.table.skipped();
-        let Progress {
-            rows,
-            rejected,
-            errors,
-            ..
-        } = &self.progress;
-        if let Some(first) = errors.first().filter(|_| is_first && rejected * 2 > *rows) {
-            return Err(invalid(format!(
-                "{first}. Nothing was logged, because {rejected} of the first {rows} rows are invalid"
-            ))
-            .into());
+        if is_first {
+            self.check_first(&content)?;
         }
         // Later batches only add to the warnings, so that a log is never cut short by what its other rows hold.
         let scores = self.consistency.sample(&self.layout.outputs, is_first);
@@ -354,6 +345,21 @@ impl LogReader {
         self.sample = source.sample.clone();
         content.recorded.sources.insert(0, source);
         Ok(Some(content).filter(|content| !content.recorded.samples.is_empty()))
+    }
+
+    /// Refuses a first batch of which most rows are invalid, or have a label without a class.
+    fn check_first(&self, content: &Content) -> anyhow::Result<()> {
+        let (outputs, rows) = (&self.layout.outputs, self.progress.rows);
+        let unmatched = Vec::from_iter(content.feedback.iter().filter_map(|item| outputs.unmatched(item)));
+        let unusable = self.progress.rejected + unmatched.len() as u64;
+        let of_label = || Some(outputs.unknown_label(unmatched.first()?, &self.upload.options.mapping));
+        match self.progress.errors.first().cloned().or_else(of_label) {
+            Some(first) if unusable * 2 > rows => Err(invalid(format!(
+                "{first}. Nothing was logged, because {unusable} of the first {rows} rows are invalid"
+            ))
+            .into()),
+            _ => Ok(()),
+        }
     }
 
     fn add(&mut self, content: &mut Content) -> Result<usize, String> {

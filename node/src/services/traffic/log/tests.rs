@@ -120,6 +120,7 @@ fn outputs_are_read_or_refused_but_never_guessed() {
         [{}, { "probabilities": { "a": 0.75, "b": 0.75 } }, "add up to 1.500"],
         [{ "classes": ["fraud", "legit"] }, { "prediction": 1 }, "the prediction '1' is not a class"],
         [{ "classes": ["fraud", "legit"] }, { "prediction": "fraud", "label": 1 }, "the label '1' is not a class"],
+        [{ "classes": ["cat", "dog"] }, { "prediction": "dog", "label": "owl" }, "cat/dog → dog []"],
         [{ "target": "value" }, { "prediction": "1,250" }, "is not a number"],
         [{}, { "probability": 0.5, "lable": 1 }, "row 1: unknown field `lable`"],
     ]);
@@ -139,8 +140,11 @@ fn an_unknown_label_gets_options_to_paste() {
     );
     assert!(options("it's a,b").ends_with(r"`--label-map='it'\''s a\,b=fraud'`"));
     assert_eq!(options("0.75"), "");
-    let row = json!({ "probabilities": { "fraud": 0.75 }, "label": "paid" });
-    let found = outcome(&body(json!({}), row), Known::default());
+    let row = json!({ "prediction": "fraud", "label": 1 });
+    let found = outcome(
+        &body(json!({ "classes": ["fraud", "legit"] }), row),
+        Known::default(),
+    );
     assert!(
         found.contains("\"label_map\"") && !found.contains("--label-map"),
         "{found}"

@@ -133,6 +133,28 @@ fn other_labels_are_a_share_beside_the_score() {
 }
 
 #[test]
+fn a_model_with_fewer_classes_is_named() {
+    let mut field = Field::new();
+    let models =
+        [("1.0.0", &["no", "yes"][..]), ("2.0.0", &["no", "maybe", "yes"])].map(|(version, classes)| {
+            field.ada.say(
+                &mut field.store,
+                Kind::Release,
+                release(version).with_labels(classes).encode(),
+            )
+        });
+    let board = board(&mut field, &models, Extra::default(), |_| Details {
+        views: vec![vec![Some(ViewOutcome::of_score(1.0))]; 2],
+        ..Details::default()
+    });
+    let notices = board.notices.concat();
+    assert!(
+        notices.contains("@1.0.0 has 2 classes, and another model has 3"),
+        "{notices}"
+    );
+}
+
+#[test]
 fn only_a_score_significantly_below_chance_warns() {
     assert_eq!(codes(&classifier(0, 5)), ["best-below-chance"]);
     assert_eq!(codes(&classifier(0, 49)), [""; 0]);
