@@ -170,8 +170,8 @@ def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sam
             is_tied = parity.ties(expected, parity.check_numbers(list(outputs)[1], expected, found[1]), classifier.threshold)
         # Many texts have no word of a small vocabulary, and a model with balanced classes is undecided on all of them.
         compared = ~is_tied if any(feature.vocabulary for feature in features) else numpy.ones(len(rows), bool)
-        expected_classes, found_classes = (numpy.array(_labels(own))[compared].tolist() for own in (model.predict(original), found[0]))
-        parity.check_classes(expected_classes, found_classes, is_tied[compared])
+        predicted, converted_classes = (numpy.array(_labels(own))[compared] for own in (model.predict(original), found[0]))
+        parity.check_classes(predicted.tolist(), converted_classes.tolist(), is_tied[compared])
     return serialised
 
 

@@ -43,21 +43,24 @@ def classifier(name: str, classes: list[str] | list[int], spell: Spelling) -> di
     own, rows = inputs(3000), inputs(2 * ROWS)
     edges = np.quantile(latent(own), np.linspace(0, 1, len(classes) + 1)[1:-1])
     model = HistGradientBoostingClassifier(max_iter=20, max_depth=3, random_state=0)
-    model.fit(own, np.array(classes)[np.digitize(latent(own), edges)])
-    if name == "empty":
-        rows.loc[ROWS:, "gaps"] = np.nan
+    # Without names, only the model's width says that an empty column is an input.
+    has_names = name != "empty"
+    model.fit(own if has_names else own.to_numpy(), np.array(classes)[np.digitize(latent(own), edges)])
+    if not has_names:
+        rows["gaps"] = np.nan
     truth = np.array(classes)[np.digitize(latent(rows), edges)]
     if name == "inverted":
         truth = np.where(truth == classes[0], classes[1], classes[0])
     labels, known = zip(*(spell(str(one), at) for at, one in enumerate(truth)), strict=True)
     is_known = np.array(known)
     write(name, model, rows.assign(label=labels))
+    predicted = model.predict(rows if has_names else rows.to_numpy())[is_known]
     return {
         "name": name,
-        "accuracy": accuracy_score(truth[is_known], model.predict(rows)[is_known]),
-        "balanced": balanced_accuracy_score(truth[is_known], model.predict(rows)[is_known]),
+        "accuracy": accuracy_score(truth[is_known], predicted),
+        "balanced": balanced_accuracy_score(truth[is_known], predicted),
         "unmatched": 1 - is_known.mean(),
-        "zeros": (rows.amount[is_known] == 0).mean(),
+        "zeros": (rows.amount[is_known] == 0).mean() if has_names else None,
     }
 
 
@@ -71,7 +74,9 @@ def regressor(name: str, shift: Callable[[pd.Series], pd.Series]) -> dict[str, o
 
 
 def with_neutral(label: str, at: int) -> tuple[str, bool]:
-    return ("neutral", False) if random.random() < 0.27 else ([label.lower(), label.title(), label][at % 3], True)
+    """Only one class has several spellings, so a mean over labels is not that over classes."""
+    spellings = [label.lower(), label.title(), label] if label == "NEGATIVE" else [label]
+    return ("neutral", False) if random.random() < 0.27 else (spellings[at % len(spellings)], True)
 
 
 def as_flags(label: str, at: int) -> tuple[str, bool]:

@@ -120,7 +120,7 @@ pub struct ModelTraffic {
     /// Whether the model responds with free text instead of classes.
     #[serde(default)]
     pub is_free_text: bool,
-    /// Number of labels that are not a class of the model. They count as incorrect.
+    /// Number of labels that are not a class of the model. They are not scored.
     #[serde(default)]
     pub unknown_labels: u64,
     /// Present if the latest accuracy is significantly below the earlier one.

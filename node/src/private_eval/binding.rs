@@ -42,8 +42,8 @@ pub fn takes_label_map(task: &Task) -> bool {
 }
 
 impl Terms<'_> {
-    /// The label map of a join that states none: that of the same series with this dataset, or else the only one among the
-    /// dataset's other joins that maps to this task's classes.
+    /// The label map of a join that states none: that of the same series with this dataset, or else the one that it
+    /// inherits from the dataset's other joins.
     #[must_use]
     pub fn earlier_map(&self, consents: &[ConsentRow], dataset: &str) -> BTreeMap<String, String> {
         let is_own = |row: &&ConsentRow| row.dataset == dataset && takes_label_map(self.task);

@@ -86,8 +86,11 @@ fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) 
         ),
         None => respelled(&truth.label, own, question.names_for(own)),
     };
-    let is_outside =
-        question.is_unlabelled(&target) || truth.by_position && question.extra.contract.is_some();
+    // Nodes up to 0.5.0 do not store a logged row with such a label, so earlier tasks never count it as an error.
+    let is_inline = kept.is_logged() && truth.at_ms == kept.at_ms;
+    let is_outside = is_inline && kept.unknown_label(own).is_some()
+        || question.is_unlabelled(&target)
+        || truth.by_position && question.extra.contract.is_some();
     (question.extra.counts_omissions || !is_outside).then(|| source_of(&kept.request_id, target))
 }
 

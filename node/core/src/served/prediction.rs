@@ -183,11 +183,17 @@ impl Prediction {
     /// Adds a label or a rating, unless a later one is there. `spelled` is the class that the label means.
     pub(super) fn take_feedback(&mut self, item: &Feedback, spelled: Option<Matched>) {
         let at_ms = item.at_ms;
+        // Logging a row again without its label map must not take its class away.
+        let loses_class = spelled.is_none()
+            && self.is_logged()
+            && at_ms == self.at_ms
+            && self.output.is_text()
+            && !self.is_free_text;
         if let Some(label) = spelled.or_else(|| item.label.as_deref().map(|label| label.trim().into()))
             && self
                 .truth
                 .as_ref()
-                .is_none_or(|old| old.at_ms <= at_ms || old.local)
+                .is_none_or(|old| old.at_ms <= at_ms && !loses_class || old.local)
         {
             if let Some(Origin { provenance, .. }) = &mut self.origin {
                 // The labels of one import have the same time. That of a logged row always has its prediction's.

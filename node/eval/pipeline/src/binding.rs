@@ -114,7 +114,7 @@ impl Classes {
     }
 
     /// Those that a model declares.
-    fn of(model: &Signature) -> Self {
+    pub(crate) fn of(model: &Signature) -> Self {
         match Decoder::of(model) {
             Decoder::Class(own) => Self::new(&model.title, &own.classes),
             _ => Self::new(&model.title, &[]),
@@ -223,7 +223,6 @@ pub struct LabelMapping {
 
 impl LabelMapping {
     /// A name for each class that is the ground truth of several labels: the label that spells it, or else its name in the label map.
-    /// That does not depend on the model's spelling, so several models share it.
     pub(crate) fn merged_names(&self, rules: &LabelRules<'_>) -> BTreeMap<String, String> {
         let mut by_class = BTreeMap::<&String, Vec<&str>>::new();
         for (label, class) in self

@@ -57,7 +57,10 @@ pub fn open(
 /// The label map with which models are evaluated on a registered dataset, given those of its `joins`.
 #[must_use]
 pub fn map_of_joins(joins: &[BTreeMap<String, String>], models: &[&Signature]) -> BTreeMap<String, String> {
-    let classes = |model: &&Signature| Classes::new(&model.title, &model.labels);
+    let classes = |model: &&Signature| match model.labels.as_slice() {
+        [] => Classes::of(model),
+        labels => Classes::new(&model.title, labels),
+    };
     inherited_map(joins, &Vec::from_iter(models.iter().map(classes)))
 }
 

@@ -301,7 +301,7 @@ fn positive_label(name: &str, fits: &[Fit], file: &DatasetFile) -> Result<String
         .labels
         .iter()
         .find(|label| is_flag && boolean(label) == Some(true));
-    Ok(label.map_or(name, String::as_str).to_owned())
+    Ok(Fit::shared_name(fits, label.map_or(name, String::as_str)).to_owned())
 }
 
 /// The spellings of a [`Fit`] are of whole sets for a multi-label model, so its labels are matched by name.
@@ -343,9 +343,10 @@ fn targets(fits: &[Fit], file: &DatasetFile, weights: Option<&WeightColumn>) -> 
         None => labels.values().copied().collect(),
     };
     for (label, count) in labels.keys().zip(sizes).filter(|(label, _)| first.scores(label)) {
+        let name = Fit::shared_name(fits, label);
         counts
-            .entry(first.class(label))
-            .or_insert((first.truth(label).to_owned(), 0_u64))
+            .entry(first.class(name))
+            .or_insert((name.to_owned(), 0_u64))
             .1 += count;
     }
     let (mut classes, counts): (Vec<String>, Vec<u64>) = counts.into_values().unzip();

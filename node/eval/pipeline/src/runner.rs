@@ -219,9 +219,12 @@ impl Fit {
         self.merged.get(class).or_else(only).map_or(class, String::as_str)
     }
 
-    /// The name under which results show a label. It is the same for all labels of one class.
-    pub(crate) fn truth<'s>(&'s self, label: &'s str) -> &'s str {
-        self.merged.get(self.class(label)).map_or(label, String::as_str)
+    /// The name under which the results of these models show a label. It is the same for all labels of one class.
+    pub(crate) fn shared_name<'s>(fits: impl IntoIterator<Item = &'s Self>, label: &'s str) -> &'s str {
+        let mut names = fits
+            .into_iter()
+            .filter_map(|fit| fit.merged.get(fit.class(label)));
+        names.next().map_or(label, String::as_str)
     }
 
     /// Scores a prediction for a record.

@@ -292,7 +292,7 @@ impl<'s> Scoring<'s> {
             };
             let code = prediction
                 .text()
-                .and_then(|class| self.analysis.class(fit.label(&class)));
+                .and_then(|class| self.analysis.class(truth(self.candidates, fit.label(&class))));
             self.predictions
                 .push(code.map_or(RowPrediction::Other, |code| RowPrediction::Class { code, bin }));
         }
@@ -311,7 +311,12 @@ impl<'s> Scoring<'s> {
                 probabilities: self
                     .observer
                     .and_then(|own| own.probabilities((model, fit), &output.prediction)),
-                ..answer(fit, output, self.scores.get(model).copied().unwrap_or(0.0))
+                ..answer(
+                    self.candidates,
+                    fit,
+                    output,
+                    self.scores.get(model).copied().unwrap_or(0.0),
+                )
             }]
         });
         Scored {
@@ -329,7 +334,7 @@ impl<'s> Scoring<'s> {
 
 /// The name under which results show a label.
 fn truth<'s>(candidates: &'s [Candidate], label: &'s str) -> &'s str {
-    candidates.first().map_or(label, |first| first.fit.truth(label))
+    Fit::shared_name(candidates.iter().map(|candidate| &candidate.fit), label)
 }
 
 /// The slices of traffic are subsets of it, unless corruptions add views.
@@ -395,10 +400,12 @@ fn text(view: &View) -> Option<Box<str>> {
     clippy::cast_possible_truncation,
     reason = "seven digits of a score are enough"
 )]
-fn answer(fit: &Fit, output: &Output, score: f64) -> Answer {
+fn answer(candidates: &[Candidate], fit: &Fit, output: &Output, score: f64) -> Answer {
     let read = match &output.prediction {
         Prediction::Value(value) => Some(value.to_string().into()),
-        other => other.text().map(|class| fit.label(&class).into()),
+        other => other
+            .text()
+            .map(|class| truth(candidates, fit.label(&class)).into()),
     };
     Answer {
         score: score as f32,

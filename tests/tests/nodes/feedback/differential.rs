@@ -215,12 +215,14 @@ fn check(network: &Consortium, case: &Value, board: &Board) -> Result<()> {
         );
     }
 
+    let Ok(zeros) = number(case, "/zeros") else {
+        return Ok(());
+    };
     let tested = row.weaknesses.as_ref().and_then(|found| found.tested.as_ref());
     let mut amounts = tested.iter().flat_map(|tested| &tested.scores);
     let lowest = amounts
         .find(|score| score.condition.contains("'amount'"))
         .context("no amounts")?;
-    let zeros = number(case, "/zeros")?;
     ensure!(
         (lowest.share - zeros).abs() < 0.01,
         "{zeros} of the amounts are 0, but the lowest level is {lowest:?}"

@@ -107,6 +107,7 @@ fn labels_that_could_be_misread_are_refused_or_named() -> Result<()> {
         "{shown}"
     );
     ask(&format!("{inline} --label-map chargeback=fraud"))?;
+    ask(inline)?;
     let shown = ask("show inline")?;
     ensure!(
         (number(&shown, "/models/0/metrics/accuracy/value")? - 2.0 / 3.0).abs() < 1e-6,

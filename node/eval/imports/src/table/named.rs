@@ -69,14 +69,10 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) -> Result<(), T
         |column: &&Column| !(has_numbered && is_numbered(column)) && accompanies(column, &named, &classes);
     let (companions, attributes): (Vec<&Column>, Vec<&Column>) =
         table.columns.iter().filter(is_other).partition(is_companion);
-    let unshared = attributes.iter().find(|column| column.role == Role::Model).map(|column| {
-        format!(
-            "The values of `{}` share no records, so it is read as an attribute. To compare them as models, give each record an id \
-             that they share.",
-            column.name
-        )
-    });
-    let notes = [note(table, &target, &named, &attributes), unshared];
+    let notes = [
+        note(table, &target, &named, &attributes),
+        unshared_note(&attributes),
+    ];
     let roles = [
         (named, Role::Prediction),
         (companions, Role::Detail),
@@ -108,20 +104,28 @@ fn is_feature(table: &Table, column: &Column, label: &Column) -> bool {
     let is_grouped = [Role::Task, Role::Group, Role::Text]
         .into_iter()
         .any(|role| table.with(role).is_some());
-    labels.len() > 1
+    let has_other_labels = labels
+        .values()
+        .any(|own| longest.is_some_and(|longest| !longest.starts_with(own)));
+    has_other_labels
         && match table.id_columns().as_slice() {
-            [] if is_grouped
-                && labels
-                    .values()
-                    .all(|own| Some(own.len()) == longest.map(Vec::len)) =>
-            {
-                false
+            [] => {
+                !is_grouped
+                    || labels
+                        .values()
+                        .any(|own| Some(own.len()) != longest.map(Vec::len))
             }
-            [] => labels
-                .values()
-                .any(|own| longest.is_some_and(|longest| !longest.starts_with(own))),
             ids => distinct(table, ids) == table.rows.len(),
         }
+}
+
+fn unshared_note(attributes: &[&Column]) -> Option<String> {
+    let column = attributes.iter().find(|column| column.role == Role::Model)?;
+    Some(format!(
+        "The values of `{}` share no records, so it is read as an attribute. To compare them as models, give each record an id that \
+         they share.",
+        column.name
+    ))
 }
 
 /// The columns that `--prediction` names, or else those whose names say that they are predicted, or else responses.

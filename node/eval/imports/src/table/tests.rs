@@ -156,7 +156,7 @@ fn columns_that_resemble_a_model_describe_the_records() {
     let rows = generated(&format!("id,{features},new_seconds,old_pred,new_pred,y"), |at| {
         format!(
             "r{at},car{},{},{},{at},3,a,{3},{3}",
-            at % 12,
+            at % 11,
             at % 2,
             at % 7,
             ["a", "b"][at % 2]

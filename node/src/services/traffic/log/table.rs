@@ -353,7 +353,12 @@ impl LogReader {
         let unmatched = Vec::from_iter(content.feedback.iter().filter_map(|item| outputs.unmatched(item)));
         let unusable = self.progress.rejected + unmatched.len() as u64;
         let of_label = || Some(outputs.unknown_label(unmatched.first()?, &self.upload.options.mapping));
-        match self.progress.errors.first().cloned().or_else(of_label) {
+        let of_row = self
+            .progress
+            .errors
+            .first()
+            .filter(|_| 2 * self.progress.rejected >= unusable);
+        match of_row.cloned().or_else(of_label) {
             Some(first) if unusable * 2 > rows => Err(invalid(format!(
                 "{first}. Nothing was logged, because {unusable} of the first {rows} rows are invalid"
             ))
