@@ -99,6 +99,16 @@ fn labels_that_could_be_misread_are_refused_or_named() -> Result<()> {
     assert_eq!(text(&checked, "/outcome")?, "insufficient-data");
     ensure!(text(&checked, "/message")?.contains("100 labels"), "{checked}");
 
+    ask("log churn t.csv --id id --time t --prediction p_churn")?;
+    assert_eq!(
+        count(&ask("import t.csv --id id --label churned")?, "/rejected")?,
+        300
+    );
+
+    ask("log eta t.csv --id id --time t --prediction eta --target value")?;
+    ask("import t.csv --id id --label took --model eta")?;
+    assert_eq!(number(&ask("show eta")?, "/models/0/metrics/mae/value")?, 1.25);
+
     let inline = "log inline t.csv --id id --time t --prediction p_fraud --label outcome";
     assert_eq!(count(&ask(inline)?, "/stored")?, 300);
     let shown = ask("show inline")?.to_string();
@@ -114,19 +124,6 @@ fn labels_that_could_be_misread_are_refused_or_named() -> Result<()> {
         "{shown}"
     );
     ensure!(!shown.to_string().contains("conflicting-labels"), "{shown}");
-
-    ask("log churn t.csv --id id --time t --prediction p_churn")?;
-    assert_eq!(
-        count(
-            &ask("import t.csv --id id --label churned --model churn")?,
-            "/rejected"
-        )?,
-        300
-    );
-
-    ask("log eta t.csv --id id --time t --prediction eta --target value")?;
-    ask("import t.csv --id id --label took --model eta")?;
-    assert_eq!(number(&ask("show eta")?, "/models/0/metrics/mae/value")?, 1.25);
     node.stop()
 }
 
