@@ -121,7 +121,9 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
             &format!("add the data again with `fieldmark data add --target {target}`")
         }
         Remedy::Unsubscribe => "remove one with `fieldmark unsubscribe`",
-        Remedy::TrustAggregator => "if you trust one of them, add it with `fieldmark trust add IDENTITY`",
+        Remedy::TrustAggregator => {
+            "if you believe that one of its aggregators is honest, name them all in `fieldmark trust add --together A B`"
+        }
         Remedy::TrustAuthor { author } => &format!(
             "if you trust its vendor, run `fieldmark trust add --vendor {author}`, or join a challenge or a head campaign \
              with --trust-models"

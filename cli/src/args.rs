@@ -279,7 +279,7 @@ pub(crate) struct Init {
     /// Public display name [default: derived from the identity]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Identity to trust as an aggregator (repeatable)
+    /// Identity to trust by itself as an aggregator (repeatable)
     #[arg(long, value_name = "IDENTITY")]
     pub(crate) trust: Vec<String>,
     /// Role of the node (repeatable) [default: company and vendor]
@@ -317,8 +317,8 @@ pub(crate) struct Trust {
 pub(crate) enum TrustAction {
     /// Add trusted identities
     #[command(
-        after_help = "Examples:\n  fieldmark trust add 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29\n  \
-                      fieldmark trust add field-lab --challenge digits-on-tills\n  \
+        after_help = "Examples:\n  fieldmark trust add --together field-lab university --challenge digits-on-tills\n  \
+                      fieldmark trust add 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29\n  \
                       fieldmark trust add --vendor 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
     )]
     Add(TrustAdd),
@@ -337,6 +337,12 @@ pub(crate) struct TrustAdd {
     /// Names, fingerprints or keys
     #[arg(required = true, value_name = "IDENTITY")]
     pub(crate) identities: Vec<String>,
+    /// Assume only that at least one of these aggregators is honest
+    ///
+    /// Reports then go only to committees that include all of them. By default, each aggregator is trusted by itself: any committee
+    /// that includes it gets your reports, so it could read them together with a second identity of its own.
+    #[arg(long, conflicts_with_all = ["author", "models_by", "endorser"])]
+    pub(crate) together: bool,
     /// Resolve names against this challenge's committee
     ///
     /// By default, a name is accepted only if no other known identity has a similar one, and you confirm its fingerprint.

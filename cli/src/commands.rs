@@ -32,6 +32,7 @@ mod inputs;
 pub(crate) mod invite;
 pub(crate) mod isolation;
 pub(crate) mod issues;
+mod joining;
 pub(crate) mod leaderboard;
 pub(crate) mod members;
 pub(crate) mod models;
@@ -59,6 +60,7 @@ pub(crate) mod site;
 mod sources;
 mod spec_files;
 pub(crate) mod subscriptions;
+mod terms;
 pub(crate) mod verify;
 #[cfg(test)]
 mod warning_tests;

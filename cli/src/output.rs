@@ -3,8 +3,9 @@
 //! ends the output, not with an error.
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fieldmark_results::Conclusion;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
@@ -26,6 +27,8 @@ pub(crate) struct Output {
     /// Whether a program wants to hear of progress.
     progress: bool,
     invocation: Arc<Mutex<Invocation>>,
+    /// Microseconds that the user has taken to answer questions.
+    answering: Arc<AtomicU64>,
 }
 
 impl Output {
@@ -36,6 +39,7 @@ impl Output {
             terminal: io::stderr().is_terminal(),
             progress: false,
             invocation: Arc::default(),
+            answering: Arc::default(),
         }
     }
 
@@ -155,9 +159,16 @@ impl Output {
             return Ok(None);
         }
         self.note(&format!("{question} [y/N]"));
-        let mut answer = String::new();
+        let (asked, mut answer) = (Instant::now(), String::new());
         io::stdin().read_line(&mut answer)?;
+        let micros = u64::try_from(asked.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.answering.fetch_add(micros, Ordering::Relaxed);
         Ok(Some(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")))
+    }
+
+    /// How long the user has taken to answer all questions so far.
+    pub(crate) fn answering_time(&self) -> Duration {
+        Duration::from_micros(self.answering.load(Ordering::Relaxed))
     }
 
     /// Why it failed, with the causes behind it.

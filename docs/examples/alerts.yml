@@ -87,6 +87,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: a followed dataset could not be refreshed"
+      - alert: FieldmarkTrustedAlone
+        expr: fieldmark_node_condition{condition="trusted-alone"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: several aggregators are each trusted by themselves"
+      - alert: FieldmarkRestrictedExposed
+        expr: fieldmark_node_condition{condition="restricted-exposed"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a restricted release serves its categories or its sample"
       - alert: FieldmarkAggregatorGone
         expr: fieldmark_node_condition{condition="aggregator-gone"} == 1
         for: 5m

@@ -8,7 +8,7 @@ pub mod sample;
 pub(crate) mod sketch;
 pub(crate) mod snapshots;
 pub(crate) mod split;
-pub(crate) mod timing;
+pub mod timing;
 pub mod trained;
 
 use std::path::Path;
@@ -71,6 +71,12 @@ fn locate(home: &Path, data: &Dataset) -> Result<Registered, CommandError> {
         sample: fieldmark_results::Sample::default(),
         join_maps: Vec::new(),
     })
+}
+
+/// Whether reading a dataset decodes images or recordings, of which one can take as long as thousands of rows.
+#[must_use]
+pub fn has_media(path: &Path, reading: &ReadOptions) -> bool {
+    fieldmark_node_data::has_encoded_audio(path, reading) || has_encoded_images(path, reading)
 }
 
 /// The options that say how images are changed, if they are files or encoded cells, each of its own size.

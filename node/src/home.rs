@@ -6,7 +6,7 @@
 //! node.key      Ed25519 seed of the node            │ 32 bytes in hex, mode 0600
 //! hpke.key      seed of the HPKE key pair           │
 //! secret.key    keys a dataset's corruptions        ┘
-//! trust.toml    aggregators = ["…"]
+//! trust.toml    aggregators = ["…"], and the sets in which they protect a report
 //! defaults.toml  the network defaults that were adopted; optional
 //! policy.toml   allowed licences, publishers, runtimes and modes; optional
 //! approvers.toml  names of approvers, and the hashes of their tokens; optional
@@ -258,6 +258,7 @@ fn check_trust(trust: &TrustPolicy, path: &Path) -> Result<(), HomeError> {
     let found = trust
         .aggregators
         .len()
+        .max(trust.sets.len())
         .max(trust.authors.len())
         .max(trust.models_by.len())
         .max(trust.endorsers.len());
@@ -276,10 +277,21 @@ fn trust_text(trust: &TrustPolicy) -> String {
         let lines = keys.iter().map(|key| format!("    \"{key}\",\n"));
         lines.collect::<String>()
     };
-    let mut text = format!(
+    // The sets come first, so that a truncated file trusts less.
+    let mut text = String::new();
+    if !trust.only_in_sets.is_empty() || !trust.sets.is_empty() {
+        let sets = trust.sets.iter().map(|set| format!("  [\n{}  ],\n", list(set)));
+        text = format!(
+            "# Aggregators that protect a report only in a whole set. Each of the others does so by itself.\nonly_in_sets = [\n{}]\n\
+             # Each set is assumed to have an honest member. Reports go only to a committee that contains a set.\nsets = [\n{}]\n",
+            list(&trust.only_in_sets),
+            String::from_iter(sets)
+        );
+    }
+    text.push_str(&format!(
         "# Identities accepted as aggregators.\naggregators = [\n{}]\n",
         list(&trust.aggregators)
-    );
+    ));
     if !trust.authors.is_empty() {
         text.push_str(&format!(
             "# Authors whose Python models may run on private records.\nauthors = [\n{}]\n",

@@ -1,8 +1,10 @@
 //! The [`handle`] of a running node, and the services whose state it holds.
 
 pub(crate) mod cards;
+pub mod disclosure;
 pub(crate) mod downloads;
 pub mod failure;
+pub(crate) mod gate;
 pub mod handle;
 pub mod health;
 pub(crate) mod marketplace;

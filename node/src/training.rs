@@ -2,7 +2,6 @@
 
 mod card;
 pub mod features;
-pub mod fingerprint;
 pub(crate) mod improve;
 pub mod learner;
 pub mod metric;

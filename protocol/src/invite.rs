@@ -175,6 +175,8 @@ pub struct Invite {
     pub ticket: Option<Ticket>,
     /// Present if the invite is for one named party.
     pub offer: Option<Offer>,
+    /// The signed defaults of a public network, unverified. Versions before 0.6.0 skip them.
+    pub defaults: Option<Vec<u8>>,
 }
 
 /// The signed message.
@@ -203,6 +205,8 @@ struct Message {
     ticket: Option<Vec<u8>>,
     #[prost(message, optional, tag = "9")]
     offer: Option<Offer>,
+    #[prost(bytes = "vec", optional, tag = "10")]
+    defaults: Option<Vec<u8>>,
 }
 
 /// An id with its name.
@@ -296,6 +300,7 @@ impl Invite {
             is_campaign: challenge.is_some_and(|challenge| challenge.is_campaign),
             ticket: self.ticket.as_ref().map(Ticket::encode),
             offer: self.offer.clone(),
+            defaults: self.defaults.clone(),
         }
         .encode_to_vec()
     }
@@ -316,6 +321,7 @@ impl Invite {
         Ok(Self {
             network: message.network,
             offer: message.offer,
+            defaults: message.defaults,
             inviter: inviter.named()?,
             addresses: message
                 .addresses
@@ -338,6 +344,13 @@ impl Invite {
         let are_valid = self.addresses.iter().all(|text| is_address(text));
         if !(1..=LISTED_MAX).contains(&self.addresses.len()) || !are_valid {
             return Err(InviteError::Field("list of addresses"));
+        }
+        if self
+            .defaults
+            .as_ref()
+            .is_some_and(|file| file.len() > BYTES_MAX / 2)
+        {
+            return Err(InviteError::Field("file of network defaults"));
         }
         shown(&self.inviter.name)?;
         self.offer.iter().try_for_each(Offer::check)?;

@@ -220,6 +220,25 @@ impl Manifest {
         self.tokenizer.is_some() || self.is_language() || roles || self.inputs.iter().any(Input::is_described)
     }
 
+    /// Whether it lists the categories of a column.
+    #[must_use]
+    pub fn has_categories(&self) -> bool {
+        self.inputs.iter().any(|input| !input.categories.is_empty())
+    }
+
+    /// A manifest's text with one placeholder for the categories of each column, and without comments. `None` if it is not TOML.
+    #[must_use]
+    pub fn without_categories(text: &str) -> Option<String> {
+        let mut manifest: toml::Table = toml::from_str(text).ok()?;
+        for input in manifest.get_mut("input")?.as_array_mut()? {
+            let columns = input.get_mut("categories").and_then(toml::Value::as_table_mut);
+            for (_, listed) in columns.into_iter().flat_map(toml::Table::iter_mut) {
+                *listed = vec!["(restricted)"].into();
+            }
+        }
+        toml::to_string(&manifest).ok()
+    }
+
     /// The positive class, the threshold and the kind of scores.
     #[must_use]
     pub fn decision(&self) -> Decision {

@@ -329,7 +329,9 @@ impl Release {
         };
         let answers = matches!(self.outputs.as_slice(), [output] if output.datatype == "FP32"
             && (self.labels.is_empty() || output.name.to_lowercase().contains("logit")));
-        let least = if self.artifacts.len() > EARLIER_ARTIFACTS_MAX || self.decision.changes_results() {
+        let least = if self.has_restricted_manifest() {
+            crate::task::LABEL_VERSION
+        } else if self.artifacts.len() > EARLIER_ARTIFACTS_MAX || self.decision.changes_results() {
             crate::task::METRIC_VERSION
         } else if takes_rows && answers && !self.described {
             1

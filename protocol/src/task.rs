@@ -15,6 +15,7 @@ mod conditions;
 mod contract;
 mod convert;
 mod example;
+mod images;
 mod kinds;
 mod ranking;
 mod recurrence;
@@ -28,6 +29,7 @@ pub use conditions::{
     FAMILIES_MAX, Feature, LEVELS_MAX, LevelSet, LossEncoding, Measure, TOPICS_MAX, Topics,
 };
 pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn, EDGES_MAX};
+pub use images::SHORT_WINDOW_PIXELS;
 pub use kinds::{ScoreKind, Statistic};
 pub use ranking::{PERSON_ROWS_MAX, Pairing, PersonRows, Ranking};
 pub use recurrence::{EXCHANGE_VERSION, FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};

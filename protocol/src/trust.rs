@@ -13,8 +13,8 @@ pub const TRUSTED_MAX: usize = 1024;
 
 /// Which identities someone trusts as aggregators.
 ///
-/// A contributor takes part when the committee has an aggregator that the owner chose, or a whole default committee: one honest
-/// aggregator keeps a report private. A reader accepts a board when all are named: every aggregator can shift a result.
+/// For privacy, the owner assumes that each of some sets of aggregators has an honest member. A contributor takes part when the
+/// committee contains one of them: one honest aggregator keeps a report private. A reader accepts a board when all are named: every aggregator can shift a result.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -22,6 +22,13 @@ pub struct TrustPolicy {
     /// Identities accepted as aggregators.
     #[serde(default)]
     pub aggregators: BTreeSet<PublicKey>,
+    /// Sets of those aggregators, each assumed to have at least one honest member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sets: Vec<BTreeSet<PublicKey>>,
+    /// The aggregators that protect a report only as `sets` states. Each of the others is assumed to be honest by itself, as in the
+    /// policies of versions before 0.6.0.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub only_in_sets: BTreeSet<PublicKey>,
     /// Vendors whose Python models may run on private records, although nobody can check what state such a model keeps. It does
     /// not affect how leaderboards are computed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -42,27 +49,6 @@ pub struct TrustPolicy {
     /// The reader's own identity, whose challenges have the committees that it chose. It is not stored or hashed.
     #[serde(skip)]
     pub reader: Option<PublicKey>,
-    /// The trust that a network's defaults gave. It is stored with them, and is not hashed.
-    #[serde(skip)]
-    pub defaults: DefaultTrust,
-}
-
-/// What adopting a network's defaults assumes: that one member of the default committee is honest, without saying which.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct DefaultTrust {
-    /// The aggregators that the policy names only because defaults did. None of them protects a report by itself.
-    pub granted: BTreeSet<PublicKey>,
-    /// The default committees that this node has adopted, the current one first.
-    pub committees: Vec<BTreeSet<PublicKey>>,
-}
-
-impl DefaultTrust {
-    /// The members of the current default committee that a committee lacks.
-    #[must_use]
-    pub fn missing(&self, committee: &BTreeSet<PublicKey>) -> BTreeSet<PublicKey> {
-        let current = self.committees.first();
-        current.map(|all| all - committee).unwrap_or_default()
-    }
 }
 
 /// The identities of a task's committee.
@@ -80,30 +66,69 @@ impl TrustPolicy {
         committee.filter(|key| relied_on.contains(key)).collect()
     }
 
-    /// The same for any committee: the members that the owner chose, and each default committee that it contains. A default committee
-    /// counts only while all its members are trusted, because the one that was removed may have been the honest one.
+    /// The same for any committee: the members of the sets that it contains.
     #[must_use]
     pub fn relied_on(&self, committee: &BTreeSet<PublicKey>) -> BTreeSet<PublicKey> {
-        self.guarantors(&(committee & &self.aggregators))
+        self.covering(committee).into_iter().flatten().collect()
     }
 
-    /// As [`Self::relied_on`], but also with default committees that have lost a member's trust since they were adopted. A report that
-    /// was sent earlier may rest on them.
+    /// The assumptions that each imply an honest member of a committee. Without any, the committee is not covered.
     #[must_use]
-    pub fn guarantors(&self, committee: &BTreeSet<PublicKey>) -> BTreeSet<PublicKey> {
-        let mut found = &(committee & &self.aggregators) - &self.defaults.granted;
-        let adopted = self.defaults.committees.iter();
-        found.extend(adopted.filter(|whole| whole.is_subset(committee)).flatten());
-        found
+    pub fn covering(&self, committee: &BTreeSet<PublicKey>) -> Vec<BTreeSet<PublicKey>> {
+        let mut sets = self.assumptions();
+        sets.retain(|set| set.is_subset(committee));
+        sets
     }
 
-    /// The part of this policy that its file and the audit log hold.
+    /// Every set that is assumed to have an honest member. A set counts only while all its members are trusted, because the one
+    /// that was removed may have been the honest one.
     #[must_use]
-    pub fn without_defaults(&self) -> Self {
-        Self {
-            defaults: DefaultTrust::default(),
-            ..self.clone()
+    pub fn assumptions(&self) -> Vec<BTreeSet<PublicKey>> {
+        let is_valid = |set: &&BTreeSet<PublicKey>| !set.is_empty() && set.is_subset(&self.aggregators);
+        let singles = self.unconfirmed().into_iter().map(|key| BTreeSet::from([key]));
+        let all = BTreeSet::from_iter(self.sets.iter().filter(is_valid).cloned().chain(singles));
+        all.into_iter().collect()
+    }
+
+    /// The aggregators that are assumed to be honest by themselves.
+    #[must_use]
+    pub fn singles(&self) -> BTreeSet<PublicKey> {
+        let sets = self.assumptions().into_iter();
+        sets.filter(|set| set.len() == 1).flatten().collect()
+    }
+
+    /// Those of them that an earlier version or an editor listed. Their owner may have meant only that one of them is honest.
+    #[must_use]
+    pub fn unconfirmed(&self) -> BTreeSet<PublicKey> {
+        &self.aggregators - &self.only_in_sets
+    }
+
+    /// Assumes that one of these aggregators is honest, and accepts the results of all. Every way of trusting an aggregator ends here.
+    pub fn add_set(&mut self, members: BTreeSet<PublicKey>) {
+        // A set that has lost a member must not return with that member.
+        self.sets.retain(|set| set.is_subset(&self.aggregators));
+        for key in &members {
+            if self.aggregators.insert(*key) || members.len() == 1 {
+                self.only_in_sets.insert(*key);
+            }
         }
+        if !members.is_empty() && !self.sets.contains(&members) {
+            self.sets.push(members);
+        }
+    }
+
+    /// Replaces the trust in each of these aggregators by itself with the assumption that one of them is honest.
+    pub fn regroup(&mut self, members: BTreeSet<PublicKey>) {
+        self.sets.retain(|set| set.len() > 1 || !set.is_subset(&members));
+        self.only_in_sets.extend(&members);
+        self.add_set(members);
+    }
+
+    /// Stops trusting an aggregator, and withdraws every set that it is in. Returns whether it was trusted.
+    pub fn remove(&mut self, aggregator: &PublicKey) -> bool {
+        self.sets.retain(|set| !set.contains(aggregator));
+        self.only_in_sets.remove(aggregator);
+        self.aggregators.remove(aggregator)
     }
 
     /// Whether a contributor with this policy may send a report to the task's committee.
@@ -171,49 +196,56 @@ mod tests {
         digits.iter().map(|digit| PublicKey::new([*digit; 32])).collect()
     }
 
-    /// Tries every policy, committee and set of honest aggregators over four identities.
+    /// Tries every pair of sets, committee and set of honest aggregators over four identities.
     #[test]
-    fn whenever_the_owners_assumptions_hold_a_covered_committee_has_an_honest_member() {
+    fn a_committee_is_covered_exactly_if_the_owners_assumptions_imply_an_honest_member() {
         let subset = |bits: u8| keys(&Vec::from_iter((0..4).filter(|at| (bits >> at) & 1 == 1)));
         let subsets = Vec::from_iter((0..16).map(subset));
-        for default in subsets.iter().filter(|members| members.len() >= 2) {
-            for chosen in &subsets {
-                let policy = TrustPolicy {
-                    aggregators: default | chosen,
-                    defaults: DefaultTrust {
-                        granted: default - chosen,
-                        committees: vec![default.clone()],
-                    },
-                    ..TrustPolicy::default()
-                };
-                let is_possible =
-                    |honest: &&BTreeSet<PublicKey>| chosen.is_subset(honest) && !default.is_disjoint(honest);
-                for committee in &subsets {
-                    let relied_on = policy.relied_on(committee);
-                    let mut worlds = subsets.iter().filter(is_possible);
-                    let is_safe = worlds.clone().all(|honest| !honest.is_disjoint(committee));
-                    assert_eq!(!relied_on.is_empty(), is_safe, "{policy:?} {committee:?}");
-                    assert!(!is_safe || worlds.all(|honest| !honest.is_disjoint(&relied_on)));
-                }
+        for (first, second) in (1..16).flat_map(|one| (1..16).map(move |other| (subset(one), subset(other))))
+        {
+            let mut policy = TrustPolicy::default();
+            policy.add_set(first.clone());
+            policy.add_set(second.clone());
+            let is_possible =
+                |honest: &&BTreeSet<PublicKey>| !first.is_disjoint(honest) && !second.is_disjoint(honest);
+            for committee in &subsets {
+                let relied_on = policy.relied_on(committee);
+                let mut worlds = subsets.iter().filter(is_possible);
+                let is_safe = worlds.clone().all(|honest| !honest.is_disjoint(committee));
+                assert_eq!(!relied_on.is_empty(), is_safe, "{policy:?} {committee:?}");
+                assert!(!is_safe || worlds.all(|honest| !honest.is_disjoint(&relied_on)));
             }
         }
     }
 
     #[test]
-    fn an_earlier_default_committee_is_covered_while_all_its_members_are_trusted() {
+    fn removing_a_member_withdraws_its_sets_for_good() {
+        let mut policy = TrustPolicy::default();
+        policy.add_set(keys(&[1, 2]));
+        assert_eq!(policy.relied_on(&keys(&[1, 2, 9])), keys(&[1, 2]));
+        assert!(policy.remove(&PublicKey::new([2; 32])));
+        assert_eq!((&policy.aggregators, policy.assumptions()), (&keys(&[1]), vec![]));
+        policy.add_set(keys(&[2, 3]));
+        assert_eq!(policy.assumptions(), [keys(&[2, 3])]);
+    }
+
+    #[test]
+    fn stored_single_keys_stay_until_they_are_regrouped() {
         let mut policy = TrustPolicy {
-            aggregators: keys(&[1, 2, 3]),
-            defaults: DefaultTrust {
-                granted: keys(&[1, 2, 3]),
-                committees: vec![keys(&[1, 2, 3]), keys(&[1, 2])],
-            },
+            aggregators: keys(&[1, 2]),
             ..TrustPolicy::default()
         };
-        assert_eq!(policy.relied_on(&keys(&[1, 2, 9])), keys(&[1, 2]));
-        assert_eq!(policy.relied_on(&keys(&[1, 3])), keys(&[]));
-        assert_eq!(policy.defaults.missing(&keys(&[1, 3])), keys(&[2]));
-        policy.aggregators = keys(&[1, 3]);
-        assert_eq!(policy.relied_on(&keys(&[1, 2, 3])), keys(&[]));
-        assert_eq!(policy.guarantors(&keys(&[1, 2])), keys(&[1, 2]));
+        policy.add_set(keys(&[1, 3]));
+        assert_eq!(
+            (policy.singles(), policy.unconfirmed()),
+            (keys(&[1, 2]), keys(&[1, 2]))
+        );
+        policy.add_set(keys(&[1]));
+        assert_eq!(
+            (policy.singles(), policy.unconfirmed()),
+            (keys(&[1, 2]), keys(&[2]))
+        );
+        policy.regroup(keys(&[1, 2]));
+        assert_eq!(policy.assumptions(), [keys(&[1, 2]), keys(&[1, 3])]);
     }
 }

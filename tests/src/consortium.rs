@@ -64,13 +64,25 @@ impl Consortium {
         programs_of: impl Fn(&str) -> Programs + Sync,
         companies: &'static [&'static str],
     ) -> Result<Self> {
+        Self::prepared(programs_of, companies, |people| people.trust(&COMMITTEE))
+    }
+
+    /// The same, with `prepare` in place of trusting the committee before the nodes start.
+    ///
+    /// # Errors
+    /// When that fails, or a node does not start.
+    pub fn prepared(
+        programs_of: impl Fn(&str) -> Programs + Sync,
+        companies: &'static [&'static str],
+        prepare: impl FnOnce(&People) -> Result<()>,
+    ) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let mut cast = Vec::from(COMMITTEE.map(|name| (name, &["aggregator", "provider"] as &[&str])));
         cast.extend(companies.iter().map(|name| (*name, &["contributor"] as &[&str])));
         let people = People::from(together(&cast, |(name, roles)| {
             Participant::init(&programs_of(name), &folder.path().join("nodes"), name, roles)
         })?);
-        people.trust(&COMMITTEE)?;
+        prepare(&people)?;
         let nodes = Nodes::start(&people, folder.path())?;
         Ok(Self {
             nodes,

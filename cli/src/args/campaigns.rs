@@ -112,8 +112,8 @@ pub(crate) struct Create {
     /// Confirm that the licence allows you to redistribute the base model, as with `publish`
     #[arg(long, conflicts_with = "improve")]
     pub(crate) confirm_redistribution: bool,
-    /// Publish a base model or data contract that comes from private records, although it may reveal them
-    #[arg(long, conflicts_with = "improve")]
+    /// Publish a base model, a data contract or categories that come from private records, although they may reveal them
+    #[arg(long)]
     pub(crate) allow_private_data: bool,
     #[command(flatten)]
     pub(crate) improvement: Improve,
@@ -175,15 +175,15 @@ pub(crate) struct Join {
     pub(crate) dataset: String,
     /// Limit on the ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison
     ///
-    /// A file that is not registered yet also gets this privacy budget. Required, except for a campaign that improves a published
-    /// model, where the default limit is 4.5.
+    /// A file that is not registered yet also gets this privacy budget. Joining again keeps your limit. Otherwise it is required,
+    /// except for a campaign that improves a published model, where the default is 4.5.
     #[arg(long = "budget", alias = "epsilon-max", value_name = "EPSILON", value_parser = text::finite)]
     pub(crate) epsilon_max: Option<f64>,
     /// Check the dataset and the budget without joining
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do not ask for confirmation after warnings, and do not first run the models on a sample of the data
-    #[arg(long, hide_short_help = true)]
+    /// Accept the terms and any warnings without a question, and do not first run the models on a sample of the data
+    #[arg(long)]
     pub(crate) yes: bool,
     /// Compute the features now, with a GPU and batches (campaigns that train a head)
     ///

@@ -216,8 +216,8 @@ pub(crate) struct Join {
     /// `fieldmark access license MODEL` prints a licence. The vendor's node then grants access until the window closes.
     #[arg(long, alias = "accept-licence")]
     pub(crate) accept_license: bool,
-    /// Do not ask for confirmation after warnings, and do not first run the models on a sample of the data
-    #[arg(long, hide_short_help = true)]
+    /// Accept the terms and any warnings without a question, and do not first run the models on a sample of the data
+    #[arg(long)]
     pub(crate) yes: bool,
     /// Also join each later window when it opens, if its terms are the same
     ///

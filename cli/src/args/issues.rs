@@ -92,4 +92,7 @@ pub(crate) struct Text {
     /// Read the body from a Markdown file
     #[arg(long, value_name = "FILE")]
     pub(crate) body_file: Option<PathBuf>,
+    /// Publish the text although it quotes a record of a registered dataset
+    #[arg(long)]
+    pub(crate) allow_private_data: bool,
 }

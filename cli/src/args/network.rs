@@ -81,13 +81,13 @@ pub(crate) struct JoinNetwork {
     /// Public display name, if a new data directory is created [default: from the invite, or else the identity]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Also trust the challenge's aggregators, or the inviter if the invite has no challenge
+    /// Also trust the challenge's aggregators as one set, or the inviter if the invite has no challenge
     #[arg(long)]
     pub(crate) trust: bool,
-    /// With a URL: trust the network's committee and endorsers without asking
+    /// With a network's URL or its page's invite: trust the network's committee and endorsers without asking
     #[arg(long)]
     pub(crate) yes: bool,
-    /// With a URL: ask the network's endorser to admit this company, by a domain that it controls
+    /// With a network's URL or its page's invite: ask the network's endorser to admit this company, by a domain that it controls
     #[arg(long)]
     pub(crate) domain: Option<String>,
     /// Start a node in the background, unless one is running

@@ -34,11 +34,15 @@ pub(crate) fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow
     let mut join = known.through;
     join.extend(home.config.bootstrap.iter().cloned());
     join.extend(home.joined()?);
-    // Restored without the defaults, each default aggregator would count as the owner's own choice.
-    let trust = home.trust.without_defaults();
-    let trust = home
-        .defaults()?
-        .map_or_else(|| trust.clone(), |adopted| adopted.withdraw(&trust));
+    // This part has no sets, so it lists only the aggregators that the owner trusts by themselves.
+    let adopted = home.defaults()?;
+    let mut trust = adopted.map_or_else(
+        || home.trust.clone(),
+        |adopted| adopted.withdraw(&home.trust, &[].into()),
+    );
+    trust.aggregators = trust.singles();
+    trust.sets.clear();
+    trust.only_in_sets.clear();
     let state = StateKey::generate()?;
     let backup = Backup {
         identity: home.identity.clone(),
@@ -150,7 +154,7 @@ pub(crate) fn restore(global: &Global, args: &Restore, out: &Output) -> anyhow::
     })?;
     out.note(&after_restoring(&backup, has_budgets, &data_option(global)));
     report_settings(&home, has_settings, out);
-    if home.defaults()?.is_none() && !home.trust.aggregators.is_empty() {
+    if home.defaults()?.is_none() && !home.trust.unconfirmed().is_empty() {
         out.note(
             "Each aggregator in `fieldmark trust list` is now trusted by itself. A backup of version 0.4.0 or earlier also lists a \
              public network's defaults there: remove those, and run `fieldmark join URL` again.",

@@ -50,6 +50,9 @@ impl Review<'_> {
         compare: impl Fn(&BTreeMap<String, String>) -> Findings,
     ) -> anyhow::Result<Findings> {
         let mut found = compare(stated);
+        if self.check.is_preliminary {
+            return Ok(found);
+        }
         if self.may_ask
             && found.errors.is_empty()
             && takes_label_map(self.check.task)

@@ -31,7 +31,7 @@ pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow
         CampaignAction::Plan(args) => plan::plan(global, args, out),
         CampaignAction::Create(args) => match &args.file {
             Some(path) => create::create(global, args, path, out),
-            None => improve::create(global, &args.improvement, out),
+            None => improve::create(global, &args.improvement, args.allow_private_data, out),
         },
         CampaignAction::List => show::list(global, out),
         CampaignAction::Show(args) => show::show(global, args, out),

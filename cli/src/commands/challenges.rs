@@ -18,7 +18,7 @@ use fieldmark_api::per_person;
 use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 
-use super::invite::{data_option, trust_line};
+use super::invite::data_option;
 use super::leaderboard::trend::trend_text;
 use super::preview::names;
 use super::series::{self, SeriesKind};
@@ -108,23 +108,23 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
 fn trusting(challenge: &ChallengeDetail, data: &str) -> String {
     if let Some(gap) = &challenge.uncovered {
         return format!(
-            "\n\nThis node will not contribute: {}. If you trust one of them, run:\n  fieldmark trust add IDENTITY{data}",
+            "\n\nThis node will not contribute: {}. If you believe that, name them all in:\n  fieldmark trust add --together A B{data}",
             text::plain(gap)
         );
     }
-    let strangers = challenge.committee.iter().filter(|seat| !seat.trusted);
-    let strangers: Vec<String> = strangers.map(|seat| seat.identity.to_string()).collect();
-    if strangers.is_empty() {
+    if challenge.committee.iter().all(|seat| seat.trusted) {
         return String::new();
     }
     let why = if challenge.protected {
         "Your trust policy includes some of these aggregators, which is enough to contribute. Reading the leaderboard \
          relies on all of them; to trust the others too, run:"
     } else {
-        "Your trust policy includes none of these aggregators, so this node will not contribute. Search and model pages \
-         show the results only if you trust all of them, or created the challenge. Add the ones you trust:"
+        "Your trust policy includes none of these aggregators, so this node will not contribute. A report stays private if one of \
+         them is honest. Search and model pages show the results only if you trust all of them, or created the challenge. To trust them, run:"
     };
-    format!("\n\n{why}\n  {}{data}", trust_line(strangers.into_iter()))
+    let command =
+        fieldmark_api::marketplace::trust_command(challenge.committee.iter().map(|seat| seat.identity));
+    format!("\n\n{why}\n  {command}{data}")
 }
 
 fn summary(challenge: &ChallengeDetail) -> String {

@@ -5,9 +5,10 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignDetail;
-use fieldmark_api::challenges::{ChallengeDetail, Mode, PerSite};
+use fieldmark_api::challenges::{ChallengeDetail, Mode};
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::datasets::Dataset;
+use fieldmark_node::datasets::{self, has_media};
 use fieldmark_node::private_eval::binding::Terms;
 use fieldmark_node::private_eval::conformance::{Findings, large_images, note};
 use fieldmark_node_core::registry::blobs::NO_ACCESS;
@@ -144,6 +145,10 @@ pub(super) struct Check<'a> {
     models: Vec<Signature>,
     /// Why the models were not compared.
     skipped: Option<String>,
+    /// Whether the models are still to be downloaded, so that none may run, and no label map can be chosen yet.
+    pub(super) is_preliminary: bool,
+    /// What was found before the models were here.
+    pub(super) earlier: Option<Findings>,
 }
 
 impl<'a> Check<'a> {
@@ -156,6 +161,8 @@ impl<'a> Check<'a> {
             trains_network: false,
             models: Vec::new(),
             skipped: None,
+            is_preliminary: false,
+            earlier: None,
         }
     }
 
@@ -206,6 +213,12 @@ impl<'a> Check<'a> {
         self
     }
 
+    /// False for a series that takes only served requests.
+    pub(super) fn takes_dataset(&self) -> bool {
+        self.task.recurrence.is_none()
+            || !self.task.reports_ratings() && self.task.statistics.extra.external.is_empty()
+    }
+
     /// What the task's models take and return, as far as they were found.
     pub(super) fn models(&self) -> &[Signature] {
         &self.models
@@ -223,6 +236,15 @@ impl<'a> Check<'a> {
 
     /// Of a dataset that is registered in the data directory `home`, with the label map of its join.
     pub(super) fn dataset(&self, home: &Path, data: &Dataset) -> Findings {
+        if let Some(earlier) = self
+            .earlier
+            .as_ref()
+            .filter(|_| has_media(data.path.as_ref(), &datasets::reading(data)))
+        {
+            let mut found = self.with_terms(|terms| earlier.with_models(terms, data));
+            found.warnings.extend(self.skipped.clone());
+            return found;
+        }
         let mut found = self.with_terms(|terms| Findings::compare(terms, home, data, false));
         found.warnings.extend(self.skipped.clone());
         found.warnings.extend(large_images(self.task, self.mode, data));
@@ -249,13 +271,6 @@ pub(super) fn refuse_errors(found: &Findings) -> anyhow::Result<()> {
         return Ok(());
     }
     Err(Failure::new("refused", found.errors.join("\n  ")).into())
-}
-
-/// Puts first among the warnings that a task publishes the company's own totals, so that a user at a terminal is asked.
-pub(super) fn warn_of_own_totals(task: &Task, found: &mut Findings) {
-    if let Some(per_site) = PerSite::of(task) {
-        found.warnings.insert(0, per_site.notice());
-    }
 }
 
 /// Prints the findings before a join. Errors refuse it. Warnings about values never do, but a user at a terminal is asked.

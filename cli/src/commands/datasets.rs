@@ -4,7 +4,7 @@ pub(super) mod joining;
 pub(super) mod piped;
 pub(super) mod reading;
 mod report;
-mod waiting;
+pub(super) mod waiting;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

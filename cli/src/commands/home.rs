@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Context as _;
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, Mode};
 use fieldmark_api::consents::{StoppedReport, TrustBasis};
+use fieldmark_api::marketplace::trust_command;
 use fieldmark_api::series::Consents;
 use fieldmark_fl::seal;
 use fieldmark_ledger::identity;
@@ -14,7 +15,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use serde_json::json;
 
 use super::audit::events;
-use super::invite::{data_option, trust_line};
+use super::invite::{data_option, needed_data_option};
 use super::publishers::resolve;
 use crate::args::{Global, Init, RoleArg, Trust, TrustAction, TrustAdd};
 use crate::client::{Client, data_dir, encoded};
@@ -30,10 +31,8 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
         RoleArg::Contributor => Role::Contributor,
         RoleArg::Provider | RoleArg::Researcher => Role::Provider,
     };
-    let trust = TrustPolicy {
-        aggregators: keys(&args.trust)?.into_iter().collect(),
-        ..TrustPolicy::default()
-    };
+    let (singles, mut trust) = (BTreeSet::from_iter(keys(&args.trust)?), TrustPolicy::default());
+    singles.iter().for_each(|key| trust.add_set([*key].into()));
     let options = InitOptions {
         name: args.name.clone(),
         network: Some(args.network.clone()),
@@ -44,6 +43,7 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
     let mut home = Home::create(&dir, options)?;
     if !args.trust.is_empty() {
         events::save_trust(&mut home, trust, out)?;
+        out.note(&each_by_itself(&singles, global));
     }
     let (_, hpke) = seal::keypair(&home.hpke_seed);
     let (identity, node_key) = (home.identity.public(), home.node_key.public());
@@ -79,20 +79,15 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
     let mut home = Home::open(&dir)?;
     let mut policy = home.trust.clone();
     match &args.action {
-        TrustAction::Add(args) => {
-            let (list, keys) = (
-                List::of(args.author, args.models_by, args.endorser),
-                to_add(global, args, out)?,
-            );
-            let mut added = TrustPolicy::default();
-            chosen(&mut added, list).extend(&keys);
-            home.keep_trusted(&added)?;
-            chosen(&mut policy, list).extend(keys);
-        }
+        TrustAction::Add(args) => return add(global, &mut home, args, out),
         TrustAction::Remove(args) => {
             for text in &args.identities {
                 let key = resolve(global, text, "usage", out)?;
-                if !chosen(&mut policy, List::of(args.author, args.models_by, args.endorser)).remove(&key) {
+                let was_trusted = match List::of(args.author, args.models_by, args.endorser) {
+                    List::Aggregators => policy.remove(&key),
+                    list => chosen(&mut policy, list).remove(&key),
+                };
+                if !was_trusted {
                     return Err(Failure::not_found(format!(
                         "{key} is not trusted; see `fieldmark trust list`"
                     ))
@@ -129,6 +124,55 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
         out.note("Still trusted:");
     }
     list(&home.trust, out)
+}
+
+/// `trust add`
+fn add(global: &Global, home: &mut Home, args: &TrustAdd, out: &Output) -> anyhow::Result<()> {
+    let keys = BTreeSet::from_iter(to_add(global, args, out)?);
+    let (kind, mut policy) = (
+        List::of(args.author, args.models_by, args.endorser),
+        home.trust.clone(),
+    );
+    let mut added = TrustPolicy::default();
+    chosen(&mut added, kind).extend(&keys);
+    let mut note = None;
+    match kind {
+        List::Aggregators if !args.together || keys.len() == 1 => {
+            keys.iter().for_each(|key| policy.add_set([*key].into()));
+            note = Some(each_by_itself(&keys, global));
+        }
+        List::Aggregators if keys.is_subset(&policy.singles()) => {
+            policy.regroup(keys);
+            note = Some("These aggregators are no longer trusted by themselves, only together.".to_owned());
+        }
+        List::Aggregators => {
+            let alone =
+                Vec::from_iter((&keys & &policy.singles()).iter().map(PublicKey::fingerprint)).join(", ");
+            note = (!alone.is_empty()).then(|| {
+                format!("Still trusted by itself: {alone}. To end that, run `fieldmark trust remove` on it, and repeat this command.")
+            });
+            policy.add_set(keys);
+        }
+        other => chosen(&mut policy, other).extend(keys),
+    }
+    events::save_trust(home, policy, out)?;
+    home.keep_trusted(&added)?;
+    list(&home.trust, out)?;
+    note.iter().for_each(|note| out.note(note));
+    Ok(())
+}
+
+/// What trusting single aggregators means.
+fn each_by_itself(keys: &BTreeSet<PublicKey>, global: &Global) -> String {
+    let meaning = "any committee that includes it gets your reports, so it could read them with a second identity of its own";
+    match keys.len() {
+        1 => format!("This aggregator is trusted by itself: {meaning}."),
+        _ => format!(
+            "Each of these aggregators is trusted by itself: {meaning}. To assume only that one of them is honest, run:\n  {}{}",
+            trust_command(keys.iter().copied()),
+            needed_data_option(global)
+        ),
+    }
 }
 
 /// Names the series whose trusted mode has ended, and those that keep it whoever is trusted.
@@ -177,8 +221,8 @@ fn after_removal(list: List) -> &'static str {
              see `fieldmark consents`."
         }
         List::Aggregators => {
-            "Search and model pages now leave out their committees' results, except for your own challenges. This node still \
-             reports to a committee that has another aggregator that you added yourself, or a whole default committee; see `fieldmark consents`."
+            "Search and model pages now leave out their committees' results, except for your own challenges. Every set that \
+             included them is withdrawn, and this node reports only to committees that contain a remaining set; see `fieldmark consents`."
         }
     }
 }
@@ -199,13 +243,18 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
             lines.join("\n")
         };
         let mut text = if policy.aggregators.is_empty() {
-            "no trusted aggregators; add one with `fieldmark trust add IDENTITY`".to_owned()
+            "no trusted aggregators; trust a committee with `fieldmark trust add --together A B`".to_owned()
         } else {
             lines(&policy.aggregators)
         };
-        if !policy.defaults.granted.is_empty() {
-            text.push_str("\n\nof these, trusted with your reports only in a committee that has all default aggregators:\n");
-            text.push_str(&lines(&policy.defaults.granted));
+        let sets = policy.assumptions();
+        if !sets.is_empty() {
+            text.push_str("\n\nreports go only to a committee that contains one of these sets, each assumed to have an honest member:");
+        }
+        for set in sets {
+            let members = Vec::from_iter(set.iter().map(PublicKey::fingerprint)).join(" + ");
+            let alone = if set.len() == 1 { " by itself" } else { "" };
+            text.push_str(&format!("\n  {members}{alone}"));
         }
         if !policy.authors.is_empty() {
             text.push_str("\n\nauthors of Python models:\n");
@@ -229,6 +278,7 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
 /// The identities that `trust add` means. Without `--challenge`, names need confirmation: the node may know only an impostor.
 fn to_add(global: &Global, args: &TrustAdd, out: &Output) -> anyhow::Result<Vec<PublicKey>> {
     let role = match List::of(args.author, args.models_by, args.endorser) {
+        List::Aggregators if args.together => " --together",
         List::Aggregators => "",
         List::Authors => " --vendor",
         List::ModelsBy => " --models-by",
@@ -237,7 +287,11 @@ fn to_add(global: &Global, args: &TrustAdd, out: &Output) -> anyhow::Result<Vec<
     let (mut keys, mut named) = (Vec::new(), Vec::new());
     for text in &args.identities {
         let is_name = !PublicKey::is_fingerprint(text);
-        if let Some(challenge) = args.challenge.as_ref().filter(|_| is_name && role.is_empty()) {
+        if let Some(challenge) = args
+            .challenge
+            .as_ref()
+            .filter(|_| is_name && !args.author && !args.models_by)
+        {
             let path = format!("challenges/{}", encoded(challenge));
             let found = Client::connect(global)?.get::<ChallengeDetail>(&path)?;
             keys.push(seat_called(text, &found.committee, challenge)?);
@@ -251,7 +305,8 @@ fn to_add(global: &Global, args: &TrustAdd, out: &Output) -> anyhow::Result<Vec<
     if args.yes || named.is_empty() || out.confirm(&format!("Trust {named}?"))? == Some(true) {
         return Ok(keys);
     }
-    let command = trust_line(keys.iter().map(PublicKey::to_string)) + role + &data_option(global);
+    let listed = Vec::from_iter(keys.iter().map(PublicKey::to_string)).join(" ");
+    let command = format!("fieldmark trust add {listed}{role}{}", data_option(global));
     let message = format!("anyone can choose a name; check the fingerprint of {named} with its owner");
     Err(Failure::usage(format!("{message}, then run:\n  {command}")).into())
 }

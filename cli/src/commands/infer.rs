@@ -150,7 +150,8 @@ fn on_node(
         let answer = client.post::<Inferred>(&format!("releases/{id}/sample"), &json!({}))?;
         return Ok(Some(answer.into_read()));
     }
-    let mut signature = Signature::of(&Manifest::parse(release.manifest.as_deref().unwrap_or_default())?);
+    let manifest = release.restricted_manifest.as_ref().or(release.manifest.as_ref());
+    let mut signature = Signature::of(&Manifest::parse(manifest.map_or("", String::as_str))?);
     let takes_strings = signature
         .table_columns()
         .iter()

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fieldmark_api::datasets::Datasets;
+use fieldmark_api::marketplace::trust_command;
 use fieldmark_api::network::{ConnectTo, Connecting, InviteContents, MadeInvite, NewInvite};
 use fieldmark_api::node::Status;
 use fieldmark_libp2p::Scope;
@@ -17,7 +18,7 @@ use fieldmark_node::home::{Home, HomeError, InitOptions, Role, now_ms};
 use fieldmark_node::http::api::invites;
 pub(super) use fieldmark_node::shell_quoted as quoted;
 use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::invite::{ChallengeInvite, Invite, InviteeRole, Named};
+use fieldmark_protocol::invite::{ChallengeInvite, Invite, InviteeRole, Named, PREFIX};
 use fieldmark_protocol::trust::TrustPolicy;
 use serde::Serialize;
 use serde_json::json;
@@ -101,7 +102,10 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
     if let Some(url) = by_url::url(args) {
         return by_url::join(global, args, url, out);
     }
-    let invite = read(args)?;
+    let mut invite = read(args)?;
+    if let Some(file) = invite.defaults.take() {
+        return by_url::join_with(global, args, (PREFIX.to_owned(), file), &invite.addresses, out);
+    }
     let (mut home, made) = folder(global, args, &invite)?;
     home.keep_ticket(&invite)?;
     let has_new_role =
@@ -158,29 +162,30 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
     Ok(())
 }
 
+/// Assumes that one of the aggregators is honest, as the question about an invite states.
 fn trust(home: &mut Home, aggregators: &[&Named], out: &Output) -> anyhow::Result<()> {
     let chosen = TrustPolicy {
         aggregators: aggregators.iter().map(|named| named.identity).collect(),
         ..TrustPolicy::default()
     };
-    home.keep_trusted(&chosen)?;
     let mut policy = home.trust.clone();
-    policy.aggregators.extend(chosen.aggregators);
-    super::audit::events::save_trust(home, policy, out)
+    policy.add_set(chosen.aggregators.clone());
+    super::audit::events::save_trust(home, policy, out)?;
+    Ok(home.keep_trusted(&chosen)?)
 }
 
 /// The invite of a `join`, if it can be used.
 fn read(args: &JoinNetwork) -> anyhow::Result<Invite> {
-    if args.yes || args.domain.is_some() {
-        let message = "--yes and --domain apply only to a network's URL; to trust the aggregators of an invite, pass --trust";
-        return Err(Failure::usage(message).into());
-    }
     let line = if args.line.is_empty() {
         input::ask()?
     } else {
         args.line.join(" ")
     };
     let mut invite = Invite::read(&line).map_err(|error| Failure::usage(error.to_string()))?;
+    if (args.yes || args.domain.is_some()) && invite.defaults.is_none() {
+        let message = "--yes and --domain apply only to a network's URL, or an invite with its defaults; to trust the aggregators of this invite, pass --trust";
+        return Err(Failure::usage(message).into());
+    }
     invite.addresses.retain(|address| invites::is_dialable(address));
     if invite.addresses.is_empty() {
         let message = "this version supports none of the address types in the invite; update fieldmark";
@@ -466,19 +471,13 @@ fn committee(challenge: &ChallengeInvite, home: &Home, done: &Done) -> String {
     if !relied_on(&challenge.aggregators, home).is_empty() {
         return format!("\n\n{table}");
     }
-    let identities = challenge.aggregators.iter().map(|seat| seat.identity.to_string());
+    let identities = challenge.aggregators.iter().map(|seat| seat.identity);
     format!(
-        "\n\n{table}\n\nYour node contributes only after you trust at least one of these aggregators to keep your report \
+        "\n\n{table}\n\nYour node contributes only after you state that at least one of these aggregators keeps your report \
          private:\n  {}{}",
-        trust_line(identities),
+        trust_command(identities),
         done.data
     )
-}
-
-/// The command that trusts identities.
-pub(super) fn trust_line(identities: impl Iterator<Item = String>) -> String {
-    let all: Vec<String> = identities.collect();
-    format!("fieldmark trust add {}", all.join(" "))
 }
 
 fn named(named: &Named) -> String {

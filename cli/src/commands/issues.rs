@@ -52,6 +52,7 @@ fn open(global: &Global, args: &Open, out: &Output) -> anyhow::Result<()> {
         slice: args.slice.clone(),
         without_environment: args.no_environment,
         dry_run: args.dry_run,
+        allow_private_data: args.text.allow_private_data,
     };
     let path = format!("models/{}/issues", encoded(&args.model));
     let answer = Client::connect(global)?.post::<OpenedIssue>(&path, &request)?;
@@ -173,6 +174,7 @@ fn words(global: &Global, args: &Words, opens: Option<bool>, out: &Output) -> an
     let request = WriteComment {
         body: body(&args.text)?,
         opens,
+        allow_private_data: args.text.allow_private_data,
     };
     let answer = client.post::<WrittenComment>(&format!("issues/{issue}/comments"), &request)?;
     out.result(&answer, || {

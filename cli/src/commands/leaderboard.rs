@@ -173,14 +173,9 @@ fn show(reader: &Reader, is_latest: bool, args: &Leaderboard, out: &Output) -> a
     if let Some(note) = trend::other_windows(&disclosures).filter(|_| !is_latest) {
         out.note(&note);
     }
-    let strangers: Vec<_> = board
-        .committee
-        .iter()
-        .filter(|seat| !seat.trusted)
-        .map(|seat| seat.identity)
-        .collect();
-    if reader.policy.is_none() && !strangers.is_empty() {
-        let command = fieldmark_api::marketplace::trust_command(&strangers);
+    if reader.policy.is_none() && board.committee.iter().any(|seat| !seat.trusted) {
+        let command =
+            fieldmark_api::marketplace::trust_command(board.committee.iter().map(|seat| seat.identity));
         out.note(&format!(
             "if you trust this committee, accept it with `{command}`"
         ));

@@ -243,7 +243,7 @@ fn missing(policy: &TrustPolicy, other: &TrustPolicy) -> BTreeSet<PublicKey> {
 fn forget(global: &Global, out: &Output) -> anyhow::Result<()> {
     let mut home = Home::open(&data_dir(global)?)?;
     let adopted = required(&home)?;
-    let trust = adopted.withdraw(&home.trust);
+    let trust = adopted.withdraw(&home.trust, &BTreeSet::new());
     let withdrawn = missing(&home.trust, &trust);
     save_trust(&mut home, trust, out)?;
     home.forget_defaults()?;

@@ -3,7 +3,9 @@
 
 use fieldmark_api::budgets::{Price, format_epsilon};
 use fieldmark_api::campaigns::Participant;
-use fieldmark_api::challenges::{JoinPreview, Mode, PerSite, PreviewedModel, PreviewedSeat, ReportPart};
+use fieldmark_api::challenges::{
+    JoinPreview, JoinStep, Mode, PerSite, PreviewedModel, PreviewedSeat, ReportPart,
+};
 use fieldmark_api::persons::Period;
 use fieldmark_supervisor::{FileAccess, IsolationLevel};
 
@@ -30,11 +32,11 @@ const UNCONFINED: &str = "These models could read your files at this isolation l
 pub(super) fn fetch(
     client: &Client,
     path: &str,
-    dataset: &str,
-    mode: Mode,
+    (dataset, mode): (&str, Mode),
+    step: JoinStep,
 ) -> anyhow::Result<Answer<JoinPreview>> {
-    let (dataset, mode) = (encoded(dataset), mode.name());
-    client.get(&format!("{path}/preview?dataset={dataset}&mode={mode}"))
+    let (dataset, mode, step) = (encoded(dataset), mode.name(), super::joining::query(step));
+    client.get(&format!("{path}/preview?dataset={dataset}&mode={mode}&{step}"))
 }
 
 /// What a dry run prints before anything else, if the task publishes the company's own totals.
@@ -152,7 +154,7 @@ fn leaves(found: &JoinPreview) -> String {
 }
 
 /// Whether any aggregator is trusted: what is promised rests on that.
-fn is_protected(found: &JoinPreview) -> bool {
+pub(super) fn is_protected(found: &JoinPreview) -> bool {
     found.committee.iter().any(|seat| seat.trusted)
 }
 
@@ -171,13 +173,13 @@ fn committee(found: &JoinPreview) -> String {
             "You trust none of them, so nothing prevents them from colluding to read your report."
         }
         None => {
-            "As long as one aggregator you trust is honest, they cannot read your report, only the noisy sum of all reports."
+            "As long as one of the trusted aggregators is honest, they cannot read your report, only the noisy sum of all reports."
         }
         Some(PerSite::Report) => {
-            "As long as one aggregator you trust is honest, nobody can read your report without the noise."
+            "As long as one of the trusted aggregators is honest, nobody can read your report without the noise."
         }
         Some(PerSite::Comparison) => {
-            "As long as one aggregator you trust is honest, they read only the noisy sum of each round, and your report to the comparison with noise."
+            "As long as one of the trusted aggregators is honest, they read only the noisy sum of each round, and your report to the comparison with noise."
         }
     };
     format!(

@@ -126,6 +126,7 @@ pub(super) fn invites() -> Vec<Vec<u8>> {
         network: "main".into(),
         inviter: named(7, "ada"),
         addresses: vec!["/ip4/127.0.0.1/udp/4001/quic-v1/p2p/12D3KooW".into()],
+        defaults: None,
         offer: Some(Offer {
             name: "acme".into(),
             ..Offer::default()

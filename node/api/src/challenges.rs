@@ -30,7 +30,8 @@ pub use plan::{
     Similarity, SiteFlaw, SiteSpec, SmallestGap, StatisticRow, Verdict,
 };
 pub use preview::{
-    JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, PrivacyLoss, ReportPart, ReportSize, Revealed,
+    JoinPreview, JoinStep, PreviewWith, PreviewedModel, PreviewedSeat, PrivacyLoss, ReportPart, ReportSize,
+    Revealed,
 };
 pub use receipt::{Included, Proof, ShownReceipt};
 pub use sites::{OwnSite, PerSite};

@@ -44,6 +44,62 @@ pub struct ConsentRow {
     pub label_map: BTreeMap<String, String>,
 }
 
+/// What the owner of a node chooses when joining a series.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct JoinChoice {
+    /// Name of the dataset; absent for served or logged requests.
+    pub dataset: Option<String>,
+    /// The models whose requests are reported.
+    pub traffic: Vec<String>,
+    /// How the records are scored.
+    pub mode: Mode,
+    /// What trusted mode rests or rested on.
+    pub trust_basis: Option<TrustBasis>,
+    /// Upper bound on the total ε of the series' reports; absent if only the data's budget applies.
+    pub budget: Option<f64>,
+    /// How many version windows a dataset enters.
+    pub version_windows: Option<u32>,
+    /// The label map of its reports.
+    pub label_map: BTreeMap<String, String>,
+}
+
+impl JoinChoice {
+    /// What differs from an earlier choice, each as `NAME: OLD → NEW`.
+    #[must_use]
+    pub fn changes_from(&self, earlier: &Self) -> Vec<String> {
+        let pairs = earlier.described().into_iter().zip(self.described());
+        let changed = pairs.filter(|(old, new)| old != new);
+        changed
+            .map(|((name, old), (_, new))| format!("{name}: {old} → {new}"))
+            .collect()
+    }
+
+    fn described(&self) -> [(&'static str, String); 5] {
+        let or_none = |text: Option<String>| {
+            text.filter(|text| !text.is_empty())
+                .unwrap_or_else(|| "none".to_owned())
+        };
+        let data = match &self.dataset {
+            Some(name) => format!("dataset '{name}'"),
+            None => format!("requests to {}", self.traffic.join(", ")),
+        };
+        let map = self
+            .label_map
+            .iter()
+            .map(|(label, class)| format!("{label}={class}"));
+        [
+            ("data", data),
+            ("mode", self.mode.name().to_owned()),
+            ("limit", or_none(self.budget.map(|limit| format!("ε = {limit}")))),
+            (
+                "version windows",
+                or_none(self.version_windows.map(|count| count.to_string())),
+            ),
+            ("label map", or_none(Some(Vec::from_iter(map).join(",")))),
+        ]
+    }
+}
+
 /// What trusted mode rests on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]

@@ -10,6 +10,10 @@ use utoipa::ToSchema;
 
 use crate::persons::{DatasetPersons, Period};
 
+mod declaration;
+
+pub use declaration::{Declaration, default_bound};
+
 /// Registered datasets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Datasets {
@@ -76,6 +80,10 @@ pub struct Dataset {
     /// none was stated, or if registered by an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stated_max: Option<u64>,
+    /// The bound on its records that was declared for it, because its owner stated none. Absent with persons, and if registered before
+    /// version 0.6.0, which declared their number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_max: Option<u64>,
     /// Whether the owner keeps it out of the node's populations, although it may name their persons.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_population: bool,
@@ -126,34 +134,6 @@ impl Dataset {
         self.label_map.clone_from(map);
         self
     }
-
-    /// Whether a task with this `records_max` takes a sample of its persons or records. That follows from its declared size.
-    #[must_use]
-    pub fn exceeds(&self, records_max: u32) -> bool {
-        self.declared_units() > u64::from(records_max)
-    }
-
-    /// The declared upper bound on its persons or records. Unless one is stated, it is their number.
-    #[must_use]
-    pub fn declared_units(&self) -> u64 {
-        let records = self.stated_max.unwrap_or(self.records);
-        self.persons.map_or(records, |persons| persons.persons_max)
-    }
-
-    /// The declared upper bound on its rows. Unless one is stated, the rows are rounded up coarsely, so that few datasets are
-    /// near a boundary.
-    #[must_use]
-    pub fn rows_max(&self) -> u64 {
-        let least: u64 = if matches!(self.kind.as_str(), "pictures" | "audio") {
-            1 << 10
-        } else {
-            1 << 14
-        };
-        let mut steps = std::iter::successors(Some(least), |rows| rows.checked_mul(4));
-        let rounded = || steps.find(|rows| *rows >= self.rows).unwrap_or(u64::MAX);
-        let declared = self.persons.map(|persons| persons.rows_max).or(self.stated_max);
-        declared.unwrap_or_else(rounded)
-    }
 }
 
 /// Request to register a dataset.
@@ -185,7 +165,7 @@ pub struct AddDataset {
     /// The period of a new population's budget. Default: all time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<Period>,
-    /// Declared upper bound on its persons. Default: their number.
+    /// Declared upper bound on its persons. Default: their number, rounded up to two significant digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persons_max: Option<u64>,
     /// Declared upper bound on its rows, and without persons on its records. Default: their number, rounded up coarsely.

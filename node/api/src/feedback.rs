@@ -265,7 +265,8 @@ pub struct EnrolRelease {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<crate::persons::Period>,
     /// A registered dataset to report instead of served requests, in isolated mode. `epsilon` then limits what its reports to the
-    /// series cost together (default: 4), and the other fields about requests and budgets must be absent.
+    /// series cost together (default: 4), and the other fields about requests and budgets must be absent. A repeated join keeps every
+    /// choice that it does not name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dataset: Option<String>,
     /// States that no earlier report to the series had the records of `dataset`, so that it is reported on the same releases again.
@@ -281,6 +282,16 @@ pub struct EnrolRelease {
     /// an earlier join with this data, if it fits.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub label_map: BTreeMap<String, String>,
+}
+
+impl EnrolRelease {
+    /// Whether it has a field that applies only to served or logged requests.
+    #[must_use]
+    pub fn is_about_requests(&self) -> bool {
+        let has_budget = self.delta.is_some() || self.period.is_some() || self.source.is_some();
+        let has_population = self.population.is_some() || self.no_population;
+        has_budget || has_population || !self.traffic.is_empty() || self.mode == Some(Mode::Trusted)
+    }
 }
 
 /// What to expect of a series, from its public parameters.
@@ -388,6 +399,9 @@ pub struct EnrolledRelease {
     /// Which window the dataset enters, if the series is joined with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dataset_plan: Option<DatasetPlan>,
+    /// The owner's choices after this join; absent before version 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub choice: Option<crate::consents::JoinChoice>,
 }
 
 /// Who asks for the reports of a series, why, and until when.

@@ -125,6 +125,9 @@ pub struct OpenIssue {
     /// Whether to only return what would be signed.
     #[serde(default)]
     pub dry_run: bool,
+    /// Sign it even if it quotes records of a registered dataset.
+    #[serde(default)]
+    pub allow_private_data: bool,
 }
 
 /// An issue as signed, or as it would be signed in a dry run.
@@ -157,6 +160,9 @@ pub struct WriteComment {
     /// Also reopen (`true`) or close (`false`) the issue.
     #[serde(default)]
     pub opens: Option<bool>,
+    /// Sign it even if it quotes records of a registered dataset.
+    #[serde(default)]
+    pub allow_private_data: bool,
 }
 
 /// A signed comment.

@@ -121,15 +121,15 @@ pub struct UntrustedLeaderboards {
     pub count: usize,
     /// The untrusted aggregators of the first of them, by the standing of their operators.
     pub aggregators: Vec<Publisher>,
-    /// The command that trusts those aggregators.
+    /// The command that trusts their committee.
     pub command: Option<String>,
 }
 
-/// The command that makes a reader accept these aggregators.
+/// The command that trusts a whole committee. It assumes of no member that it keeps a report private by itself.
 #[must_use]
-pub fn trust_command(aggregators: &[PublicKey]) -> String {
-    let keys: Vec<String> = aggregators.iter().map(PublicKey::to_string).collect();
-    format!("fieldmark trust add {}", keys.join(" "))
+pub fn trust_command(committee: impl IntoIterator<Item = PublicKey>) -> String {
+    let keys: Vec<String> = committee.into_iter().map(|key| key.to_string()).collect();
+    format!("fieldmark trust add --together {}", keys.join(" "))
 }
 
 impl UntrustedLeaderboards {

@@ -103,8 +103,11 @@ pub struct ReleaseDetail {
     pub card: Option<Card>,
     /// Body of the model card, up to 64 KiB, if the card is stored locally.
     pub card_text: Option<String>,
-    /// Text of the manifest, if it is stored locally.
+    /// Text of the manifest, if it is stored locally. If the release restricts its categories, a placeholder stands for them.
     pub manifest: Option<String>,
+    /// The manifest with those categories, for the users of a node that holds the release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restricted_manifest: Option<String>,
     /// Shortest reference that identifies the release on this node.
     pub reference: String,
     /// Version of the author's latest release with this name, if it is a different release.

@@ -7,6 +7,7 @@ pub mod jobs;
 pub mod leader;
 pub mod member;
 pub(crate) mod noisy;
+mod overlap;
 pub mod params;
 pub mod progress;
 pub(crate) mod receipts;

@@ -363,7 +363,6 @@ impl Audit {
         let mut log = Appender::open(before, ctx.now, &ctx.identity())?;
         if is_new_trust {
             settings::log_trust(&mut log, trust, &Cause::File)?;
-            settings::log_chosen(&mut log, trust)?;
             self.trust = Some(trust.clone());
         }
         // An approval precedes the charge that it allows.

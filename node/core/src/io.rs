@@ -2,7 +2,7 @@
 //!
 //! Shells translate between these and libp2p, quinn, RocksDB and runners, and decide nothing.
 
-pub use fieldmark_api::datasets::Dataset;
+pub use fieldmark_api::datasets::{Dataset, Declaration};
 pub use fieldmark_ledger::frontier::Holdings;
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::machine::{Damage, Topic};
@@ -11,6 +11,10 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::compute::{Job, JobResult};
 use crate::series::campaigns;
+
+mod publication;
+
+pub use publication::Publication;
 
 pub use crate::kernel::clocks::IDLE_MS_MAX;
 pub use crate::kernel::output::{

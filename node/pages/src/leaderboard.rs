@@ -221,14 +221,13 @@ fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
 
 /// The warnings for the top of a page, and how to accept a committee.
 pub(crate) fn warnings(board: &Board) -> Markup {
-    let untrusted = board.committee.iter().filter(|seat| !seat.trusted);
-    let strangers: Vec<_> = untrusted.map(|seat| seat.identity).collect();
+    let committee = board.committee.iter().map(|seat| seat.identity);
     html! {
         (banners(board.conclusion().warnings))
-        @if !strangers.is_empty() {
+        @if board.committee.iter().any(|seat| !seat.trusted) {
             p.note {
                 "Not accepted by " (trust_policy()) "."
-                (on_node(html! { " If you trust this committee, run " code.typed { (trust_command(&strangers)) } }))
+                (on_node(html! { " If you trust this committee, run " code.typed { (trust_command(committee)) } }))
             }
         }
     }

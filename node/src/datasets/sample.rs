@@ -18,7 +18,7 @@ use crate::support::{invalid, storage};
 /// Whether a report reads only some records of a dataset.
 #[must_use]
 pub fn is_needed(data: &Dataset, records_max: u32) -> bool {
-    data.persons.is_some() || data.exceeds(records_max)
+    data.declaration().is_drawn_from(records_max)
 }
 
 /// How the records of a report are drawn.
@@ -50,7 +50,7 @@ impl Drawing {
         });
         Ok(Self {
             sample,
-            threshold: sample.threshold(data),
+            threshold: sample.threshold(&data.declaration()),
             gate: gate.transpose()?,
             is_preview: false,
         })
@@ -65,14 +65,14 @@ impl Drawing {
     ) -> Result<Self, CommandError> {
         let gate = data.persons.map(|_| {
             let mut population = Population::named(store, &data.source, now_ms()).map_err(storage)??;
-            let terms =
-                contributor::persons::terms(store, &population, (id, data), now_ms()).map_err(storage)??;
+            let terms = contributor::persons::terms(store, &population, (id, &data.declaration()), now_ms())
+                .map_err(storage)??;
             let number = population.hold(&terms)?;
             population.gate(number)
         });
         Ok(Self {
             sample,
-            threshold: sample.threshold(data),
+            threshold: sample.threshold(&data.declaration()),
             gate: gate.transpose()?,
             is_preview: true,
         })
@@ -172,7 +172,7 @@ impl Drawn<'_> {
 /// The admission whose hold is in force for a dataset, if it is in a population and there is one.
 pub(crate) fn held(store: &dyn Read, data: &Dataset, sample: Sample) -> Result<Option<u32>, CommandError> {
     let population = Population::read(store, &data.source, now_ms()).map_err(storage)??;
-    let found = population.and_then(|population| population.find(&sample.key(data)));
+    let found = population.and_then(|population| population.find(&sample.key(&data.declaration())));
     Ok(found.and_then(|(number, is_held)| is_held.then_some(number)))
 }
 

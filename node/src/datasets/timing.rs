@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use fieldmark_fl::table::Setup;
-use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::io::Declaration;
 use fieldmark_node_data::{DataKind, LABELS_MAX, TargetKind};
 use tokio::time::Instant;
 
-use super::sample;
-
 /// How much longer this build may take for a row than a release.
 pub(crate) const SLOWDOWN: u32 = if fieldmark_prediction::IS_OPTIMISED { 1 } else { 5 };
+
+/// The same for a join, whose readers are optimised in every build.
+const JOIN_SLOWDOWN: u32 = if fieldmark_prediction::IS_OPTIMISED { 1 } else { 2 };
+/// How many times as long a join takes if it parses the file too.
+const REGISTERING_PASSES: u32 = 4;
 
 /// Nanoseconds that are planned in a release.
 mod nanos {
@@ -28,21 +31,27 @@ mod nanos {
     pub(super) const CELL: u64 = 3;
     /// For comparing a distinct label with a class.
     pub(super) const CLASS: u64 = 3_000;
+    /// For the requests of a join, and for comparing a registered row, cell, text or file with its task.
+    pub(super) const JOIN: u64 = 150_000_000;
+    pub(super) const JOINED_ROW: u64 = 8_000;
+    pub(super) const JOINED_CELL: u64 = 700;
+    pub(super) const JOINED_TEXT: u64 = 25_000;
+    pub(super) const JOINED_FILE: u64 = 500_000;
 }
 
 /// Reading one row once; `None` unless the dataset is the snapshot of a table.
-pub(crate) fn row(data: &Dataset) -> Option<Duration> {
+pub(crate) fn row(data: &Declaration) -> Option<Duration> {
     row_nanos(data).map(planned)
 }
 
 /// Finding, admitting and drawing the persons of such a dataset, and passing over the other rows.
-pub(crate) fn drawing(data: &Dataset) -> Option<Duration> {
+pub(crate) fn drawing(data: &Declaration) -> Option<Duration> {
     let row = 3 * row_nanos(data)? + nanos::PERSON;
-    Some(planned(row.saturating_mul(data.rows_max())))
+    Some(planned(row.saturating_mul(data.rows_max)))
 }
 
 /// Drawing its rows for a table campaign, and reading the cells of at most `records`.
-pub(crate) fn table_cells(setup: &Setup, data: &Dataset, records: u64) -> Option<Duration> {
+pub(crate) fn table_cells(setup: &Setup, data: &Declaration, records: u64) -> Option<Duration> {
     let columns = setup.layout.columns().iter();
     let values: u64 = columns
         .map(|column| nanos::VALUE + column.len() as u64 * nanos::CELL)
@@ -54,42 +63,67 @@ pub(crate) fn table_cells(setup: &Setup, data: &Dataset, records: u64) -> Option
             .saturating_mul(records)
             .saturating_add(labels + nanos::START),
     );
-    Some(match sample::is_needed(data, setup.records_max) {
+    Some(match data.is_drawn_from(setup.records_max) {
         true => cells + drawing(data)?,
         false => cells,
     })
 }
 
 /// Verifying a snapshot's checksums, or the metadata of a dataset's files.
-pub(crate) fn check(data: &Dataset) -> Duration {
+pub(crate) fn check(data: &Declaration) -> Duration {
     let row = match DataKind::named(&data.kind) {
         Some(DataKind::Pictures | DataKind::Audio) => 50_000,
         _ => row_nanos(data).map_or(2_000, |row| row / 10),
     };
-    Duration::from_millis(20) + Duration::from_nanos(data.rows_max().saturating_mul(row))
+    Duration::from_millis(20) + Duration::from_nanos(data.rows_max.saturating_mul(row))
+}
+
+/// All that a join reads between the last event that others can see and its consent. Images and recordings are decoded before the first.
+#[must_use]
+pub fn joining(data: &Declaration, registers: bool) -> Duration {
+    let columns = data.features + data.attributes.as_ref().map_or(0, Vec::len) as u64;
+    let row = match DataKind::named(&data.kind) {
+        Some(DataKind::Table) => nanos::JOINED_ROW + columns.saturating_mul(nanos::JOINED_CELL),
+        Some(DataKind::Pictures | DataKind::Audio) => nanos::JOINED_FILE,
+        _ => nanos::JOINED_TEXT,
+    };
+    let checking = nanos::JOIN.saturating_add(row.saturating_mul(data.rows_max));
+    let passes = if registers || !data.has_snapshot {
+        REGISTERING_PASSES
+    } else {
+        1
+    };
+    Duration::from_nanos(checking) * passes * JOIN_SLOWDOWN
 }
 
 /// Registering a new version of about the same size.
-pub(crate) fn refresh(data: &Dataset) -> Duration {
+#[must_use]
+pub fn refresh(data: &Declaration) -> Duration {
     check(data) * 40
 }
 
-/// Waits until `planned` has passed since `started` or, if that is too late, the next multiple by a power of two.
-pub(crate) async fn pad(started: Instant, mut planned: Duration) {
-    while planned < started.elapsed() {
-        planned *= 2;
+/// What is left of a `planned` time or, if that has passed, of its next multiple by a power of two.
+#[must_use]
+pub fn remaining(elapsed: Duration, mut planned: Duration) -> Duration {
+    while planned < elapsed {
+        planned = planned.saturating_mul(2);
     }
-    tokio::time::sleep(planned.saturating_sub(started.elapsed())).await;
+    planned.saturating_sub(elapsed)
 }
 
-fn row_nanos(data: &Dataset) -> Option<u64> {
+/// Waits for the [`remaining`] time of work that began at `started`.
+pub(crate) async fn pad(started: Instant, planned: Duration) {
+    tokio::time::sleep(remaining(started.elapsed(), planned)).await;
+}
+
+fn row_nanos(data: &Declaration) -> Option<u64> {
     let is_plain = DataKind::named(&data.kind) == Some(DataKind::Table)
         && matches!(
             TargetKind::parse(&data.target),
             Some(TargetKind::Class | TargetKind::Value)
         );
     let strings = data.attributes.as_ref()?.len() as u64;
-    (is_plain && data.snapshot.is_some())
+    (is_plain && data.has_snapshot)
         .then(|| nanos::ROW + data.features * nanos::NUMBER + strings * nanos::STRING)
 }
 

@@ -1,6 +1,6 @@
 //! `defaults.toml`: the network defaults that this node adopted, and the trust that only they gave.
 //!
-//! `trust.toml` lists every trusted aggregator, as released versions expect. This file says which of them count only together.
+//! Their committee is one of the sets in `trust.toml`. Before version 0.6.0, only this file said that its members count only together.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,16 +9,13 @@ use std::path::Path;
 use fieldmark_libp2p::{Multiaddr, Scope, scope_of};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::defaults::NetworkDefaults;
-use fieldmark_protocol::invite::Named;
-use fieldmark_protocol::trust::{DefaultTrust, TrustPolicy};
+use fieldmark_protocol::trust::TrustPolicy;
 use serde::{Deserialize, Serialize};
 use ureq::http::Uri;
 
 use super::{Home, HomeError, TRUST, files, read_trust, settings};
 
 pub(super) const DEFAULTS: &str = "defaults.toml";
-/// Most earlier default committees that are remembered.
-const EARLIER_MAX: usize = 16;
 
 /// A network's verified defaults, as a node keeps them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,12 +23,12 @@ pub struct AdoptedDefaults {
     pub defaults: NetworkDefaults,
     /// The signed file.
     pub file: Vec<u8>,
-    /// Where they were fetched; `None` on the founder's node.
+    /// Where they were fetched, or the start of an invite that had them; `None` on the founder's node.
     pub url: Option<String>,
     /// The aggregators and endorsers that are trusted only because defaults named them.
     pub granted: TrustPolicy,
-    /// The other default committees that this node has adopted, the latest first.
-    pub earlier: Vec<BTreeSet<PublicKey>>,
+    /// The other default committees that a version before 0.6.0 has adopted.
+    earlier: Vec<BTreeSet<PublicKey>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -45,7 +42,7 @@ struct Stored {
 }
 
 impl AdoptedDefaults {
-    /// Defaults that are about to be adopted, with the grants and committees of those that they replace.
+    /// Defaults that are about to be adopted, with the grants of those that they replace.
     #[must_use]
     pub fn new(
         defaults: NetworkDefaults,
@@ -53,16 +50,12 @@ impl AdoptedDefaults {
         url: Option<String>,
         replaced: Option<Self>,
     ) -> Self {
-        let mut earlier = replaced.as_ref().map(Self::committees).unwrap_or_default();
-        let current = members(&defaults);
-        earlier.retain(|committee| *committee != current);
-        earlier.truncate(EARLIER_MAX);
         Self {
             defaults,
             file,
             url,
             granted: replaced.map(|old| old.granted).unwrap_or_default(),
-            earlier,
+            earlier: Vec::new(),
         }
     }
 
@@ -79,34 +72,53 @@ impl AdoptedDefaults {
         host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
-    fn committees(&self) -> Vec<BTreeSet<PublicKey>> {
-        let earlier = self.earlier.iter().cloned();
-        std::iter::once(members(&self.defaults)).chain(earlier).collect()
+    /// The default committee.
+    #[must_use]
+    pub fn committee(&self) -> BTreeSet<PublicKey> {
+        self.defaults.committee.iter().map(|seat| seat.identity).collect()
     }
 
     /// The trust policy after adoption. What only earlier defaults granted is withdrawn; what the owner chose stays. Afterwards
     /// `granted` covers both the old and the new grants, so that an interrupted adoption can be repeated.
     pub fn apply(&mut self, trust: &TrustPolicy) -> TrustPolicy {
-        let mut trust = self.withdraw(trust);
-        let (defaults, granted) = (&self.defaults, &mut self.granted);
-        grant(
-            &mut trust.aggregators,
-            &mut granted.aggregators,
-            &defaults.committee,
-        );
-        grant(&mut trust.endorsers, &mut granted.endorsers, &defaults.endorsers);
-        trust.vetted_only = !defaults.endorsers.is_empty();
+        let committee = self.committee();
+        let mut trust = self.withdraw(trust, &committee);
+        self.granted.aggregators.extend(&committee - &trust.aggregators);
+        trust.add_set(committee);
+        for party in &self.defaults.endorsers {
+            if trust.endorsers.insert(party.identity) {
+                self.granted.endorsers.insert(party.identity);
+            }
+        }
+        trust.vetted_only = !self.defaults.endorsers.is_empty();
         trust
     }
 
-    /// A trust policy without what only defaults granted.
+    /// A trust policy without what only defaults granted, except for the aggregators that are `kept`.
     #[must_use]
-    pub fn withdraw(&self, trust: &TrustPolicy) -> TrustPolicy {
-        TrustPolicy {
-            aggregators: &trust.aggregators - &self.granted.aggregators,
+    pub fn withdraw(&self, trust: &TrustPolicy, kept: &BTreeSet<PublicKey>) -> TrustPolicy {
+        let mut trust = TrustPolicy {
             endorsers: &trust.endorsers - &self.granted.endorsers,
             vetted_only: false,
             ..trust.clone()
+        };
+        for key in self.granted.aggregators.difference(kept) {
+            trust.remove(key);
+        }
+        trust
+    }
+
+    /// Adds the sets that a version before 0.6.0 left out of the trust policy.
+    fn complete(&self, trust: &mut TrustPolicy) {
+        let granted = &self.granted.aggregators & &trust.unconfirmed();
+        if granted.is_empty() {
+            return;
+        }
+        trust.only_in_sets.extend(granted);
+        for committee in std::iter::once(self.committee()).chain(self.earlier.iter().cloned()) {
+            if committee.is_subset(&trust.aggregators) {
+                trust.add_set(committee);
+            }
         }
     }
 
@@ -135,7 +147,7 @@ impl Home {
     pub fn defaults_of(dir: &Path) -> Result<Option<AdoptedDefaults>, HomeError> {
         let path = dir.join(DEFAULTS);
         if !files::is_there(&path)? {
-            // Without the file, each default aggregator would count as the owner's own choice.
+            // Without the file, each default aggregator of an earlier version would count as the owner's own choice.
             settings::check(dir, DEFAULTS)?;
             return Ok(None);
         }
@@ -149,6 +161,17 @@ impl Home {
             granted: stored.granted,
             earlier: stored.earlier,
         }))
+    }
+
+    /// The network's default committee; empty without defaults.
+    ///
+    /// # Errors
+    /// As [`Home::defaults`].
+    pub fn default_committee(&self) -> Result<BTreeSet<PublicKey>, HomeError> {
+        Ok(self
+            .defaults()?
+            .map(|adopted| adopted.committee())
+            .unwrap_or_default())
     }
 
     /// Replaces the adopted defaults. The caller saves the trust policy.
@@ -177,7 +200,7 @@ impl Home {
         settings::forget(self.path(), DEFAULTS)
     }
 
-    /// Records that the owner chose these identities, so that later defaults do not withdraw them.
+    /// Records that the owner chose these identities, so that later defaults do not withdraw them. The trust policy is saved first.
     ///
     /// # Errors
     /// As [`Home::defaults`].
@@ -192,43 +215,21 @@ impl Home {
     }
 }
 
-/// The trust policy of a data directory: its file, and what the adopted defaults say about its aggregators.
+/// The trust policy of a data directory.
 pub(super) fn trust_of(dir: &Path) -> Result<TrustPolicy, HomeError> {
-    // A command may change both files meanwhile. A grant is stored before its trust and removed after it, so one read has it.
-    let before = Home::defaults_of(dir)?;
+    // A command may change both files meanwhile. It saves the sets before it removes a grant, so the defaults are read first.
+    let adopted = Home::defaults_of(dir)?;
     let mut trust = read_trust(&dir.join(TRUST))?;
-    let after = Home::defaults_of(dir)?;
-    let granted = before
-        .iter()
-        .chain(&after)
-        .flat_map(|one| &one.granted.aggregators);
-    trust.defaults = DefaultTrust {
-        granted: granted
-            .filter(|key| trust.aggregators.contains(key))
-            .copied()
-            .collect(),
-        committees: after
-            .as_ref()
-            .map(AdoptedDefaults::committees)
-            .unwrap_or_default(),
-    };
-    Ok(trust)
-}
-
-fn members(defaults: &NetworkDefaults) -> BTreeSet<PublicKey> {
-    defaults.committee.iter().map(|seat| seat.identity).collect()
-}
-
-fn grant(trusted: &mut BTreeSet<PublicKey>, granted: &mut BTreeSet<PublicKey>, named: &[Named]) {
-    for party in named {
-        if trusted.insert(party.identity) {
-            granted.insert(party.identity);
-        }
+    if let Some(adopted) = adopted {
+        adopted.complete(&mut trust);
     }
+    Ok(trust)
 }
 
 #[cfg(test)]
 mod tests {
+    use fieldmark_protocol::invite::Named;
+
     use super::*;
     use crate::home::InitOptions;
 
@@ -281,9 +282,11 @@ mod tests {
             (keys(&[1, 2, 4, 5]), keys(&[9]))
         );
         adopt(&mut home, &[6, 7], &[]);
+        let trust = home.trust_now().unwrap();
+        assert_eq!(trust.assumptions(), [keys(&[1]), keys(&[6, 7])]);
         assert_eq!(
-            home.trust_now().unwrap().without_defaults(),
-            aggregators(&[1, 2, 6, 7])
+            (trust.aggregators, trust.endorsers),
+            (keys(&[1, 2, 6, 7]), keys(&[]))
         );
     }
 
@@ -300,19 +303,27 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut home = Home::create(dir.path(), InitOptions::default()).unwrap();
         adopt(&mut home, &[1, 2], &[]);
-        // Version 0.4.0 wrote the same files.
-        assert!(
-            !files::read_text(&dir.path().join(DEFAULTS))
-                .unwrap()
-                .contains("earlier")
-        );
         assert!(covers(dir.path(), &[1, 2, 9]) && !covers(dir.path(), &[2, 9]));
         adopt(&mut home, &[1, 2, 3], &[]);
         assert!(covers(dir.path(), &[1, 2]) && !covers(dir.path(), &[2, 3]));
         adopt(&mut home, &[2, 3], &[]);
         assert!(!covers(dir.path(), &[1, 2]) && covers(dir.path(), &[2, 3]));
-        home.keep_trusted(&aggregators(&[2])).unwrap();
-        assert!(covers(dir.path(), &[2, 9]) && !covers(dir.path(), &[3, 9]));
+    }
+
+    #[test]
+    fn the_defaults_of_an_earlier_version_become_sets() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut home = Home::create(dir.path(), InitOptions::default()).unwrap();
+        adopt(&mut home, &[1, 2, 3], &[]);
+        let mut adopted = home.defaults().unwrap().unwrap();
+        adopted.earlier = vec![keys(&[1, 2]), keys(&[1, 4])];
+        home.save_defaults(&adopted).unwrap();
+        home.save_trust(aggregators(&[1, 2, 3, 7])).unwrap();
+        let expected = [keys(&[1, 2]), keys(&[1, 2, 3]), keys(&[7])];
+        assert_eq!(home.trust.assumptions(), expected);
+        home.save_trust(home.trust.clone()).unwrap();
+        home.keep_trusted(&aggregators(&[1, 2, 3])).unwrap();
+        assert_eq!(home.trust_now().unwrap().assumptions(), expected);
     }
 
     #[test]

@@ -96,9 +96,14 @@ pub(crate) async fn add_dataset(node: &NodeHandle, request: AddDataset) -> Resul
 /// Joins a feedback series.
 pub(crate) async fn enrol(node: &NodeHandle, series: &str, request: EnrolRelease) -> Result<(), Failure> {
     let series = Named(series.to_owned());
-    Box::pin(super::api::windows::enrol(node.clone(), series, Json(request)))
-        .await
-        .map(drop)
+    Box::pin(super::api::windows::enrol(
+        node.clone(),
+        series,
+        super::extract::Query(Default::default()),
+        Json(request),
+    ))
+    .await
+    .map(drop)
 }
 
 /// Asks for the report to the first window of a series.

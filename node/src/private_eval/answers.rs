@@ -87,7 +87,7 @@ async fn collect_answers(
         file.reading().clone(),
         note(name, file.summary(), file.profile(), file.reading()),
     );
-    contributor::measurable((slices, extra), &data)?;
+    contributor::measurable((slices, extra), &data.declaration())?;
     let place = column
         .map(|column| Place::find(name, &file, column))
         .transpose()?;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_core::privacy::datasets::{self, Pinned};
+use fieldmark_node_core::privacy::datasets::{self, Pinned, Sealed};
 use fieldmark_node_core::series::contributor::{self, State};
 use fieldmark_node_data::{DataKind, DatasetFile};
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -40,7 +40,7 @@ pub(crate) async fn check(node: &NodeHandle, dataset: &Pinned) -> Result<(), Com
     if data.path.is_empty() {
         return Ok(());
     }
-    let (started, planned) = (Instant::now(), timing::check(&data));
+    let (started, planned) = (Instant::now(), timing::check(&data.declaration()));
     let node = node.clone();
     let verified = blocking(move || verify(&node, &data, false)).await;
     timing::pad(started, planned).await;
@@ -94,7 +94,7 @@ pub(super) fn needed(store: &dyn Read) -> Result<Vec<Dataset>, StoreError> {
     let reading = contributor::under_way(store)?
         .into_iter()
         .filter(|own| own.state == State::Reserved);
-    needed.extend(reading.filter_map(|own| own.charged_data.map(|data| *data)));
+    needed.extend(reading.filter_map(|own| own.charged_data.map(Sealed::unsealed)));
     Ok(needed)
 }
 

@@ -73,10 +73,15 @@ impl Terms<'_> {
         complete_map(self.models, &crate::datasets::reading(&data), self.purpose())
     }
 
-    /// Binds a dataset, whose `file` has the number of records with each label.
-    pub(super) fn bind(&self, data: &Dataset, file: Option<&DatasetFile>, records: Records<'_>) -> Findings {
+    /// Binds a dataset, given the number of records with each label.
+    pub(super) fn bind(
+        &self,
+        data: &Dataset,
+        counts: Option<&BTreeMap<String, u64>>,
+        records: Records<'_>,
+    ) -> Findings {
         let reading = crate::datasets::reading(data);
-        let count = |label: &String| file.and_then(|file| file.profile().labels.get(label).copied());
+        let count = |label: &String| counts.and_then(|counts| counts.get(label).copied());
         let labels = data.labels.iter().filter(|_| reading.target == TargetKind::Class);
         let binding = bind(&Facts {
             reading: &reading,
@@ -142,7 +147,9 @@ pub(crate) fn on_node(
     data: &Dataset,
     file: Option<&DatasetFile>,
 ) -> Findings {
-    with_terms(node, task, |terms| terms.bind(data, file, Records::Unread))
+    with_terms(node, task, |terms| {
+        terms.bind(data, file.map(|file| &file.profile().labels), Records::Unread)
+    })
 }
 
 /// Refuses the labels that a task before version 13 refuses under its data contract. `docs/explanation/privacy.md` lists that as outside ε.
@@ -154,7 +161,7 @@ pub(crate) fn check_released(task: &Task, data: &Dataset, file: &DatasetFile) ->
         trains_network: false,
     };
     let refusal = terms
-        .bind(data, Some(file), Records::Unread)
+        .bind(data, Some(&file.profile().labels), Records::Unread)
         .errors
         .into_iter()
         .next();

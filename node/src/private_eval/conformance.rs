@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::binding::Terms;
 use super::declared::Declared;
 use super::judge::Question;
-use super::media::{DECODING_MARGIN, planned_pixels};
+use super::media::DECODING_MARGIN;
 use super::structured::Bounds;
 use crate::support::invalid;
 
@@ -49,6 +49,9 @@ pub struct Findings {
     /// Its columns and labels, and the typed form of some of these findings.
     #[serde(skip)]
     pub binding: Binding,
+    /// The number of records with each label.
+    #[serde(skip)]
+    pub label_counts: BTreeMap<String, u64>,
 }
 
 impl Findings {
@@ -59,7 +62,9 @@ impl Findings {
         let data = data.clone().with_label_map(&terms.complete_map(data));
         let file = open(home, &data);
         let opened = file.as_ref().ok();
-        let mut found = terms.bind(&data, opened, opened.map_or(Records::Unread, Records::Readable));
+        let counts = opened.map(|file| &file.profile().labels);
+        let mut found = terms.bind(&data, counts, opened.map_or(Records::Unread, Records::Readable));
+        found.label_counts = counts.cloned().unwrap_or_default();
         found.hides_values = hides_values;
         found.unlabelled = found
             .lacks_labels
@@ -85,6 +90,29 @@ impl Findings {
         found
     }
 
+    /// Compares a dataset with the models too, given these findings without them. It reads no record.
+    #[must_use]
+    pub fn with_models(&self, terms: Terms<'_>, data: &Dataset) -> Self {
+        let data = data.clone().with_label_map(&terms.complete_map(data));
+        let mut found = terms.bind(&data, Some(&self.label_counts), Records::Unread);
+        found.check_columns(terms, &data);
+        let unlabelled = found
+            .lacks_labels
+            .then(|| "no record has a label that is a class".to_owned());
+        found.unlabelled = unlabelled.or_else(|| self.unlabelled.clone());
+        found.lacks_labels |= self.lacks_labels;
+        let mut earlier = self.clone();
+        earlier.notes.retain(|line| !found.notes.contains(line));
+        earlier.warnings.retain(|line| !found.warnings.contains(line));
+        earlier
+            .binding
+            .warnings
+            .retain(|warning| !found.binding.warnings.contains(warning));
+        found.extend(earlier);
+        found.data = Some(Box::new(data));
+        found
+    }
+
     /// Adds the warnings and notes of a further check.
     pub fn extend(&mut self, other: Self) {
         self.warnings.extend(other.warnings);
@@ -100,11 +128,12 @@ impl Findings {
         }: Terms<'_>,
         data: &Dataset,
     ) {
-        let question = question(task);
+        let (question, declared) = (question(task), data.declaration());
         // Such a series takes only served requests, of which a file is a sample.
         let takes_no_dataset = task.recurrence.is_some()
             && (task.reports_ratings() || !task.statistics.extra.external.is_empty());
-        let unfit = contributor::fitting(task, data, mode).and_then(|()| super::check_corpus(task, data));
+        let unfit =
+            contributor::fitting(task, &declared, mode).and_then(|()| super::check_corpus(task, data));
         let mut errors = Vec::from_iter(
             unfit
                 .err()
@@ -117,7 +146,7 @@ impl Findings {
             .filter(|_| question.kind().is_none())
             .flat_map(|model| ColumnSpec::of_inputs(&model.inputs));
         let missing: BTreeSet<String> = (stated.into_iter().flatten().chain(taken))
-            .filter(|column| !contributor::has_column(data, &column.name, kind(column)))
+            .filter(|column| !contributor::has_column(&declared, &column.name, kind(column)))
             .map(|column| column.name)
             .collect();
         for name in &missing {
@@ -314,7 +343,7 @@ pub fn large_images(task: &Task, mode: Mode, data: &Dataset) -> Option<String> {
         .ok()
         .filter(|_| mode == Mode::Isolated && data.snapshot.is_none())?;
     let largest = fieldmark_node_data::largest_image(data.path.as_ref(), &options)?;
-    let limit = u64::from(planned_pixels(task)) * u64::from(DECODING_MARGIN);
+    let limit = u64::from(task.planned_pixels()) * u64::from(DECODING_MARGIN);
     (largest.pixels as u64 > limit).then(|| {
         format!(
             "images of more than {limit} pixels may exceed the task's time limit for decoding, and then count as failures of the \

@@ -35,7 +35,7 @@ impl Declared {
             schema: schema(data),
             images: encoded_images(data),
             has_text_targets: data.target == TargetKind::Text.name(),
-            row_time: crate::datasets::timing::row(data),
+            row_time: crate::datasets::timing::row(&data.declaration()),
             passages: Passages::of(data),
             corpus: ReadOptions::of_note(&data.reading)
                 .ok()

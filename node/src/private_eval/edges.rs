@@ -15,8 +15,8 @@ use fieldmark_protocol::task::{Extra, Task};
 use super::judge::Question;
 use super::{answers, blocking, invalid};
 use crate::home::now_ms;
+use crate::services::disclosure;
 use crate::services::handle::NodeHandle;
-use crate::training::fingerprint;
 
 /// Most rows that are scored. More would not improve the quantiles.
 const ROWS_MAX: u32 = 2_000;
@@ -202,7 +202,7 @@ pub(super) fn open_checked(
     if allow_private_data {
         return Ok(file);
     }
-    let Some(source) = fingerprint::source_of_file(&node.store, &node.home, &file)? else {
+    let Some(source) = disclosure::source_of_file(&node.store, &node.home, &file)? else {
         return Ok(file);
     };
     let message = format!(

@@ -80,7 +80,7 @@ impl Step {
 
     /// The `Trial` port.
     pub(super) async fn trial(&self, node: &NodeHandle) -> Result<WorkPlan, CommandError> {
-        let each = u64::from(pace::records_each(&self.base, &self.data));
+        let each = u64::from(pace::records_each(&self.base, &self.data.declaration()));
         let from_cache = match self.task.round() {
             Some(round) if round.is_selection => {
                 pace::selection(&self.base, round.number).saturating_mul(each)
@@ -96,11 +96,14 @@ impl Step {
         }
         let mut prepared = self.prepare(node).await?;
         // The sensitivity of the noisy send time covers a person with the most records, not the mean.
-        let most = u64::from(self.base.records_each(&self.data));
+        let most = u64::from(self.base.records_each(&self.data.declaration()));
         prepared.plan.unit_ms = prepared.plan.unit_ms.saturating_mul(most);
         prepared.add_fixed(pace::features(&self.base).saturating_mul(each));
         prepared.add_fixed(pace::levels(&self.base, &prepared).saturating_mul(each));
-        prepared.add_fixed(pace::drawing(&self.data, self.base.statistics.records_max));
+        prepared.add_fixed(pace::drawing(
+            &self.data.declaration(),
+            self.base.statistics.records_max,
+        ));
         prepared.add_fixed(from_cache);
         let plan = prepared.plan;
         node.state::<Tried>().keep(self.batch, prepared);
@@ -228,7 +231,7 @@ impl Step {
         };
         // The window's time is divided among all records of all persons.
         let most = &mut task.statistics.records_max;
-        *most = most.saturating_mul(pace::records_each(&self.base, &self.data));
+        *most = most.saturating_mul(pace::records_each(&self.base, &self.data.declaration()));
         let declared = Declared::of(&self.data);
         // Without its type erased, the future nests deeper than the compiler's recursion limit.
         let prepared: futures::future::BoxFuture<'_, _> = match self.base.head() {
@@ -261,7 +264,7 @@ impl Step {
         let stamp = blocking(move || Ok(Stamp::new(&data, Some(batch)))).await?;
         let (file, each) = (
             prepared.open(node, &self.data).await?,
-            self.base.records_each(&self.data) as usize,
+            self.base.records_each(&self.data.declaration()) as usize,
         );
         let file = persons::restrict(node, (batch, &self.task), (&self.data, file), each).await?;
         let watched = node

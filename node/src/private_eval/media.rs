@@ -14,7 +14,7 @@ use fieldmark_node_data::{
     audio_time, deriving_time, find_decoder, image_times, image_unit_time,
 };
 use fieldmark_prediction::{Preparation, Record};
-use fieldmark_protocol::task::{PIXELS_DEFAULT, Task};
+use fieldmark_protocol::task::{PIXELS_DEFAULT, SHORT_WINDOW_PIXELS, Task};
 use fieldmark_tensors::Tensor;
 use fieldmark_tensors::size_class::BySize;
 
@@ -33,13 +33,6 @@ const CLASSES: [u32; 7] = [
     1024 * 768,
     1280 * 1024,
 ];
-/// The largest image if a task that does not plan by size states none, and its window is too short for the default. Released nodes
-/// take part in such tasks in this way.
-const SHORT_WINDOW_PIXELS: [u32; 2] = [512 * 512, 128 * 128];
-/// Below this length, the seconds that a company takes to join would decide its image size, so the task's terms decide it.
-const SHORT_WINDOW: Duration = Duration::from_secs(300);
-/// The decoding limit per pixel that is assumed for that. It is about twice a 2 GHz core's, so few machines need a smaller size.
-const NOMINAL_PIXEL_TIME: Duration = Duration::from_micros(1);
 /// The highest time limit for decoding an image, in multiples of a generated one of the largest size. It lets a photo of
 /// 12 megapixels be scaled down to the default size.
 pub(super) const DECODING_MARGIN: u32 = 6;
@@ -124,11 +117,11 @@ impl Images {
         let share = task
             .filter(|_| stated.is_none() && !plans_by_size)
             .map(|task| decoding_share(task, now_ms()));
-        let planned = task.map_or(PIXELS_DEFAULT, planned_pixels);
+        let planned = task.map_or(PIXELS_DEFAULT, Task::planned_pixels);
         blocking(move || {
             let of = |pixels_max: u32| Self::of_size(pixels_max.into(), &options, plans_by_size, room);
             let mut images = of(planned)?;
-            // A slow machine or a late join still takes part.
+            // In a task of an earlier version that states no size, a slow machine or a late join still takes part.
             for pixels_max in SHORT_WINDOW_PIXELS.into_iter().filter(|pixels| *pixels < planned) {
                 if share.is_some_and(|share| images.limits.time + lock(&images.processing).largest > share) {
                     images = of(pixels_max)?;
@@ -281,24 +274,6 @@ impl Images {
     }
 }
 
-/// The most pixels of a task's images. It depends on neither the clock nor a measurement, so it is the same at every company.
-pub(super) fn planned_pixels(task: &Task) -> u32 {
-    let extra = &task.statistics.extra;
-    if extra.pixels_max > 0 {
-        return extra.pixels_max;
-    }
-    let window = Duration::from_millis(task.closes_at_ms.saturating_sub(task.opens_at_ms));
-    if extra.plans_by_size || window >= SHORT_WINDOW {
-        return PIXELS_DEFAULT;
-    }
-    let share = decoding_share(task, task.opens_at_ms);
-    let [medium, small] = SHORT_WINDOW_PIXELS;
-    [PIXELS_DEFAULT, medium]
-        .into_iter()
-        .find(|pixels| NOMINAL_PIXEL_TIME * *pixels <= share)
-        .unwrap_or(small)
-}
-
 /// The time for decoding one record, if all records get half of what is left of the window at `at_ms`.
 fn decoding_share(task: &Task, at_ms: u64) -> Duration {
     let left_ms = task.closes_at_ms.saturating_sub(at_ms.max(task.opens_at_ms));
@@ -332,26 +307,6 @@ fn samples(pixels: usize) -> [Picture; 3] {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_terms_of_a_short_window_decide_its_image_size() {
-        let task = |records_max, seconds: u64| {
-            let mut task = Task::example().with_window(0, seconds * 1_000);
-            task.statistics.records_max = records_max;
-            task
-        };
-        assert_eq!(
-            [10, 22, 200].map(|records| planned_pixels(&task(records, 60))),
-            [PIXELS_DEFAULT, 512 * 512, 128 * 128]
-        );
-        assert_eq!(planned_pixels(&task(1_000, 3_600)), PIXELS_DEFAULT);
-        let mut short = task(200, 60);
-        short.statistics.extra.plans_by_size = true;
-        assert_eq!(planned_pixels(&short), PIXELS_DEFAULT);
-        short.statistics.extra.plans_by_size = false;
-        short.statistics.extra.pixels_max = 4_000_000;
-        assert_eq!(planned_pixels(&short), 4_000_000);
-    }
 
     #[test]
     fn a_record_adds_the_allowance_of_its_files_up_to_the_maximum() {

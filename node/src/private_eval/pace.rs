@@ -8,13 +8,13 @@ use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_fl::schema::{ENTRIES_MAX, Schema};
 use fieldmark_fl::table::Setup;
 use fieldmark_node_core::aggregation::params::schema_params;
-use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::io::Declaration;
 use fieldmark_node_core::series::feedback;
 use fieldmark_node_data::{Corpus, DataKind, PERSON_RECORDS_MAX, thread_time};
 use fieldmark_protocol::task::{Statistics, Task};
 
 use super::plan::{Prepared, input_numbers};
-use crate::datasets::{held_out, sample, timing};
+use crate::datasets::{held_out, timing};
 use crate::training::features::{Base, Trainable};
 
 /// Reading and preprocessing one view of an array of images, which all have the size in its header.
@@ -168,13 +168,13 @@ pub(super) fn members(task: &Task) -> u64 {
 
 /// Milliseconds for finding and admitting the persons of a dataset, and for passing over the rows that are not drawn. They follow
 /// from its declared size, not from its rows.
-pub(super) fn drawing(data: &Dataset, records_max: u32) -> u64 {
+pub(super) fn drawing(data: &Declaration, records_max: u32) -> u64 {
     drawing_beyond(data, records_max, 0)
 }
 
 /// The same if no row is passed over until `drawn` records are taken, whose own allowances cover reading their files.
-pub(super) fn drawing_beyond(data: &Dataset, records_max: u32, drawn: u32) -> u64 {
-    if !sample::is_needed(data, records_max) || data.path.is_empty() {
+pub(super) fn drawing_beyond(data: &Declaration, records_max: u32, drawn: u32) -> u64 {
+    if !data.is_drawn_from(records_max) || !data.has_file {
         return 0;
     }
     if let Some(time) = timing::drawing(data) {
@@ -182,23 +182,23 @@ pub(super) fn drawing_beyond(data: &Dataset, records_max: u32, drawn: u32) -> u6
     }
     let row = match DataKind::named(&data.kind) {
         Some(DataKind::Pictures | DataKind::Audio) => {
-            let drawn = data.rows_max().min(drawn.into());
-            let others = nanos::IMAGE_ROW.saturating_mul(data.rows_max() - drawn);
+            let drawn = data.rows_max.min(drawn.into());
+            let others = nanos::IMAGE_ROW.saturating_mul(data.rows_max - drawn);
             return planned_ms(others.saturating_add(drawn * nanos::ANNOTATED_ROW));
         }
         _ if STRUCTURED.iter().any(|info| info.name == data.target) => nanos::ANNOTATED_ROW,
         _ => nanos::ROW.saturating_add(data.features.saturating_mul(nanos::CELL)),
     };
-    planned_ms(row.saturating_mul(data.rows_max()))
+    planned_ms(row.saturating_mul(data.rows_max))
 }
 
 /// Further milliseconds for that if the task takes a person's rows by class, so that every label is matched.
-pub(super) fn matching(data: &Dataset, statistics: &Statistics) -> u64 {
+pub(super) fn matching(data: &Declaration, statistics: &Statistics) -> u64 {
     let classes = statistics
         .extra
         .person_rows()
         .map_or(0, |_| statistics.extra.classes.len() as u64);
-    (classes * nanos::CLASS).saturating_mul(data.rows_max()) / 1_000_000
+    (classes * nanos::CLASS).saturating_mul(data.rows_max) / 1_000_000
 }
 
 /// Milliseconds that a round takes at most from cached features, after so many `released` rounds.
@@ -255,7 +255,7 @@ pub(super) fn shares(task: &Task) -> u64 {
 }
 
 /// Milliseconds for finding the held-out records of a task that measures a trained release.
-pub(super) fn held_out(data: &Dataset, statistics: &Statistics) -> u64 {
+pub(super) fn held_out(data: &Declaration, statistics: &Statistics) -> u64 {
     let columns = data.features + data.attributes.as_ref().map_or(0, Vec::len) as u64;
     let record = nanos::VIEW + columns.min(held_out::COLUMNS_MAX as u64) * nanos::TABLE_VALUE;
     record * u64::from(statistics.scored_max()) / 1_000_000
@@ -283,7 +283,7 @@ pub(super) fn features(base: &Base) -> u64 {
 }
 
 /// The records that are planned for each unit of a campaign. A correction plans no more than its dataset declares in all.
-pub(super) fn records_each(base: &Base, data: &Dataset) -> u32 {
+pub(super) fn records_each(base: &Base, data: &Declaration) -> u32 {
     let most = base.records_each(data);
     let Trainable::Correction(setup) = &base.trainable else {
         return most;
@@ -293,15 +293,16 @@ pub(super) fn records_each(base: &Base, data: &Dataset) -> u32 {
 }
 
 /// Most rows that a table campaign takes from a dataset.
-pub(super) fn table_rows(setup: &Setup, data: &Dataset) -> u64 {
+pub(super) fn table_rows(setup: &Setup, data: &Declaration) -> u64 {
     let units = u64::from(setup.records_max);
-    data.persons.map_or(units, |persons| {
-        persons.rows_max.min(units * PERSON_RECORDS_MAX as u64)
-    })
+    match data.has_persons {
+        true => data.rows_max.min(units * PERSON_RECORDS_MAX as u64),
+        false => units,
+    }
 }
 
 /// Milliseconds that a round of a table campaign takes at most from cached cells.
-pub(super) fn table_round(setup: &Setup, data: &Dataset) -> u64 {
+pub(super) fn table_round(setup: &Setup, data: &Declaration) -> u64 {
     let rows = table_rows(setup, data).saturating_mul(table_row(setup));
     rows.saturating_add(table_start(setup)) / 1_000_000
 }
@@ -317,7 +318,7 @@ pub(super) fn table_comparison(setup: &Setup, held_out: u32) -> u64 {
 }
 
 /// Milliseconds for drawing the rows of a table campaign, and for reading their cells.
-pub(super) fn table_cells(setup: &Setup, data: &Dataset) -> u64 {
+pub(super) fn table_cells(setup: &Setup, data: &Declaration) -> u64 {
     let (layout, columns) = (
         &setup.layout,
         data.features + data.attributes.as_ref().map_or(0, Vec::len) as u64,
@@ -327,8 +328,8 @@ pub(super) fn table_cells(setup: &Setup, data: &Dataset) -> u64 {
         + columns * nanos::TABLE_VALUE
         + cells * nanos::PRODUCT
         + layout.classes().len() as u64 * nanos::CLASS;
-    let rows = match sample::is_needed(data, setup.records_max) {
-        true => data.rows_max(),
+    let rows = match data.is_drawn_from(setup.records_max) {
+        true => data.rows_max,
         false => u64::from(setup.records_max),
     };
     planned_ms(row.saturating_mul(rows)).saturating_add(drawing(data, setup.records_max))
@@ -401,14 +402,14 @@ mod tests {
     #[test]
     fn only_images_that_may_be_passed_over_are_planned_as_such() {
         let planned = |rows, drawn| {
-            let data = Dataset {
+            let data = fieldmark_node_core::io::Dataset {
                 kind: "pictures".into(),
                 path: "photos".into(),
                 records: rows,
                 rows,
-                ..Dataset::default()
+                ..Default::default()
             };
-            drawing_beyond(&data, 0, drawn)
+            drawing_beyond(&data.declaration(), 0, drawn)
         };
         for rows in [1, 1_000, 1_001] {
             assert_eq!(

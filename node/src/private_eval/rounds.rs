@@ -173,7 +173,11 @@ pub(super) async fn prepare(
     };
     let work_ms = pace::millis((kept.record + decoding).saturating_mul(statistics.scored_max()))
         .saturating_add(reading);
-    let drawing = if is_read { 0 } else { pace::drawing(&data, size) };
+    let drawing = if is_read {
+        0
+    } else {
+        pace::drawing(&data.declaration(), size)
+    };
     Ok(work_ms
         .saturating_mul(records_each(&data).into())
         .saturating_add(drawing))

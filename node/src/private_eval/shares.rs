@@ -13,8 +13,8 @@ use fieldmark_results::number::significant;
 
 use super::{invalid, open_public_rows};
 use crate::home::Home;
+use crate::services::disclosure;
 use crate::support::storage;
-use crate::training::fingerprint;
 
 /// The advice for two classes that seem to be swapped.
 pub(super) const INVERTED: &str = "the label map looks inverted; check which value means which class, and correct it with --label-map VALUE=CLASS";
@@ -35,7 +35,7 @@ pub fn draft_shares(
 ) -> Result<Vec<[f64; 2]>, CommandError> {
     let file = open_public_rows(&path.to_string_lossy(), models)?;
     let store = home.snapshot().map_err(storage)?;
-    if let Some(source) = fingerprint::source_of_file(&*store, home, &file)? {
+    if let Some(source) = disclosure::source_of_file(&*store, home, &file)? {
         let message = format!(
             "{} has records of the private data source '{source}', and the ranges are published without noise; use public rows",
             path.display()

@@ -80,8 +80,8 @@ pub fn time_table_round(file: DatasetFile, setup: &Setup) -> Result<TableTimes, 
         round: started.elapsed(),
         read,
         planned_read: Duration::from_millis(reading_ms(setup, &data)),
-        planned_check: timing::check(&data),
-        planned_round: Duration::from_millis(pace::table_round(setup, &data)),
+        planned_check: timing::check(&data.declaration()),
+        planned_round: Duration::from_millis(pace::table_round(setup, &data.declaration())),
     })
 }
 
@@ -179,7 +179,7 @@ impl Step {
             if let Some(base) = statistics.releases.first().filter(|_| setup.rounds > 1) {
                 improve::table::check_base(&node.runners.release(*base)?, &setup.layout)?;
             }
-            pace::table_round(setup, &self.data)
+            pace::table_round(setup, &self.data.declaration())
         } else {
             comparison::check_result(node, &self.task).await?;
             pace::table_comparison(setup, statistics.records_max)
@@ -286,6 +286,7 @@ impl Step {
 
 /// Milliseconds for drawing a dataset's rows, and for reading their cells.
 fn reading_ms(setup: &Setup, data: &Dataset) -> u64 {
+    let data = &data.declaration();
     match timing::table_cells(setup, data, pace::table_rows(setup, data)) {
         Some(time) => u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         None => pace::table_cells(setup, data),
@@ -294,7 +295,10 @@ fn reading_ms(setup: &Setup, data: &Dataset) -> u64 {
 
 /// Refuses a dataset by what it declares.
 fn check(setup: &Setup, data: &Dataset) -> Result<(), CommandError> {
-    let (rows, columns) = (pace::table_rows(setup, data), setup.layout.columns().len() as u64);
+    let (rows, columns) = (
+        pace::table_rows(setup, &data.declaration()),
+        setup.layout.columns().len() as u64,
+    );
     if rows * columns > CELLS_MAX {
         return Err(invalid(format!(
             "the campaign allows {rows} rows of {columns} columns, but a node keeps at most {CELLS_MAX} values in memory; its author must lower `records`"

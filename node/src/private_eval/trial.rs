@@ -81,7 +81,8 @@ pub(super) fn drawing_ms(task: &Task, data: &Dataset, size: u32) -> u64 {
         0
     };
     let size = task.recurrence.map_or(size, |_| 0);
-    pace::drawing_beyond(data, size, drawn).saturating_add(pace::matching(data, &task.statistics))
+    let data = data.declaration();
+    pace::drawing_beyond(&data, size, drawn).saturating_add(pace::matching(&data, &task.statistics))
 }
 
 /// Prepares the models of a batch. A feedback window in trusted mode needs no padding, so it is scored here instead.
@@ -117,7 +118,8 @@ async fn prepare_report(
     prepared.add_fixed(data.map_or(0, |data| drawing_ms(task, data, size)));
     if let Some(data) = data.filter(|_| scored.recurrence.is_none()) {
         prepared.splits = Split::of_task(&node.store, task)?;
-        prepared.add_fixed(pace::held_out(data, &task.statistics) * prepared.splits.len() as u64);
+        prepared
+            .add_fixed(pace::held_out(&data.declaration(), &task.statistics) * prepared.splits.len() as u64);
     }
     Ok(prepared)
 }

@@ -217,7 +217,10 @@ impl Trusted<'_> {
     /// Packaged models are compared with the dataset's label column, which must be the one that a prompt expects.
     fn check_labels(&self, prompt: Option<&SignedPrompt>, file: &DatasetFile) -> Result<(), CommandError> {
         let statistics = &self.task.statistics;
-        contributor::measurable((&statistics.slices, &statistics.extra), self.dataset)?;
+        contributor::measurable(
+            (&statistics.slices, &statistics.extra),
+            &self.dataset.declaration(),
+        )?;
         match (prompt.and_then(SignedPrompt::answer_column), file.label()) {
             (Some(answer), Some(label)) if !alike(answer, label) => Err(invalid(format!(
                 "the challenge's labels are in the column '{answer}', but dataset '{}' has them in '{label}'; add it again with \
@@ -314,7 +317,11 @@ impl Trusted<'_> {
             models: &Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature)),
             trains_network: false,
         };
-        Vec::from_iter(terms.bind(self.dataset, Some(file), Records::Unread).lines())
+        Vec::from_iter(
+            terms
+                .bind(self.dataset, Some(&file.profile().labels), Records::Unread)
+                .lines(),
+        )
     }
 }
 

@@ -29,6 +29,8 @@ use crate::datasets::checked::Checked;
 use crate::home::Home;
 use crate::inference::runners::Runners;
 use crate::inference::speed::Speeds;
+use crate::services::failure::Failure;
+use crate::services::gate::{self, Cleared, Search};
 use crate::services::progress::Evaluations;
 use crate::services::webhook::{Authorities, Route};
 use crate::support::{invalid, lock};
@@ -276,9 +278,29 @@ impl NodeHandle {
     /// Asks the machines for something and waits for the reply.
     ///
     /// # Errors
-    /// What the machines say, or `stopping` when the node ends first.
+    /// What the machines say, or `stopping` when the node ends first. A command that would publish something must pass the gate instead.
     pub async fn command(&self, command: impl Into<Command>) -> Result<Reply, CommandError> {
         let command = command.into();
+        if command.publication().is_some() {
+            let message =
+                "this was not searched for private data, so it is not signed; please report this bug";
+            return Err(CommandError::new("internal", message));
+        }
+        self.run(command).await
+    }
+
+    /// The same for a command that has passed the gate.
+    pub(crate) async fn publish(&self, cleared: Cleared) -> Result<Reply, CommandError> {
+        self.run(cleared.into_command()).await
+    }
+
+    /// Passes a command through the gate, and runs it.
+    pub(crate) async fn clear_and_publish(&self, command: impl Into<Command>) -> Result<Reply, Failure> {
+        let cleared = gate::clear(self, command, Search::default()).await?;
+        Ok(Box::pin(self.publish(cleared)).await?)
+    }
+
+    async fn run(&self, command: Command) -> Result<Reply, CommandError> {
         let reconciles = matches!(command, Command::Series(SeriesCommand::Reconcile(..)));
         let (reply, answer) = oneshot::channel();
         let id = self.next.fetch_add(1, Ordering::Relaxed);

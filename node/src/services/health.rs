@@ -92,6 +92,7 @@ pub fn stopped(home: &Home, store: &dyn Read) -> Vec<HealthProblem> {
     found.note(counted);
     found.problems.extend(or_failure(checks::accounts(store, now)));
     found.problems.extend(or_failure(checks::populations(store, now)));
+    found.problems.extend(checks::single_keys(home));
     found.problems
 }
 
@@ -174,6 +175,7 @@ fn check_current(node: &NodeHandle) {
     let ahead_ms = *lock(&node.counters.clock_ahead_ms);
     let doubt = lock(&node.counters.clock_doubt).clone();
     found.problems.extend(checks::clock(ahead_ms, doubt.as_deref()));
+    found.problems.extend(checks::single_keys(&node.home));
     match free_bytes(node.home.path()) {
         Ok(free) => found.problems.extend(disk(free)),
         Err(error) => found
@@ -200,7 +202,20 @@ fn check_accounts(node: &NodeHandle) {
     let unreadable = recovery::unreadable(&node.store).unwrap_or_default();
     *lock(&node.health.unreadable) = unreadable;
     let problems = or_failure(checks::accounts(&node.store, now_ms()));
-    *lock(&node.health.accounts) = [problems, or_failure(stale_datasets(node))].concat();
+    *lock(&node.health.accounts) = [
+        problems,
+        or_failure(stale_datasets(node)),
+        or_failure(exposed(node)),
+    ]
+    .concat();
+}
+
+fn exposed(node: &NodeHandle) -> Result<Vec<HealthProblem>, StoreError> {
+    let found = super::releases::exposed(&node.store, &node.home.identity.public(), &node.blobs)?;
+    Ok(found
+        .into_iter()
+        .map(|(_, warning)| conditions::EXPOSED.problem(warning))
+        .collect())
 }
 
 /// The followed datasets whose latest automatic refresh failed.

@@ -124,7 +124,7 @@ pub(crate) async fn restrict_by(
         return Ok(file);
     }
     let own = contributor::kept(&node.store, batch).map_err(storage)?;
-    let Some(own) = own.filter(|own| own.is_sampled || !sample.displaces(data)) else {
+    let Some(own) = own.filter(|own| own.is_sampled || !sample.displaces(&data.declaration())) else {
         return Err(CommandError::new(
             "conflict",
             format!("dataset '{}' has grown since it was charged", data.name),

@@ -95,13 +95,13 @@ pub(crate) fn check_unattended(
 
 fn check_task(task: &Task, before: &Dataset, new: &Dataset) -> Result<(), Failure> {
     let size = task.statistics.records_max;
-    if new.exceeds(size) && !before.exceeds(size) {
+    if new.declaration().exceeds(size) && !before.declaration().exceeds(size) {
         return Err(conflict(format!(
             "the data now exceeds the records_max of '{}' ({size}), and a sample of it costs more",
             task.name
         )));
     }
-    Ok(contributor::fitting(task, new, Mode::Isolated)?)
+    Ok(contributor::fitting(task, &new.declaration(), Mode::Isolated)?)
 }
 
 /// Whether a version has lost more records than a secret threshold between 5% and 15%. At a known threshold, one record would

@@ -1,10 +1,12 @@
 //! A release as lists show it, with how much of it this node has.
 
 use fieldmark_api::releases::ReleaseRow;
-use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::registry::blobs::is_complete;
 use fieldmark_node_core::series::campaigns;
+use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Release;
 use fieldmark_store::{BlobHash, BlobStore};
 
@@ -37,6 +39,47 @@ pub(crate) fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Re
         publisher: None,
         evidence: Vec::new(),
     })
+}
+
+/// This identity's restricted models whose newest release serves its categories or its sample to anyone, as those of versions before
+/// 0.6.0 do. Each comes with a warning.
+pub(crate) fn exposed(
+    store: &dyn Read,
+    me: &PublicKey,
+    blobs: &BlobStore,
+) -> Result<Vec<(ReleaseView, String)>, StoreError> {
+    let mut found = Vec::new();
+    for view in catalogue::by_author(store, me)? {
+        let release = &view.release;
+        let Some(terms) = release.restriction.as_ref().filter(|_| view.withdrawn.is_none()) else {
+            continue;
+        };
+        let has_categories = || {
+            let file = release.artifacts.iter().find(|file| file.path == MANIFEST_FILE)?;
+            let bytes = blobs
+                .read(&BlobHash(*file.blake3.as_bytes()), MANIFEST_BYTES_MAX as u64)
+                .ok()?;
+            Some(
+                Manifest::parse(&String::from_utf8_lossy(&bytes))
+                    .ok()?
+                    .has_categories(),
+            )
+        };
+        let what = match (
+            !terms.has_restricted_manifest && has_categories() == Some(true),
+            &terms.sample,
+        ) {
+            (true, None) => "the categories in its manifest",
+            (true, Some(_)) => "its sample input and the categories in its manifest",
+            (false, Some(_)) => "its sample input",
+            (false, None) => continue,
+        };
+        if catalogue::current(store, &view.model())?.is_none_or(|newest| newest.id == view.id) {
+            let warning = format!("{} is restricted, but anyone can download {what}", view.label());
+            found.push((view, warning));
+        }
+    }
+    Ok(found)
 }
 
 /// Bytes of a release's files that are here, to the group.

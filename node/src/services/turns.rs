@@ -62,7 +62,7 @@ impl Work {
 
     /// Plans the time for reading all of this dataset.
     pub(crate) fn plan_for(&mut self, data: &Dataset) {
-        self.planned = timing::refresh(data);
+        self.planned = timing::refresh(&data.declaration());
     }
 
     /// Runs the work to its end even if its client disconnects, because the threads that read its data cannot be cancelled.
@@ -236,6 +236,6 @@ mod tests {
         work.pad();
         drop(work);
         Trial::begin(&node, batch).await;
-        assert!(started.elapsed() >= timing::refresh(&data));
+        assert!(started.elapsed() >= timing::refresh(&data.declaration()));
     }
 }

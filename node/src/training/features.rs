@@ -213,7 +213,7 @@ fn cached_or_computed(
         .improvement
         .as_ref()
         .map_or(statistics.slices.as_slice(), |_| &[]);
-    contributor::measurable((required, &statistics.extra), dataset)?;
+    contributor::measurable((required, &statistics.extra), &dataset.declaration())?;
     let models = match campaign.kind().is_table() {
         true => whole(host, &id.to_string())?,
         false => backbone(host, &id.to_string())?,
@@ -243,7 +243,7 @@ fn cached_or_computed(
         let (records, _) = drawn.records(
             &file.roster(&host.secret())?,
             dataset,
-            base.records_each(dataset) as usize,
+            base.records_each(&dataset.declaration()) as usize,
         )?;
         file = file.restricted_to(records);
     }

@@ -36,6 +36,7 @@ fn to_a_network() -> Invite {
         challenge: None,
         ticket: None,
         offer: None,
+        defaults: None,
     }
 }
 
@@ -222,7 +223,8 @@ proptest! {
         let seats = names.iter().zip(2..).map(|(name, seed)| named(seed, name));
         let invite = Invite {
             ticket: None,
-offer: None,
+            offer: None,
+            defaults: None,
             network,
             inviter: named(1, &names[0]),
             addresses,

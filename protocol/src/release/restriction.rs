@@ -68,8 +68,11 @@ pub struct Restriction {
     /// What a customer signs to accept the licence: the BLAKE3 of [`Release::license_file`], or of the licence's name if the
     /// package has no such file.
     pub license_hash: ContentHash,
-    /// Path of the sample input, which stays public.
+    /// Path of a sample input that is public. Only versions before 0.6.0 set it.
     pub sample: Option<String>,
+    /// Whether the manifest needs a grant too, because it lists categories. Versions before 0.6.0 would serve it to anyone, so the
+    /// access then has a number that they refuse.
+    pub has_restricted_manifest: bool,
 }
 
 impl Release {
@@ -86,6 +89,7 @@ impl Release {
             mirrors,
             license_hash,
             sample: None,
+            has_restricted_manifest: false,
         });
         self
     }
@@ -113,7 +117,8 @@ impl Release {
         }
     }
 
-    /// Whether a file is public whatever the access: the card, the licence text, the manifest or the sample, and never the entry.
+    /// Whether a file is public whatever the access: the card, the licence text, and the manifest and sample unless the terms restrict
+    /// them. The entry never is.
     #[must_use]
     pub fn is_public_file(&self, path: &str) -> bool {
         let sample = self
@@ -121,8 +126,16 @@ impl Release {
             .as_ref()
             .and_then(|terms| terms.sample.as_deref());
         let is_license = self.license_file().is_some_and(|file| file.path == path);
-        path != self.entry
-            && ([CARD_FILE, MANIFEST_FILE].contains(&path) || is_license || sample == Some(path))
+        let is_manifest = path == MANIFEST_FILE && !self.has_restricted_manifest();
+        path != self.entry && (path == CARD_FILE || is_manifest || is_license || sample == Some(path))
+    }
+
+    /// See [`Restriction::has_restricted_manifest`].
+    #[must_use]
+    pub fn has_restricted_manifest(&self) -> bool {
+        self.restriction
+            .as_ref()
+            .is_some_and(|terms| terms.has_restricted_manifest)
     }
 
     /// Whether downloading a file needs a grant.
@@ -179,13 +192,14 @@ impl TryFrom<wire::Restriction> for Restriction {
         let mirrors = wire.mirrors.iter().map(|key| PublicKey::from_slice(key));
         Ok(Self {
             access: match wire.access {
-                1 => Access::Request,
-                2 => Access::Feedback,
+                1 | 3 => Access::Request,
+                2 | 4 => Access::Feedback,
                 _ => return Err(ReleaseError::Restriction("unknown kind of access")),
             },
             mirrors: mirrors.collect::<Result<_, _>>().map_err(hash("a mirror"))?,
             license_hash: ContentHash::from_slice(&wire.license_hash).map_err(hash("the licence hash"))?,
             sample: Some(wire.sample).filter(|path| !path.is_empty()),
+            has_restricted_manifest: wire.access > 2,
         })
     }
 }
@@ -193,10 +207,12 @@ impl TryFrom<wire::Restriction> for Restriction {
 impl From<&Restriction> for wire::Restriction {
     fn from(terms: &Restriction) -> Self {
         Self {
-            access: match terms.access {
-                Access::Public => 0,
-                Access::Request => 1,
-                Access::Feedback => 2,
+            access: match (terms.access, terms.has_restricted_manifest) {
+                (Access::Public, _) => 0,
+                (Access::Request, false) => 1,
+                (Access::Feedback, false) => 2,
+                (Access::Request, true) => 3,
+                (Access::Feedback, true) => 4,
             },
             mirrors: terms.mirrors.iter().map(|key| key.to_vec()).collect(),
             license_hash: terms.license_hash.to_vec(),
@@ -243,6 +259,19 @@ mod tests {
         assert_eq!(closed, ["license.bin", "model.pt"]);
         release.restriction.as_mut().unwrap().sample = Some("model.pt".into());
         assert!(release.is_restricted_file("model.pt"));
+    }
+
+    #[test]
+    fn a_restricted_manifest_has_an_access_number_that_earlier_versions_refuse() {
+        let mut release = restricted(&["fieldmark.toml"]);
+        release.restriction.as_mut().unwrap().has_restricted_manifest = true;
+        assert_eq!(Release::decode(&release.encode()).unwrap(), release);
+        assert_eq!(
+            wire::Restriction::from(release.restriction.as_ref().unwrap()).access,
+            4
+        );
+        assert!(release.is_restricted_file("fieldmark.toml"));
+        assert_eq!(release.task_version(), crate::task::LABEL_VERSION);
     }
 
     #[test]

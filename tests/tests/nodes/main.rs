@@ -28,6 +28,7 @@ mod many_labels;
 mod marketplace_in_a_browser;
 mod model_kinds;
 mod modes;
+mod neighbours;
 mod overviews;
 mod pages_in_a_browser;
 mod persons;

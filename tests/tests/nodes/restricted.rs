@@ -2,7 +2,7 @@
 //!
 //! Each refusal has a control, in which the same path delivers a public blob. Relays need routers: see `hosts/restricted.rs`.
 
-mod peer;
+pub(crate) mod peer;
 
 use std::fs;
 use std::path::Path;

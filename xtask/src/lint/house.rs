@@ -1,6 +1,6 @@
 //! House rules that no other tool checks: every Rust file opens with `//!` and stays below 800 lines, and public items are
 //! documented. `missing_docs` would ask the same of every field, whose name and type mostly say enough. The core names no
-//! command or flag.
+//! command or flag, and decides about reports from declarations.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,6 +24,7 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
         let shown = file.strip_prefix(workspace.root()).unwrap_or(file);
         let mut found = breaches_of(&text);
         found.extend(commands_in_core(shown, &text));
+        found.extend(counts_in_decisions(shown, &text));
         for breach in found {
             eprintln!("house: {}: {breach}", shown.display());
             breaches += 1;
@@ -49,20 +50,45 @@ fn breaches_of(text: &str) -> Vec<String> {
     breaches
 }
 
+/// The lines of a file below `folder` that are neither tests nor comments.
+fn production<'t>(path: &Path, folder: &str, text: &'t str) -> impl Iterator<Item = &'t str> + use<'t> {
+    let is_inside = path.starts_with(folder) && path.iter().all(|part| part != "tests" && part != "tests.rs");
+    let code = text
+        .lines()
+        .take_while(move |line| is_inside && *line != "mod tests {");
+    code.map(str::trim).filter(|line| !line.starts_with("//"))
+}
+
+/// Lines that give the code that decides about reports a whole dataset, with its exact counts and labels.
+fn counts_in_decisions(path: &Path, text: &str) -> Vec<String> {
+    // These files make the stand-in for served requests, which has no counts.
+    let stand_ins = ["feedback.rs", "feedback/source.rs", "feedback/population.rs"];
+    let may_name = stand_ins.iter().any(|file| path.ends_with(file));
+    let reads = |line: &&str| {
+        let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
+        let names = !may_name
+            && !line.contains("Scope::Dataset")
+            && *line != "Dataset {"
+            && words.any(|word| word == "Dataset");
+        names
+            || ["dataset(", "datasets(", "pinned("]
+                .iter()
+                .any(|call| line.contains(&format!("datasets::{call}")))
+    };
+    let lines = production(path, "node/core/src/series", text).filter(reads);
+    lines
+        .map(|line| format!("can read exact counts; use a `Declaration` instead: {line}"))
+        .collect()
+}
+
 /// Lines of the core's production code that name a command or a flag.
 fn commands_in_core(path: &Path, text: &str) -> Vec<String> {
-    if !path.starts_with("node/core/src") || path.iter().any(|part| part == "tests" || part == "tests.rs") {
-        return Vec::new();
-    }
     let names = |line: &str| {
         let is_flag = |rest: &str| rest.starts_with(|c: char| c.is_ascii_lowercase() || c == '{');
         line.contains("`fieldmark ") || line.split("--").skip(1).any(is_flag)
     };
-    let code = text
-        .lines()
-        .take_while(|line| *line != "mod tests {")
-        .map(str::trim);
-    code.filter(|line| !line.starts_with("//") && names(line))
+    production(path, "node/core/src", text)
+        .filter(|line| names(line))
         .map(|line| format!("names a command or flag; return a `Remedy` instead: {line}"))
         .collect()
 }

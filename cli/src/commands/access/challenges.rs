@@ -18,6 +18,27 @@ use crate::text;
 /// How long a join waits for the automatic grant of a vendor's node.
 const GRANT_WAIT: Duration = Duration::from_secs(60);
 
+/// Whether [`obtain`] would sign a licence.
+pub(in crate::commands) fn is_needed(client: &Client, releases: &[RecordId]) -> anyhow::Result<bool> {
+    releases.iter().try_fold(false, |found, release| {
+        Ok(found || is_missing(client, &release.to_string())?)
+    })
+}
+
+/// Whether a release is restricted, and neither granted nor here.
+fn is_missing(client: &Client, release: &str) -> anyhow::Result<bool> {
+    let offer = terms(client, release)?;
+    let is_whole = || {
+        anyhow::Ok(
+            client
+                .get::<ReleaseDetail>(&format!("releases/{release}"))?
+                .row
+                .whole,
+        )
+    };
+    Ok(offer.license_hash.is_some() && !offer.standing.allows_fetch() && !is_whole()?)
+}
+
 /// Accepts the licences of a challenge's restricted models that are not here, and waits for their grants.
 pub(in crate::commands) fn obtain(
     client: &Client,
@@ -30,12 +51,7 @@ pub(in crate::commands) fn obtain(
         let offer = terms(client, &release)?;
         let Some(hash) = offer.license_hash else { continue };
         out.observe(&[(Fact::Restricted, true)]);
-        if offer.standing.allows_fetch()
-            || client
-                .get::<ReleaseDetail>(&format!("releases/{release}"))?
-                .row
-                .whole
-        {
+        if !is_missing(client, &release)? {
             continue;
         }
         let request = RequestAccess {

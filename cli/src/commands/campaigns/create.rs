@@ -98,7 +98,12 @@ pub(super) fn reference(global: &Global, created: &CampaignDetail) -> String {
 pub(super) fn uncovered(global: &Global, created: &CampaignDetail) -> Option<String> {
     let (home, store) = crate::commands::feedback::stored(global).ok()?;
     let view = fieldmark_ledger::campaigns::campaign(&store, &created.summary.id).ok()??;
-    fieldmark_node_core::kernel::coverage::for_operator(&store, &home.trust, &view.campaign.round).ok()?
+    fieldmark_node_core::kernel::coverage::for_operator(
+        &store,
+        &home.default_committee().ok()?,
+        &view.campaign.round,
+    )
+    .ok()?
 }
 
 /// The package to publish as the base, if there is one. A release cannot be deleted, so everything is checked before that.

@@ -21,7 +21,12 @@ const MARGIN: f64 = 1.125;
 pub(super) const LIMIT_DEFAULT: f64 = IMPROVEMENT_EPSILON * MARGIN;
 
 /// `campaign create --improve`
-pub(super) fn create(global: &Global, args: &Improve, out: &Output) -> anyhow::Result<()> {
+pub(super) fn create(
+    global: &Global,
+    args: &Improve,
+    allow_private_data: bool,
+    out: &Output,
+) -> anyhow::Result<()> {
     let request = ImproveModel {
         model: args.improve.clone().unwrap_or_default(),
         name: args.name.clone(),
@@ -33,6 +38,7 @@ pub(super) fn create(global: &Global, args: &Improve, out: &Output) -> anyhow::R
         endorsed_by: args.endorsed_by.clone(),
         open: args.open,
         dry_run: args.dry_run,
+        allow_private_data,
     };
     let client = Client::connect(global)?;
     let earlier = client.get::<Campaigns>("campaigns")?.into_read().campaigns;

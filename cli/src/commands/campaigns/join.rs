@@ -1,8 +1,9 @@
 //! `campaign join`: in isolated mode the node does all the work, and in trusted mode this command computes the features first.
 
 use anyhow::Context as _;
+use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::campaigns::{CampaignDetail, JoinCampaign};
-use fieldmark_api::challenges::{Mode, PerSite};
+use fieldmark_api::challenges::{JoinPreview, JoinStep, Mode, PerSite};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_api::series::JoinKind;
@@ -22,7 +23,9 @@ use crate::client::{Client, data_dir, encoded};
 use crate::commands::binding::Review;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
+use crate::commands::joining::{Prepared, Route, Session, query};
 use crate::commands::sample::{self, Draw};
+use crate::commands::terms::{self, Terms};
 use crate::commands::{approvers, host, preview};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
@@ -33,7 +36,8 @@ struct Joining<'a> {
     global: &'a Global,
     args: &'a Join,
     out: &'a Output,
-    client: Client,
+    session: Session<'a>,
+    mode: Mode,
     campaign: CampaignDetail,
     kind: CampaignKind,
     /// The template of its rounds.
@@ -45,9 +49,8 @@ struct Joining<'a> {
 /// `campaign join`
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
-    let mode = joining.mode()?;
-    let summary = &joining.campaign.summary;
-    if args.epsilon_max.is_none() && !summary.improvement {
+    let (mode, summary) = (joining.mode, &joining.campaign.summary);
+    if args.epsilon_max.is_none() && !summary.improvement && joining.campaign.own.is_none() {
         let cost = oversize::ceiling(summary.epsilon_total);
         return Err(Failure::usage(format!(
             "state your limit with --budget <EPSILON>; this campaign costs ε = {cost}"
@@ -66,37 +69,33 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
                            the model with the limits in its config.toml";
             return Err(Failure::usage(message).into());
         }
-        crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
-        crate::commands::isolation::check_device(&joining.client, args.runner.device)?;
+        crate::commands::isolation::check_node(&joining.session.client, args.runner.isolation)?;
+        crate::commands::isolation::check_device(&joining.session.client, args.runner.device)?;
     }
-    let check = Check::new(&joining.task, mode)
-        .of_campaign(&joining.campaign)?
-        .with_models(global, out);
-    let data = joining.data(&check);
-    if data.may_remap && !args.dry_run {
-        dataset::state_bounds(&joining.client, &data, out)?;
-    }
-    let named = dataset::find(&joining.client, &data, out)?;
+    let named = dataset::find(&joining.session.client, &joining.data(&joining.check()?), out)?;
     if args.dry_run {
-        return joining.dry_run(&named, &check);
+        return joining.dry_run(&named, &joining.download(true)?);
     }
-    // The models run only for a user who can be asked, and for a campaign that the node would join.
-    let may_run = out.can_ask() && !args.yes && joining.verdict(&named, &check, None).is_ok();
-    let mut found = joining.bind(&named, &check, may_run)?;
-    contract::warn_of_own_totals(&joining.task, &mut found);
-    contract::confirm(&found, args.yes, out)?;
-    let dataset = named.register(&joining.client, &found, &data, out)?;
-    let dataset = dataset.map_or_else(|| registered(&joining.client, named.name()), Ok)?;
-    submit(&joining, &dataset, &found, mode)
+    let prepared = joining.session.prepare(&joining, Some(named))?;
+    let known = || registered(&joining.session.client, &args.dataset);
+    submit(
+        &joining,
+        &prepared.dataset.clone().map_or_else(known, Ok)?,
+        &prepared,
+    )
 }
 
 /// Joins or requests approval, and prints the result.
-fn submit(joining: &Joining<'_>, dataset: &Dataset, found: &Findings, mode: Mode) -> anyhow::Result<()> {
-    let Joining {
-        global, args, out, ..
+fn submit(joining: &Joining<'_>, dataset: &Dataset, prepared: &Prepared) -> anyhow::Result<()> {
+    let &Joining {
+        global,
+        args,
+        out,
+        mode,
+        ..
     } = joining;
-    let mut warnings = found.warnings.clone();
-    warnings.extend(joining.confirm_sample(dataset, mode)?);
+    let (found, mut warnings) = (&prepared.found, prepared.found.warnings.clone());
+    warnings.extend(joining.confirm_sample(dataset, prepared.accepts_sampling)?);
     let features = (mode == Mode::Trusted)
         .then(|| joining.features(dataset))
         .transpose()?;
@@ -105,13 +104,6 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, found: &Findings, mode: Mode
     more.iter().for_each(|warning| out.warning(warning));
     warnings.append(&mut more);
     let response = joining.post(dataset, mode, false)?;
-    if args.epsilon_max.is_none() {
-        let cost = oversize::ceiling(joining.campaign.summary.epsilon_total);
-        out.note(&format!(
-            "the campaign costs ε = {cost}, and at most {} if rounds are repeated (--budget)",
-            joining.limit()
-        ));
-    }
     let Some(joined) = approvers::joined::<CampaignDetail>(global, &response, out)? else {
         return Ok(());
     };
@@ -124,6 +116,7 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, found: &Findings, mode: Mode
     add_field(&mut value, "mode", mode);
     add_field(&mut value, "binding", found.binding.to_json());
     add_field(&mut value, "warnings", warnings);
+    prepared.add_to(&mut value);
     if let Some(features) = &features {
         add_field(&mut value, "features", counts(features));
     }
@@ -147,14 +140,89 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, found: &Findings, mode: Mode
             CampaignKind::Additive => "sends secret shares of its histograms, gradients and held-out scores",
             CampaignKind::Head | CampaignKind::Part => "reports in every round",
         };
-        format!(
+        prepared.text(format!(
             "dataset '{}' joined campaign '{}'{how}; the node {reports} automatically. Track progress with \
              `fieldmark campaign show {} --wait`",
             dataset.name,
             text::plain(&joined.summary.name),
             args.campaign.reference
-        )
+        ))
     })
+}
+
+impl Route for Joining<'_> {
+    fn check(&self) -> anyhow::Result<Check<'_>> {
+        Check::new(&self.task, self.mode).of_campaign(&self.campaign)
+    }
+
+    fn data<'c>(&'c self, check: &'c Check<'_>) -> DataChoice<'c> {
+        let (args, summary) = (self.args, &self.campaign.summary);
+        DataChoice {
+            task: &self.task,
+            is_join: true,
+            dataset: &args.dataset,
+            registration: &args.registration,
+            budget: args.epsilon_max,
+            // The total is a rounded upper bound; the node compares exactly.
+            cost: (summary.epsilon_total * 100.0).floor() / 100.0,
+            has_scores: false,
+            may_remap: self.campaign.own.is_none(),
+            models: if summary.improvement { check.models() } else { &[] },
+            refreshes: false,
+        }
+    }
+
+    fn terms(&self, named: Option<&Named>, step: JoinStep) -> anyhow::Result<Terms<'_>> {
+        let (args, summary, check) = (self.args, &self.campaign.summary, self.check()?);
+        let mut found = self.preview(named.map_or("", Named::name), step)?;
+        found.vendor_trust = self.mode == Mode::Trusted && !args.trust_models && self.campaign.own.is_none();
+        let (unit, data) = (terms::unit(&found, &args.registration), self.data(&check));
+        let caveat =
+            oversize::caveat(&self.campaign).filter(|_| named.is_some_and(|named| named.is_pending(&data)));
+        Ok(Terms {
+            kind: JoinKind::Campaign,
+            task: &self.task,
+            choice: Some(terms::choice(&found, named, &data, self.limit())?),
+            unit,
+            source: args.dataset.clone(),
+            request: None,
+            cost: format!(
+                "ε = {} per {unit} for the whole campaign, and up to ε = {} if rounds are repeated (--budget)",
+                format_epsilon(found.reveals.epsilon),
+                self.limit()
+            ),
+            more: vec![
+                ("if it is large", caveat.unwrap_or_default()),
+                ("purpose", terms::stated(Some(&summary.about))),
+            ],
+            end: Some(format!(
+                "the campaign ends, after {}",
+                text::plural(summary.rounds as usize, "round")
+            )),
+            warnings: Vec::new(),
+            found,
+        })
+    }
+
+    fn is_open(&self, terms: &Terms<'_>, named: Option<&Named>) -> anyhow::Result<bool> {
+        if let Some(named) = named {
+            self.verdict(named, &self.check()?, None)?;
+        }
+        Ok(!terms.is_repeated())
+    }
+
+    fn download(&self, _: bool) -> anyhow::Result<Check<'_>> {
+        Ok(self.check()?.with_models(self.global, self.out))
+    }
+
+    /// The models run only for a user who can be asked, and for a campaign that the node would join.
+    fn review(&self, named: &Named, check: &Check<'_>) -> anyhow::Result<Findings> {
+        self.bind(
+            named,
+            check,
+            self.session.asks && self.verdict(named, check, None).is_ok(),
+        )
+    }
 }
 
 impl<'a> Joining<'a> {
@@ -170,20 +238,23 @@ impl<'a> Joining<'a> {
             let path = format!("releases/{}", base.release);
             client.get::<ReleaseDetail>(&path).ok()
         });
-        Ok(Self {
+        let mut joining = Self {
             global,
             args,
             out,
-            client,
+            session: Session::new(client, args.yes, out),
+            mode: Mode::Isolated,
             kind: signed.kind(),
             task: signed.round,
             base: base.filter(|_| campaign.summary.head).map(Answer::into_read),
             campaign,
-        })
+        };
+        joining.mode = joining.choose_mode()?;
+        Ok(joining)
     }
 
     /// Trusted with `--trust-models` or for a trusted author's model. Joining again keeps the mode.
-    fn mode(&self) -> anyhow::Result<Mode> {
+    fn choose_mode(&self) -> anyhow::Result<Mode> {
         if self.args.trust_models {
             return Ok(Mode::Trusted);
         }
@@ -210,23 +281,6 @@ impl<'a> Joining<'a> {
         self.args.epsilon_max.or(known).unwrap_or(improve::LIMIT_DEFAULT)
     }
 
-    fn data<'c>(&'c self, check: &'c Check<'_>) -> DataChoice<'c> {
-        let (args, summary) = (self.args, &self.campaign.summary);
-        DataChoice {
-            task: &self.task,
-            is_join: true,
-            dataset: &args.dataset,
-            registration: &args.registration,
-            budget: args.epsilon_max,
-            // The total is a rounded upper bound; the node compares exactly.
-            cost: (summary.epsilon_total * 100.0).floor() / 100.0,
-            has_scores: false,
-            may_remap: self.campaign.own.is_none(),
-            models: if summary.improvement { check.models() } else { &[] },
-            refreshes: false,
-        }
-    }
-
     fn post(&self, dataset: &Dataset, mode: Mode, dry_run: bool) -> anyhow::Result<String> {
         let body = JoinCampaign {
             dataset: dataset.name.clone(),
@@ -236,8 +290,18 @@ impl<'a> Joining<'a> {
             vendor_trust: mode == Mode::Trusted && !self.args.trust_models,
             dry_run,
         };
-        let path = format!("campaigns/{}/join", self.campaign.summary.id);
-        self.client.post_text(&path, &body)
+        let path = format!(
+            "campaigns/{}/join?{}",
+            self.campaign.summary.id,
+            query(self.session.step())
+        );
+        self.out
+            .during("joining", || self.session.client.post_text(&path, &body))
+    }
+
+    fn preview(&self, dataset: &str, step: JoinStep) -> anyhow::Result<JoinPreview> {
+        let path = format!("campaigns/{}", self.campaign.summary.id);
+        Ok(preview::fetch(&self.session.client, &path, (dataset, self.mode), step)?.into_read())
     }
 
     /// Prints the preview, every mismatch, and whether the node would join.
@@ -245,19 +309,18 @@ impl<'a> Joining<'a> {
         let &Check { task, mode, .. } = check;
         let dataset = match named {
             Named::File(..) => None,
-            _ => Some(registered(&self.client, named.name())?),
+            _ => Some(registered(&self.session.client, named.name())?),
         };
         let mut found = self.bind(named, check, self.verdict(named, check, None).is_ok())?;
         let outcome = contract::refuse_errors(&found).and_then(|()| self.verdict(named, check, Some(&found)));
         let refused = outcome.as_ref().err().map(crate::output::causes);
         let campaign = &self.campaign.summary;
-        let path = format!("campaigns/{}", campaign.id);
-        let mut terms = match preview::fetch(&self.client, &path, named.name(), mode) {
+        let mut terms = match self.preview(named.name(), JoinStep::default()) {
             // These would be the terms of the dataset without its new bound.
             _ if dataset.is_some() && named.is_pending(&self.data(check)) => None,
             // The refusal explains why the campaign's guarantee would not hold.
             Err(_) if refused.is_some() => None,
-            terms => Some(terms?.into_read()),
+            terms => Some(terms?),
         };
         match (&mut terms, &dataset) {
             (Some(terms), Some(data)) => {
@@ -312,7 +375,7 @@ impl<'a> Joining<'a> {
         }
         let stated = data.label_map()?;
         let map = found.map_or(&stated, |found| &found.binding.label_map);
-        let dataset = registered(&self.client, named.name())?.with_label_map(map);
+        let dataset = registered(&self.session.client, named.name())?.with_label_map(map);
         self.post(&dataset, check.mode, true).map(drop)
     }
 
@@ -320,7 +383,7 @@ impl<'a> Joining<'a> {
     fn bind(&self, named: &Named, check: &Check<'_>, may_run: bool) -> anyhow::Result<Findings> {
         let review = Review {
             global: self.global,
-            client: &self.client,
+            client: &self.session.client,
             out: self.out,
             check,
             runner: may_run.then_some(&self.args.runner),
@@ -329,20 +392,16 @@ impl<'a> Joining<'a> {
         review.bind(named, &self.data(check))
     }
 
-    /// Says who is in the reports and what that costs, and returns the warning about an oversized dataset. Joining reports a
-    /// campaign that cannot be used.
-    fn confirm_sample(&self, dataset: &Dataset, mode: Mode) -> anyhow::Result<Option<String>> {
-        let path = format!("campaigns/{}", self.campaign.summary.id);
-        let Ok(found) = preview::fetch(&self.client, &path, &dataset.name, mode) else {
-            return Ok(None);
-        };
+    /// Says who is in the reports and what that costs, and returns the warning about an oversized dataset.
+    fn confirm_sample(&self, dataset: &Dataset, is_accepted: bool) -> anyhow::Result<Option<String>> {
+        let found = self.preview(&dataset.name, self.session.step())?;
         let warning = oversize::warning(&self.campaign, dataset, &found);
         warning.iter().for_each(|warning| self.out.warning(warning));
         if found.sampled {
             // Nobody is asked to accept a cost that the node would refuse.
-            self.post(dataset, mode, true)?;
+            self.post(dataset, self.mode, true)?;
         }
-        sample::confirm(&found, self.args.yes, self.out)?;
+        sample::confirm(&found, self.args.yes || is_accepted, self.out)?;
         Ok(warning)
     }
 
@@ -354,7 +413,7 @@ impl<'a> Joining<'a> {
         let host = host::new(self.global, &self.args.runner, self.out);
         let draw = Draw::new(
             self.global,
-            Some(&self.client),
+            Some(&self.session.client),
             (self.campaign.summary.id, &campaign.round),
             dataset,
         )?;
@@ -376,6 +435,7 @@ impl<'a> Joining<'a> {
             .sandbox
             .level();
         let node = self
+            .session
             .client
             .get::<fieldmark_api::node::Status>("status")?
             .isolation;

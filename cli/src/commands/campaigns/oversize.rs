@@ -40,7 +40,7 @@ pub(super) fn warning(campaign: &CampaignDetail, dataset: &Dataset, preview: &Jo
     }
     let cost = ceiling(preview.reveals.epsilon);
     let mut ways = Vec::new();
-    if thinning::rate(most, dataset.declared_units()).is_some() {
+    if thinning::rate(most, dataset.declaration().units_max).is_some() {
         ways.push(format!(
             "Join with {flag} N, where N is a bound that you would state without counting; the {units} are then thinned at random, at no \
              extra cost."

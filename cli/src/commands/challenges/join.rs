@@ -1,11 +1,13 @@
 //! `challenge join`: in isolated mode the node does the work, and in trusted mode this command scores the records first.
 
+use std::cell::OnceCell;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fieldmark_api::approvals::{ApprovalState, PendingJoin, RemoteScoring};
+use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::challenges::{
-    ChallengeDetail, JoinChallenge, JoinPreview, JoinedChallenge, Mode, OwnContribution, ScoredSums,
+    ChallengeDetail, JoinChallenge, JoinPreview, JoinStep, JoinedChallenge, Mode, OwnContribution, ScoredSums,
 };
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::series::JoinKind;
@@ -30,7 +32,9 @@ use crate::commands::audit::events;
 use crate::commands::binding::Review;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
+use crate::commands::joining::{Prepared, Route, Session, query};
 use crate::commands::sample::{self, Draw};
+use crate::commands::terms::{self, Terms};
 use crate::commands::{access, approvers, host, isolation, policy, series};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
@@ -46,18 +50,18 @@ pub(super) struct Joining<'a> {
     pub(super) global: &'a Global,
     pub(super) args: &'a Join,
     pub(super) out: &'a Output,
-    pub(super) client: Client,
+    pub(super) session: Session<'a>,
     pub(super) challenge: ChallengeDetail,
     pub(super) task: Task,
     pub(super) mode: Mode,
     /// The task's models, if they decide how a file is read.
-    models: Vec<Signature>,
+    models: OnceCell<Vec<Signature>>,
 }
 
 /// `challenge join`
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
-    let named = dataset::find(&joining.client, &joining.data(), out)?;
+    let named = dataset::find(&joining.session.client, &joining.choice(), out)?;
     out.warn_unused();
     if args.dry_run && args.follow {
         out.note(
@@ -71,17 +75,9 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         // The mode decides how the file is read.
         fieldmark_node_core::series::contributor::supports(&joining.task, joining.mode)?;
     }
-    // Before it costs anything.
-    let mut found = joining.review(&named)?;
-    let mut dataset = named.register(&joining.client, &found, &joining.data(), out)?;
-    if let Some(dataset) = dataset
-        .as_mut()
-        .filter(|_| args.accept_license && joining.is_new())
-    {
-        found = joining.with_access(dataset, found)?;
-        dataset.label_map.clone_from(&found.binding.label_map);
-    }
-    submit(&joining, dataset.as_ref(), &found)?;
+    let prepared = joining.session.prepare(&joining, Some(named))?;
+    submit(&joining, &prepared)?;
+    let Prepared { dataset, found, .. } = prepared;
     let reference = &args.challenge.reference;
     let advice =
         dataset.and_then(|data| dataset::label_advice(&data, JoinKind::Challenge, reference, &found));
@@ -91,14 +87,15 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     Ok(())
 }
 
-/// Joins or requests approval, and prints the result. What was `found` about the data has been printed before.
-fn submit(joining: &Joining<'_>, dataset: Option<&Dataset>, found: &Findings) -> anyhow::Result<()> {
+/// Joins or requests approval, and prints the result. What was found about the data has been printed before.
+fn submit(joining: &Joining<'_>, prepared: &Prepared) -> anyhow::Result<()> {
+    let (dataset, found) = (prepared.dataset.as_ref(), &prepared.found);
     let mut shown = found.lines();
     let (global, args, out) = (joining.global, joining.args, joining.out);
     let name = dataset.map_or(&args.dataset, |dataset| &dataset.name);
     let is_new = joining.is_new();
     if let Some(dataset) = dataset.filter(|_| is_new) {
-        shown.extend(joining.confirm_sample(dataset)?);
+        shown.extend(joining.confirm_sample(dataset, prepared.accepts_sampling)?);
     }
     let remote = joining.remote_scoring()?.filter(|_| is_new);
     if remote.is_some() {
@@ -119,21 +116,22 @@ fn submit(joining: &Joining<'_>, dataset: Option<&Dataset>, found: &Findings) ->
     let Some(joined) = approvers::joined(global, &response, out)? else {
         return Ok(());
     };
-    print_joined(joining, &joined, found, warnings, &shown)
+    print_joined(joining, &joined, prepared, warnings, &shown)
 }
 
 /// Prints the result of a join. `shown` are the lines about the data that were printed before it.
 fn print_joined(
     joining: &Joining<'_>,
     joined: &Answer<JoinedChallenge>,
-    found: &Findings,
+    prepared: &Prepared,
     warnings: Option<Vec<String>>,
     shown: &[String],
 ) -> anyhow::Result<()> {
     let (out, name) = (joining.out, &joined.dataset);
     let own = joining.outcome(joined)?;
     let mut value = serde_json::to_value(joined)?;
-    add_field(&mut value, "binding", found.binding.to_json());
+    add_field(&mut value, "binding", prepared.found.binding.to_json());
+    prepared.add_to(&mut value);
     if let Some(own) = &own {
         add_field(&mut value, "contribution", own);
     }
@@ -146,10 +144,10 @@ fn print_joined(
             None if joined.joined => joining.joined_text(name, own.as_ref()),
             None => "the node joins the next window when it opens".to_owned(),
         };
-        match &joined.consent {
+        prepared.text(match &joined.consent {
             Some(consent) => format!("{window}\n\n{}", entering::consent_text(consent)),
             None => window,
-        }
+        })
     })?;
     if let Some(mut own) = own.filter(|own| own.mode == Mode::Isolated) {
         own.warnings.retain(|warning| !shown.contains(warning));
@@ -164,6 +162,90 @@ pub(super) fn over_budget(cost: f64, args: &Join) -> Option<String> {
     let limit = args.budget?;
     (limit < cost && args.epsilon_max.is_none())
         .then(|| format!("the challenge costs ε = {cost}, more than --budget {limit}"))
+}
+
+impl Route for Joining<'_> {
+    fn check(&self) -> anyhow::Result<Check<'_>> {
+        Ok(self.check_with(false))
+    }
+
+    fn data<'c>(&'c self, _: &'c Check<'_>) -> DataChoice<'c> {
+        self.choice()
+    }
+
+    fn terms(&self, named: Option<&Named>, step: JoinStep) -> anyhow::Result<Terms<'_>> {
+        let args = self.args;
+        let mut found = self.preview_at(named.map_or("", Named::name), step)?.into_read();
+        found.vendor_trust = self.mode == Mode::Trusted && !args.trust_models && args.scores.is_empty();
+        let unit = terms::unit(&found, &args.registration);
+        let later = self
+            .limit()
+            .map(|limit| format!(", and again for each later window, up to ε = {limit} in total"));
+        let choice = self
+            .limit()
+            .map(|limit| terms::choice(&found, named, &self.choice(), limit));
+        Ok(Terms {
+            kind: JoinKind::Challenge,
+            task: &self.task,
+            choice: choice.transpose()?,
+            unit,
+            source: args.dataset.clone(),
+            request: None,
+            cost: format!(
+                "ε = {} per {unit}{}",
+                format_epsilon(found.reveals.epsilon),
+                text::optional(later)
+            ),
+            more: vec![("records go to", args.servers.send_data_to.join(", "))],
+            end: (!args.follow).then(|| "the report is sent".to_owned()),
+            warnings: Vec::new(),
+            found,
+        })
+    }
+
+    fn is_open(&self, terms: &Terms<'_>, named: Option<&Named>) -> anyhow::Result<bool> {
+        if self.args.follow {
+            return Ok(!terms.is_repeated());
+        }
+        // The node decides only about registered data.
+        let is_decided = self.is_new() && matches!(named, Some(Named::Registered(_) | Named::Unknown(_)));
+        match terms.found.refused.clone().filter(|_| is_decided) {
+            Some(refused) => Err(Failure::from(refused).into()),
+            None => Ok(self.is_new()),
+        }
+    }
+
+    fn signs_to_download(&self) -> anyhow::Result<bool> {
+        let releases = &self.task.statistics.releases;
+        Ok(self.args.accept_license
+            && self.is_new()
+            && access::challenges::is_needed(&self.session.client, releases)?)
+    }
+
+    fn download(&self, has_data: bool) -> anyhow::Result<Check<'_>> {
+        if self.args.accept_license && self.is_new() && has_data {
+            let releases = &self.task.statistics.releases;
+            access::challenges::obtain(&self.session.client, self.challenge.row.id, releases, self.out)?;
+        }
+        self.load_table_models();
+        Ok(self.check_with(self.challenge.protected && self.is_new()))
+    }
+
+    fn review(&self, named: &Named, check: &Check<'_>) -> anyhow::Result<Findings> {
+        let mut found = self.bind(named, check, self.tries_models(named))?;
+        if !found.errors.is_empty()
+            && self.challenge.contract.is_none()
+            && let Named::Registered(dataset) = named
+        {
+            // As in a dry run, the node's own refusal comes first.
+            if !self.is_new() {
+                found.errors.clear();
+            } else if let Some(refused) = self.preview(&dataset.name)?.into_read().refused {
+                return Err(Failure::from(refused).into());
+            }
+        }
+        Ok(found)
+    }
 }
 
 impl<'a> Joining<'a> {
@@ -196,17 +278,12 @@ impl<'a> Joining<'a> {
             (Fact::Server, !extra.external.is_empty()),
             (Fact::Runner, !task.statistics.releases.is_empty()),
         ]);
-        let reads_file = challenge.protected && std::path::Path::new(&args.dataset).exists();
-        let models = match reads_file {
-            true => contract::table_models(global, &task, out),
-            false => Vec::new(),
-        };
         Ok(Self {
-            models,
+            models: OnceCell::new(),
             global,
             args,
             out,
-            client,
+            session: Session::new(client, args.yes, out),
             challenge,
             task,
             mode,
@@ -226,10 +303,23 @@ impl<'a> Joining<'a> {
             label_map: found.binding.label_map.clone(),
             scored,
             remote,
-            epsilon_max: args.epsilon_max.or(args.budget).filter(|_| args.follow),
+            epsilon_max: self.limit(),
         };
-        let path = format!("challenges/{}/join", encoded(&args.challenge.reference));
-        self.client.post_text(&path, &body)
+        let path = format!(
+            "challenges/{}/join?{}",
+            encoded(&args.challenge.reference),
+            query(self.session.step())
+        );
+        self.out
+            .during("joining", || self.session.client.post_text(&path, &body))
+    }
+
+    /// The most ε of all windows, with `--follow`.
+    fn limit(&self) -> Option<f64> {
+        self.args
+            .epsilon_max
+            .or(self.args.budget)
+            .filter(|_| self.args.follow)
     }
 
     /// The servers that would receive records, if an approver has to agree first.
@@ -245,65 +335,41 @@ impl<'a> Joining<'a> {
         Ok(Some(RemoteScoring { hosts, isolation }))
     }
 
-    /// Prints how the data fits the challenge, and `per_site`. A user at a terminal is asked.
-    fn review(&self, named: &Named) -> anyhow::Result<Findings> {
-        // Restricted models are compared once their licence is signed.
-        let loads_models = self.challenge.protected && self.is_new() && !self.args.accept_license;
-        let mut found = self.bind(named, loads_models, self.tries_models(named))?;
-        if !found.errors.is_empty()
-            && self.challenge.contract.is_none()
-            && let Named::Registered(dataset) = named
-        {
-            // As in a dry run, the node's own refusal comes first.
-            if !self.is_new() {
-                found.errors.clear();
-            } else if let Some(refused) = self.preview(&dataset.name)?.into_read().refused {
-                return Err(Failure::from(refused).into());
-            }
+    /// Reads the models that decide how a file is read, which downloads them.
+    pub(super) fn load_table_models(&self) {
+        if self.challenge.protected && std::path::Path::new(&self.args.dataset).exists() {
+            self.models
+                .get_or_init(|| contract::table_models(self.global, &self.task, self.out));
         }
-        contract::warn_of_own_totals(&self.task, &mut found);
-        contract::confirm(&found, self.args.yes, self.out)?;
-        Ok(found)
     }
 
-    /// Binds the data, for a join or its dry run. No model is downloaded unless `loads_models`, and none runs unless `may_run`.
-    pub(super) fn bind(&self, named: &Named, loads_models: bool, may_run: bool) -> anyhow::Result<Findings> {
-        let (args, mut check) = (self.args, Check::new(&self.task, self.mode));
-        if loads_models && args.scores.is_empty() {
-            check = check.with_models(self.global, self.out);
+    /// The comparison with the task. No model is downloaded unless `loads_models`.
+    pub(super) fn check_with(&self, loads_models: bool) -> Check<'_> {
+        let check = Check::new(&self.task, self.mode);
+        match loads_models && self.args.scores.is_empty() {
+            true => check.with_models(self.global, self.out),
+            false => check,
         }
+    }
+
+    /// Binds the data, for a join or its dry run. No model runs unless `may_run`.
+    pub(super) fn bind(&self, named: &Named, check: &Check<'_>, may_run: bool) -> anyhow::Result<Findings> {
+        let args = self.args;
         let review = Review {
             global: self.global,
-            client: &self.client,
+            client: &self.session.client,
             out: self.out,
-            check: &check,
+            check,
             runner: (may_run && args.scores.is_empty()).then_some(&args.runner),
             may_ask: !args.yes && !args.dry_run && self.is_new(),
         };
-        let mut found = review.bind(named, &self.data())?;
+        let mut found = review.bind(named, &self.choice())?;
         // The node refuses the labels only of a new report that it scores itself.
         if !args.scores.is_empty() || !self.is_new() {
             found
                 .errors
                 .retain(|error| !found.binding.refusals.contains(error));
         }
-        Ok(found)
-    }
-
-    /// Obtains the restricted models, and adds what they show about the data to what was `found` without them.
-    fn with_access(&self, dataset: &Dataset, mut found: Findings) -> anyhow::Result<Findings> {
-        let releases = &self.task.statistics.releases;
-        access::challenges::obtain(&self.client, self.challenge.row.id, releases, self.out)?;
-        if !self.challenge.protected || !self.args.scores.is_empty() {
-            return Ok(found);
-        }
-        let check = Check::new(&self.task, self.mode).with_models(self.global, self.out);
-        let mut more = check.dataset(self.client.home(), dataset);
-        more.notes.retain(|line| !found.notes.contains(line));
-        more.warnings.retain(|line| !found.warnings.contains(line));
-        contract::confirm(&more, self.args.yes, self.out)?;
-        found.binding = std::mem::take(&mut more.binding);
-        found.extend(more);
         Ok(found)
     }
 
@@ -317,7 +383,7 @@ impl<'a> Joining<'a> {
             Named::File(..) | Named::Remapped(..) => self.challenge.protected,
             Named::Unknown(_) => false,
         };
-        self.out.can_ask() && !self.args.yes && self.args.scores.is_empty() && self.is_new() && is_admitted()
+        self.session.asks && self.args.scores.is_empty() && self.is_new() && is_admitted()
     }
 
     /// Whether this node has no report for the window, sent or under way.
@@ -325,7 +391,7 @@ impl<'a> Joining<'a> {
         (self.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed")
     }
 
-    pub(super) fn data(&self) -> DataChoice<'_> {
+    pub(super) fn choice(&self) -> DataChoice<'_> {
         DataChoice {
             task: &self.task,
             is_join: true,
@@ -335,15 +401,19 @@ impl<'a> Joining<'a> {
             cost: self.task.privacy.epsilon(),
             has_scores: !self.args.scores.is_empty(),
             may_remap: self.is_new(),
-            models: &self.models,
+            models: self.models.get().map_or(&[], Vec::as_slice),
             refreshes: false,
         }
     }
 
     /// What the node says of joining with a dataset.
     pub(super) fn preview(&self, dataset: &str) -> anyhow::Result<Answer<JoinPreview>> {
+        self.preview_at(dataset, self.session.step())
+    }
+
+    fn preview_at(&self, dataset: &str, step: JoinStep) -> anyhow::Result<Answer<JoinPreview>> {
         let path = format!("challenges/{}", encoded(&self.args.challenge.reference));
-        crate::commands::preview::fetch(&self.client, &path, dataset, self.mode)
+        crate::commands::preview::fetch(&self.session.client, &path, (dataset, self.mode), step)
     }
 
     /// The task's ε, or the higher cost of sampling, rounded up.
@@ -355,7 +425,7 @@ impl<'a> Joining<'a> {
     }
 
     /// Says who is in the report and what that costs. Returns those lines.
-    fn confirm_sample(&self, dataset: &Dataset) -> anyhow::Result<Vec<String>> {
+    fn confirm_sample(&self, dataset: &Dataset, is_accepted: bool) -> anyhow::Result<Vec<String>> {
         if !is_needed(dataset, self.task.statistics.records_max) {
             return Ok(Vec::new());
         }
@@ -366,7 +436,11 @@ impl<'a> Joining<'a> {
         if let Some(message) = over_budget(self.epsilon(&found), self.args) {
             return Err(Failure::new("budget", format!("{message}. {}", lines.join(" "))).into());
         }
-        sample::confirm(&found, self.args.yes || found.refused.is_some(), self.out)?;
+        sample::confirm(
+            &found,
+            self.args.yes || is_accepted || found.refused.is_some(),
+            self.out,
+        )?;
         Ok(lines)
     }
 
@@ -384,7 +458,7 @@ impl<'a> Joining<'a> {
         }
         let draw = Draw::new(
             self.global,
-            Some(&self.client),
+            Some(&self.session.client),
             (self.challenge.row.task, &self.task),
             dataset,
         )?;
@@ -425,13 +499,13 @@ impl<'a> Joining<'a> {
         let titles: Vec<String> = entries
             .map(|entry| entry.name.clone().unwrap_or_else(|| entry.release.short()))
             .collect();
-        let splits = Split::of_task(&*Home::open(self.client.home())?.snapshot()?, &self.task)?;
+        let splits = Split::of_task(&*Home::open(self.session.client.home())?.snapshot()?, &self.task)?;
         let trusted = Trusted {
             splits: &splits,
             id: self.challenge.row.task,
             task: &self.task,
             titles: &titles,
-            home: self.client.home(),
+            home: self.session.client.home(),
             dataset,
             request: &request,
             only: None,
@@ -499,6 +573,7 @@ impl<'a> Joining<'a> {
         let (began, spinner) = (Instant::now(), self.out.spinner("fetching and timing the models"));
         let own = loop {
             let challenge = self
+                .session
                 .client
                 .get::<ChallengeDetail>(&format!("challenges/{}", joined.challenge));
             // A node that has stopped meanwhile goes on after its next start.

@@ -25,6 +25,7 @@ use crate::text;
 const TIMED_RECORDS: u32 = 16;
 
 pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()> {
+    joining.load_table_models();
     let name = named.name();
     let answer = joining.preview(name)?;
     let (mut value, mut found) = (serde_json::to_value(&answer)?, answer.into_read());
@@ -121,11 +122,11 @@ fn refusal(code: &str, message: &str) -> Refusal {
 fn mismatches(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview) -> anyhow::Result<Findings> {
     // No model is downloaded for a challenge that this node refuses.
     let is_admitted = found.refused.is_none();
-    let mismatches = joining.bind(named, is_admitted, is_admitted)?;
+    let mismatches = joining.bind(named, &joining.check_with(is_admitted), is_admitted)?;
     if let Some(error) = mismatches.errors.first() {
         found.refused.get_or_insert_with(|| refusal("refused", error));
     }
-    if let Err(error) = named.check_options(&joining.data()) {
+    if let Err(error) = named.check_options(&joining.choice()) {
         found
             .refused
             .get_or_insert_with(|| refusal(classify(&error).1, &causes(&error)));
@@ -139,9 +140,7 @@ fn estimate(
     dataset: Option<&Dataset>,
     found: &mut JoinPreview,
 ) -> Option<(Value, String)> {
-    let Joining {
-        client, out, args, ..
-    } = joining;
+    let (client, out, args) = (&joining.session.client, joining.out, joining.args);
     let releases: Vec<String> = joining
         .task
         .statistics

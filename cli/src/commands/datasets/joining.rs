@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
 use fieldmark_api::series::JoinKind;
-use fieldmark_node::datasets::{bound_refusal, fingerprint, model_inputs};
+use fieldmark_node::datasets::{bound_refusal, fingerprint, has_media, model_inputs, reading};
 use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::{self, Findings};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
@@ -56,6 +56,11 @@ impl DataChoice<'_> {
                 "--budget does not raise the existing budget of ε = {limit}, and only limits this join"
             ));
         }
+    }
+
+    /// Whether the join reads a registered file again: it has changed, and its owner says that the records are new.
+    fn finds_stale(&self, data: &Dataset) -> bool {
+        self.refreshes && fingerprint::has_changed(data)
     }
 
     /// The entries of `--label-map` that belong to the join.
@@ -117,7 +122,7 @@ impl Named {
         label_map: &BTreeMap<String, String>,
     ) -> Findings {
         let mut found = match self {
-            Self::Registered(data) if args.refreshes && fingerprint::has_changed(data) => {
+            Self::Registered(data) if args.finds_stale(data) => {
                 let known = ReadOptions::of_note(&data.reading).unwrap_or_default();
                 reread(check, data, &known.clone().fresh().following(&known), label_map)
             }
@@ -128,7 +133,10 @@ impl Named {
             Self::File(path, _) => findings(check, path, args, label_map),
             Self::Unknown(_) => Findings::default(),
         };
-        let data = found.data.as_deref().filter(|_| found.errors.is_empty());
+        let data = found
+            .data
+            .as_deref()
+            .filter(|_| found.errors.is_empty() && check.earlier.is_none());
         let exceeded = data.and_then(|data| exceeded_bound(client.home(), data, args.registration));
         found.errors.extend(exceeded);
         found
@@ -139,6 +147,31 @@ impl Named {
         match self {
             Self::File(..) => true,
             Self::Registered(data) | Self::Remapped(data, _) => args.may_remap && has_new_bounds(data, args),
+            Self::Unknown(_) => false,
+        }
+    }
+
+    /// Whether joining has the node parse the file.
+    pub(in crate::commands) fn is_parsed(&self, args: &DataChoice<'_>) -> bool {
+        match self {
+            Self::Registered(data) => args.finds_stale(data) || self.takes_bounds(args),
+            Self::Remapped(..) | Self::File(..) => true,
+            Self::Unknown(_) => false,
+        }
+    }
+
+    /// Only a campaign gives a registered dataset new bounds.
+    fn takes_bounds(&self, args: &DataChoice<'_>) -> bool {
+        args.task.training.is_some() && !matches!(self, Self::File(..)) && self.is_pending(args)
+    }
+
+    /// Whether its records are images or recordings. None is read for that.
+    pub(in crate::commands) fn has_media(&self, args: &DataChoice<'_>) -> bool {
+        match self {
+            Self::Registered(data) | Self::Remapped(data, _) => has_media(data.path.as_ref(), &reading(data)),
+            Self::File(path, _) => (args.options().ok())
+                .and_then(|options| contract::reading(args.task, path, options).ok())
+                .is_some_and(|options| has_media(path, &options)),
             Self::Unknown(_) => false,
         }
     }
@@ -159,8 +192,22 @@ impl Named {
         args: &DataChoice<'_>,
         out: &Output,
     ) -> anyhow::Result<Option<Dataset>> {
+        let bounded = match self {
+            Self::Registered(data) | Self::Remapped(data, _) if self.takes_bounds(args) => {
+                Some(state_bounds(client, data, args, out)?)
+            }
+            _ => None,
+        };
         let dataset = match self {
-            Self::Registered(data) => Dataset::clone(data),
+            Self::Registered(data) if args.finds_stale(data) => {
+                let data = super::refreshed(client, &data.name, out)?.into_read().dataset;
+                out.note(&format!(
+                    "refreshed dataset '{}': {} records",
+                    data.name, data.records
+                ));
+                data
+            }
+            Self::Registered(data) => bounded.unwrap_or_else(|| Dataset::clone(data)),
             Self::Remapped(known, options) => remap(client, known, options, out)?,
             Self::File(path, name) => register(client, (path, name), found, args, out)?,
             Self::Unknown(_) => return Ok(None),
@@ -258,8 +305,8 @@ fn free_name(path: &Path, known: &[Dataset]) -> String {
         .unwrap_or(stem.clone())
 }
 
-/// A registered dataset, if the stated options agree with it or only correct its label map. `takes_bounds` holds in a dry run whose
-/// join would call [`state_bounds`].
+/// A registered dataset, if the stated options agree with it or only correct its label map. `takes_bounds` holds if the join
+/// would call [`state_bounds`].
 fn reuse(
     dataset: &Dataset,
     args: &DataChoice<'_>,
@@ -304,36 +351,24 @@ fn remap(client: &Client, dataset: &Dataset, options: &ReadOptions, out: &Output
     Ok(added.dataset)
 }
 
-/// Gives a registered dataset the bounds of `--rows-max` and `--persons-max`, unless it is in use or its file has changed. [`find`]
-/// then reports that they differ.
-pub(in crate::commands) fn state_bounds(
+/// Gives a registered dataset the bounds of `--rows-max` and `--persons-max`. [`find`] has refused one that is in use.
+fn state_bounds(
     client: &Client,
+    dataset: &Dataset,
     args: &DataChoice<'_>,
     out: &Output,
-) -> anyhow::Result<()> {
-    let (rows_max, persons_max) = (args.registration.rows_max, args.registration.persons_max);
-    if rows_max.or(persons_max).is_none() {
-        return Ok(());
-    }
-    let Datasets { datasets, in_use, .. } = client.get::<Datasets>("datasets")?.into_read();
-    let &[dataset] = matching(&datasets, args).as_slice() else {
-        return Ok(());
-    };
-    let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
-    if !is_idle || !has_new_bounds(dataset, args) {
-        return Ok(());
-    }
+) -> anyhow::Result<Dataset> {
     let body = AddDataset {
-        rows_max,
-        persons_max,
+        rows_max: args.registration.rows_max,
+        persons_max: args.registration.persons_max,
         ..same_file(dataset, &ReadOptions::of_note(&dataset.reading)?)?
     };
-    add_again(client, &body, out)?;
+    let added = add_again(client, &body, out)?;
     out.note(&format!(
         "dataset '{}' now has this bound in all tasks; its budget and spending are unchanged",
         dataset.name
     ));
-    Ok(())
+    Ok(added.dataset)
 }
 
 fn has_new_bounds(dataset: &Dataset, args: &DataChoice<'_>) -> bool {
@@ -481,7 +516,10 @@ fn refuse_contradictions(
         ),
         (
             "--rows-max",
-            !takes_bounds && stated.rows_max.is_some_and(|rows| rows != dataset.rows_max()),
+            !takes_bounds
+                && stated
+                    .rows_max
+                    .is_some_and(|rows| rows != dataset.declaration().rows_max),
         ),
     ];
     flags.extend(

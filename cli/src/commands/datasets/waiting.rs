@@ -21,10 +21,7 @@ pub(super) fn explained<T>(home: &Path, out: &Output, request: impl FnOnce() -> 
         scope.spawn(move || {
             while ended.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout) {
                 if let Some(at_ms) = leaves_at_ms(home) {
-                    out.note(&format!(
-                        "waiting for an isolated report that leaves {} at the latest, because reading a dataset could delay it",
-                        text::when(at_ms)
-                    ));
+                    explain(at_ms, out);
                     return;
                 }
             }
@@ -33,6 +30,23 @@ pub(super) fn explained<T>(home: &Path, out: &Output, request: impl FnOnce() -> 
         drop(running);
         response
     })
+}
+
+/// Waits until a registration would not have to, so that a join does not count the wait as reading.
+pub(in crate::commands) fn until_free(home: &Path, out: &Output) {
+    leaves_at_ms(home)
+        .into_iter()
+        .for_each(|at_ms| explain(at_ms, out));
+    while leaves_at_ms(home).is_some() {
+        thread::sleep(POLL / 6);
+    }
+}
+
+fn explain(leaves_at_ms: u64, out: &Output) {
+    out.note(&format!(
+        "waiting for an isolated report that leaves {} at the latest, because reading a dataset could delay it",
+        text::when(leaves_at_ms)
+    ));
 }
 
 fn leaves_at_ms(home: &Path) -> Option<u64> {

@@ -32,11 +32,11 @@ pub(super) fn prepare(
     client.as_ref().map(feedback::catch_up).transpose()?;
     let manifest = |id: &RecordId| match &client {
         Some(client) => {
-            client
+            let release = client
                 .get::<ReleaseDetail>(&format!("releases/{id}"))
                 .ok()?
-                .into_read()
-                .manifest
+                .into_read();
+            release.restricted_manifest.or(release.manifest)
         }
         None => std::fs::read_to_string(
             releases::laid_out(global, &id.to_string())

@@ -2,17 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, Mode, Stage};
-use fieldmark_api::datasets::Dataset;
+use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, JoinStep, Mode, Stage};
 use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
 use fieldmark_api::series::JoinKind;
-use fieldmark_node::datasets::fingerprint;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::binding::describe_map;
 use fieldmark_protocol::task::Task;
 
 use super::series::{PERSON_SCOPE, cost_scope, precision};
-use super::terms::Terms;
+use super::terms;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::feedback::JoinWindows;
@@ -23,7 +21,9 @@ use crate::commands::challenges::run_time;
 use crate::commands::contract::{self, Check};
 use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
 use crate::commands::invite::quoted;
-use crate::commands::{approvers, datasets, isolation, preview, pull, series};
+use crate::commands::joining::{Prepared, Route, Session, query};
+use crate::commands::terms::Terms;
+use crate::commands::{approvers, isolation, preview, pull, series};
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -33,7 +33,7 @@ struct Joining<'a> {
     global: &'a Global,
     args: &'a JoinWindows,
     out: &'a Output,
-    client: Client,
+    session: Session<'a>,
     challenge: ChallengeDetail,
     task: Task,
 }
@@ -47,43 +47,88 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         .map(|name| joining.find(name))
         .transpose()?;
     out.warn_unused();
-    let name = named.as_ref().map(Named::name);
-    if let Some(note) = describe_map(&joining.label_map()?).filter(|_| name.is_none()) {
+    if let Some(note) = describe_map(&joining.label_map()?).filter(|_| named.is_none()) {
         out.note(&text::plain(&note));
     }
     if args.dry_run {
         return joining.preview(named.as_ref());
     }
-    let mut shown = Vec::new();
-    let is_asked = out.can_ask() && !args.yes;
-    if is_asked {
-        shown = joining.ask(name)?;
-    }
-    if joining.task.recurrence.is_some() && !joining.task.reports_ratings() {
-        for release in &joining.task.statistics.releases {
-            pull::downloaded(&joining.client, &release.to_string(), out)?;
-        }
-    }
-    let (registered, found) = named.map(|named| joining.register(named)).transpose()?.unzip();
-    let response = match &registered {
-        Some(data) => joining.post_with(Some(&data.name), data.label_map.clone(), false)?,
-        None => joining.post(None, false)?,
-    };
+    let prepared = joining.session.prepare(&joining, named)?;
+    let named = prepared
+        .dataset
+        .clone()
+        .map(|data| Named::Registered(Box::new(data)));
+    let response = joining.post(named.as_ref(), false, joining.session.step())?;
     let Some(enrolled) = approvers::joined::<EnrolledRelease>(global, &response, out)? else {
         return Ok(());
     };
-    let found = found.unwrap_or_default();
-    joining.print(&enrolled, &found, &shown, || {
-        let terms = (!is_asked).then(|| joining.terms(&enrolled).text());
-        Vec::from_iter(terms.into_iter().chain([joining.outcome(&enrolled)])).join("\n\n")
-    })?;
-    if let Some(data) = &registered
-        && let Some(advice) = dataset::label_advice(data, JoinKind::Feedback, &args.reference, &found)
+    joining.print(&enrolled, &prepared, || prepared.text(joining.outcome(&enrolled)))?;
+    if let Some(data) = &prepared.dataset
+        && let Some(advice) =
+            dataset::label_advice(data, JoinKind::Feedback, &args.reference, &prepared.found)
     {
         out.warning(&advice);
     }
     super::warn_of_overlap(global, out);
     Ok(())
+}
+
+impl Route for Joining<'_> {
+    fn check(&self) -> anyhow::Result<Check<'_>> {
+        Ok(Check::new(&self.task, Mode::Isolated))
+    }
+
+    fn data<'c>(&'c self, check: &'c Check<'_>) -> DataChoice<'c> {
+        DataChoice {
+            task: &self.task,
+            is_join: true,
+            dataset: self.args.dataset.as_deref().unwrap_or_default(),
+            registration: &self.args.registration,
+            budget: self.args.epsilon,
+            cost: self.task.privacy.epsilon(),
+            has_scores: false,
+            may_remap: true,
+            models: check.models(),
+            refreshes: self.args.new_records,
+        }
+    }
+
+    fn terms(&self, named: Option<&Named>, step: JoinStep) -> anyhow::Result<Terms<'_>> {
+        let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named, true, step)?)?;
+        terms::of(&self.task, self.args, &enrolled)
+    }
+
+    /// The node has refused the terms themselves if it would refuse the join.
+    fn is_open(&self, _: &Terms<'_>, _: Option<&Named>) -> anyhow::Result<bool> {
+        Ok(true)
+    }
+
+    fn download(&self, has_data: bool) -> anyhow::Result<Check<'_>> {
+        if self.task.recurrence.is_some() && !self.task.reports_ratings() {
+            for release in &self.task.statistics.releases {
+                pull::downloaded(&self.session.client, &release.to_string(), self.out)?;
+            }
+        }
+        let check = self.check()?;
+        Ok(if has_data {
+            check.with_models(self.global, self.out)
+        } else {
+            check
+        })
+    }
+
+    fn review(&self, named: &Named, check: &Check<'_>) -> anyhow::Result<Findings> {
+        let (is_dry_run, runner) = (self.args.dry_run, RunnerArgs::default());
+        let review = Review {
+            global: self.global,
+            client: &self.session.client,
+            out: self.out,
+            check,
+            runner: (self.session.asks || is_dry_run).then_some(&runner),
+            may_ask: self.session.asks && !is_dry_run,
+        };
+        review.bind(named, &self.data(check))
+    }
 }
 
 impl<'a> Joining<'a> {
@@ -103,21 +148,16 @@ impl<'a> Joining<'a> {
             global,
             args,
             out,
-            client,
+            session: Session::new(client, args.yes, out),
             challenge,
             task,
         })
     }
 
-    /// Whether a registered file is read again: it has changed, and its owner says that the records are new.
-    fn is_stale(&self, data: &Dataset) -> bool {
-        self.args.new_records && fingerprint::has_changed(data)
-    }
-
     /// What `--dataset` names.
     fn find(&self, name: &str) -> anyhow::Result<Named> {
         let check = Check::new(&self.task, Mode::Isolated);
-        match dataset::find(&self.client, &self.data(&check), self.out)? {
+        match dataset::find(&self.session.client, &self.data(&check), self.out)? {
             Named::Unknown(_) => {
                 let message = format!(
                     "'{name}' is neither a file nor a registered dataset; `fieldmark data list` lists the datasets"
@@ -125,21 +165,6 @@ impl<'a> Joining<'a> {
                 Err(Failure::not_found(message).into())
             }
             named => Ok(named),
-        }
-    }
-
-    fn data<'c>(&'c self, check: &'c Check<'_>) -> DataChoice<'c> {
-        DataChoice {
-            task: &self.task,
-            is_join: true,
-            dataset: self.args.dataset.as_deref().unwrap_or_default(),
-            registration: &self.args.registration,
-            budget: self.args.epsilon,
-            cost: self.task.privacy.epsilon(),
-            has_scores: false,
-            may_remap: true,
-            models: check.models(),
-            refreshes: self.args.new_records,
         }
     }
 
@@ -151,60 +176,13 @@ impl<'a> Joining<'a> {
         })
     }
 
-    /// Binds the data and prints the findings, for a join or its dry run. A file is not registered for that.
-    fn review(&self, check: &Check<'_>, named: &Named) -> anyhow::Result<Findings> {
-        let (args, runner) = (self.args, RunnerArgs::default());
-        let may_ask = self.out.can_ask() && !args.yes && !args.dry_run;
-        let review = Review {
-            global: self.global,
-            client: &self.client,
-            out: self.out,
-            check,
-            runner: (may_ask || args.dry_run).then_some(&runner),
-            may_ask,
-        };
-        let found = review.bind(named, &self.data(check))?;
-        contract::confirm(&found, !may_ask, self.out)?;
-        named.check_options(&self.data(check))?;
-        Ok(found)
-    }
-
-    /// Checks the data, and registers it if it is a file. A series that takes no dataset is refused before that.
-    fn register(&self, named: Named) -> anyhow::Result<(Dataset, Findings)> {
-        if let Named::File(_, name) = &named {
-            self.post(Some(name), true)?;
-        }
-        let check = Check::new(&self.task, Mode::Isolated).with_models(self.global, self.out);
-        let found = self.review(&check, &named)?;
-        let data = match named {
-            Named::Registered(data) if self.is_stale(&data) => {
-                let data = datasets::refreshed(&self.client, &data.name, self.out)?
-                    .into_read()
-                    .dataset;
-                self.out.note(&format!(
-                    "refreshed dataset '{}': {} records",
-                    data.name, data.records
-                ));
-                data.with_label_map(&found.binding.label_map)
-            }
-            named => named
-                .register(&self.client, &found, &self.data(&check), self.out)?
-                .ok_or_else(|| Failure::not_found("the dataset was not found"))?,
-        };
-        Ok((data, found))
-    }
-
-    fn post(&self, dataset: Option<&str>, dry_run: bool) -> anyhow::Result<String> {
-        self.post_with(dataset, self.label_map()?, dry_run)
-    }
-
-    fn post_with(
-        &self,
-        dataset: Option<&str>,
-        label_map: BTreeMap<String, String>,
-        dry_run: bool,
-    ) -> anyhow::Result<String> {
+    /// A registered dataset may have the label map that it was found to join with.
+    fn post(&self, named: Option<&Named>, dry_run: bool, step: JoinStep) -> anyhow::Result<String> {
         let (args, data) = (self.args, &self.args.registration);
+        let label_map = match named {
+            Some(Named::Registered(data)) if step.read_ms.is_some() => data.label_map.clone(),
+            _ => self.label_map()?,
+        };
         let common = EnrolRelease {
             epsilon: args.epsilon,
             dry_run,
@@ -212,7 +190,7 @@ impl<'a> Joining<'a> {
             label_map,
             ..EnrolRelease::default()
         };
-        let body = match dataset {
+        let body = match named.map(Named::name) {
             Some(name) => EnrolRelease {
                 dataset: Some(name.to_owned()),
                 new_records: args.new_records,
@@ -230,50 +208,33 @@ impl<'a> Joining<'a> {
                 ..common
             },
         };
-        let path = format!("challenges/{}/enrol", encoded(&args.reference));
-        let post = || self.client.post_text(&path, &body);
+        let path = format!("challenges/{}/enrol?{}", encoded(&args.reference), query(step));
+        let post = || self.session.client.post_text(&path, &body);
         self.out.during("checking the series and timing its models", post)
-    }
-
-    fn terms<'t>(&'t self, enrolled: &'t EnrolledRelease) -> Terms<'t> {
-        Terms {
-            task: &self.task,
-            args: self.args,
-            enrolled,
-        }
-    }
-
-    /// Shows the terms before anything is downloaded or registered, and asks. Returns the warnings that it printed.
-    fn ask(&self, dataset: Option<&str>) -> anyhow::Result<Vec<String>> {
-        let enrolled = Answer::<EnrolledRelease>::parse(&self.post(dataset, true)?)?.into_read();
-        self.out.note(&self.terms(&enrolled).text());
-        enrolled
-            .warnings
-            .iter()
-            .for_each(|warning| self.out.warning(&text::plain(warning)));
-        contract::ask("Join on these terms?", false, self.out)?;
-        Ok(enrolled.warnings)
     }
 
     /// `--dry-run`
     fn preview(&self, named: Option<&Named>) -> anyhow::Result<()> {
-        let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named.map(Named::name), true)?)?;
-        let found = named.map(|named| {
-            let check = Check::new(&self.task, Mode::Isolated).with_models(self.global, self.out);
-            self.review(&check, named)
-        });
-        let found = found.transpose()?.unwrap_or_default();
-        self.print(&enrolled, &found, &[], || self.preview_text(&enrolled))
+        let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named, true, JoinStep::default())?)?;
+        let (terms, mut prepared) = (terms::of(&self.task, self.args, &enrolled)?, Prepared::default());
+        if let Some(named) = named {
+            let check = self.check()?.with_models(self.global, self.out);
+            prepared.found = self.review(named, &check)?;
+            contract::confirm(&prepared.found, true, self.out)?;
+            named.check_options(&self.data(&check))?;
+        }
+        prepared.changes = terms.changes();
+        self.print(&enrolled, &prepared, || self.preview_text(&terms, &enrolled))
     }
 
-    /// Prints the result, and the node's warnings except those that were `found` or `shown` before.
+    /// Prints the result, and the node's warnings except those that were printed before.
     fn print(
         &self,
         enrolled: &Answer<EnrolledRelease>,
-        found: &Findings,
-        shown: &[String],
+        prepared: &Prepared,
         text: impl FnOnce() -> String,
     ) -> anyhow::Result<()> {
+        let Prepared { found, shown, .. } = prepared;
         let is_new = |warning: &&String| !found.warnings.contains(warning) && !found.notes.contains(warning);
         let own = Vec::from_iter(enrolled.warnings.iter().filter(is_new));
         let mut value = serde_json::to_value(enrolled)?;
@@ -285,6 +246,7 @@ impl<'a> Joining<'a> {
         if found.data.is_some() {
             add_field(&mut value, "binding", found.binding.to_json());
         }
+        prepared.add_to(&mut value);
         self.out.result(&value, text)?;
         for warning in own.into_iter().filter(|warning| !shown.contains(warning)) {
             self.out.note(&format!("warning: {}", text::plain(warning)));
@@ -356,8 +318,7 @@ impl<'a> Joining<'a> {
         })
     }
 
-    fn preview_text(&self, enrolled: &EnrolledRelease) -> String {
-        let terms = self.terms(enrolled);
+    fn preview_text(&self, terms: &Terms<'_>, enrolled: &EnrolledRelease) -> String {
         let first = enrolled.first_window_at_ms.map(text::when).unwrap_or_default();
         let mut fields = terms.request();
         fields.extend([
@@ -366,7 +327,8 @@ impl<'a> Joining<'a> {
             ("first window", first),
             ("until", terms.until()),
         ]);
-        fields.extend(terms.versions());
+        fields.extend(terms.more.iter().cloned());
+        fields.push(("changes", terms.changes().join("; ")));
         let forecast = enrolled.forecast.as_ref();
         let scope = match enrolled.preview.as_ref().is_some_and(|terms| terms.per_person) {
             _ if enrolled.dataset_plan.is_some() => {
@@ -403,7 +365,7 @@ impl<'a> Joining<'a> {
     }
 }
 
-/// Names the aggregators of a series, in the command that trusts them. `uncovered` is why the network's defaults do not cover them.
+/// Names the aggregators of a series, in the command that trusts them. `uncovered` is why its trusted sets do not cover them.
 fn untrusted(series: &str, committee: &[ChallengeSeat], uncovered: Option<&str>) -> String {
     let word = |seat: &ChallengeSeat| {
         let is_unique = committee.iter().filter(|other| other.name == seat.name).count() == 1;
@@ -419,13 +381,13 @@ fn untrusted(series: &str, committee: &[ChallengeSeat], uncovered: Option<&str>)
     if let Some(uncovered) = uncovered {
         // The fix is the operator's, and a command that trusts them all would undo the protection.
         return format!(
-            "{}. If you trust one of them by itself, add it with `fieldmark trust add`",
+            "{}. If you believe that, name them all in `fieldmark trust add --together A B`",
             text::plain(uncovered)
         );
     }
     format!(
         "your trust policy includes none of this series' aggregators, and a report is private only if one of them is honest. \
-         Add those that you trust (one is enough), then join again:\n  fieldmark trust add {} --challenge {series}",
+         If you believe that, trust them as one set, and join again:\n  fieldmark trust add --together {} --challenge {series}",
         Vec::from_iter(committee.iter().map(word)).join(" ")
     )
 }
@@ -454,7 +416,10 @@ mod tests {
             }
         };
         let committee = [seat("lab"), seat("a; b")];
-        let command = format!("fieldmark trust add lab {} --challenge s", committee[1].identity);
+        let command = format!(
+            "fieldmark trust add --together lab {} --challenge s",
+            committee[1].identity
+        );
         assert!(untrusted("s", &committee, None).ends_with(&command));
     }
 }

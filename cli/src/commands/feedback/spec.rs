@@ -5,7 +5,7 @@ use std::path::Path;
 use fieldmark_api::challenges::LevelsSpec;
 use fieldmark_fl::registry::MAE;
 use fieldmark_node::home::Home;
-use fieldmark_node::training::fingerprint::record_topics;
+use fieldmark_node::services::disclosure::record_topics;
 use fieldmark_node_core::series::feedback::RECORDS_DEFAULT;
 use fieldmark_node_core::series::feedback::offers::Statement;
 use fieldmark_protocol::task::{ExternalModel, FIELD_SLICE};

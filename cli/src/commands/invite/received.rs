@@ -77,8 +77,8 @@ pub(super) fn confirms_trust(invite: &Invite, home: &Home, out: &Output) -> anyh
         return Ok(false);
     };
     let question = format!(
-        "{}\n\n{}\n\nYour reports stay private as long as one aggregator is honest. Anyone can choose a name, so check the \
-         fingerprints with their owners.\nTrust these aggregators?",
+        "{}\n\n{}\n\nYour reports stay private as long as one aggregator is honest, because your node reports only to committees \
+         that include all of them. Anyone can choose a name, so check the fingerprints with their owners.\nTrust these aggregators?",
         text::fields(&terms(invite)),
         committee_table(series, home)
     );

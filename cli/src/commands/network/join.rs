@@ -60,16 +60,34 @@ pub(in crate::commands) fn join(
     url: &str,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let (dir, source) = (data_dir(global)?, Source::parse(url)?);
+    let source = Source::parse(url)?;
     let file = out.during("downloading the network's defaults", || source.fetch())?;
+    join_with(global, args, (source.url, file), &[], out)
+}
+
+/// Joins with a file of defaults from a URL or an invite, and also through the `further` addresses.
+pub(in crate::commands) fn join_with(
+    global: &Global,
+    args: &JoinNetwork,
+    (origin, file): (String, Vec<u8>),
+    further: &[String],
+    out: &Output,
+) -> anyhow::Result<()> {
+    let dir = data_dir(global)?;
     let defaults = NetworkDefaults::read(&file)
-        .map_err(|error| Failure::new("invalid", format!("{}: {}", source.url, causes(&error.into()))))?;
-    let addresses = dialable(&defaults)?;
+        .map_err(|error| Failure::new("invalid", format!("{origin}: {}", causes(&error.into()))))?;
+    let mut addresses = dialable(&defaults)?;
+    addresses.extend(
+        further
+            .iter()
+            .filter(|address| !defaults.addresses.contains(address))
+            .cloned(),
+    );
     check_domain(&dir, &defaults, args)?;
     let existing = existing(&dir, &defaults, args)?;
     let mut adopted = match &existing {
-        Some(home) => successor(home, defaults, file, Some(source.url))?,
-        None => AdoptedDefaults::new(defaults, file, Some(source.url), None),
+        Some(home) => successor(home, defaults, file, Some(origin))?,
+        None => AdoptedDefaults::new(defaults, file, Some(origin), None),
     };
     let overview = Overview::fetch(&adopted, existing.as_ref(), out)?;
     let was_shown = confirm(&adopted, &overview, existing.as_ref(), args, out)?;

@@ -7,7 +7,7 @@ use fieldmark_node::home::{AdoptedDefaults, Home};
 use fieldmark_node::services::webhook::domain_proof::published::of_committee;
 use fieldmark_node_core::replication::admission::published::doubts;
 use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::invite::Named;
+use fieldmark_protocol::invite::{Named, PREFIX};
 use serde_json::{Value, json};
 
 use super::name;
@@ -22,6 +22,8 @@ pub(super) struct Overview {
     proofs: BTreeMap<PublicKey, DomainProof>,
     /// Why the aggregators are not shown to be different parties.
     doubts: Vec<String>,
+    /// The smaller committees of its members that the owner has trusted before.
+    earlier: Vec<BTreeSet<PublicKey>>,
 }
 
 impl Overview {
@@ -34,7 +36,13 @@ impl Overview {
         let proofs = out.during("checking the aggregators' domains", || {
             of_committee(adopted, home)
         })?;
+        let committee = adopted.committee();
+        let mut earlier = home
+            .map(|home| home.trust.covering(&committee))
+            .unwrap_or_default();
+        earlier.retain(|set| set.len() > 1 && *set != committee);
         Ok(Self {
+            earlier,
             doubts: doubts(&adopted.defaults.committee, &proofs),
             adopted: adopted.clone(),
             proofs,
@@ -50,19 +58,19 @@ impl Overview {
         let mut parts = vec![
             text::fields(&[
                 ("network", defaults.network.clone()),
-                ("from", text::optional(url.as_ref())),
+                (
+                    "from",
+                    text::optional(
+                        url.as_deref()
+                            .map(|url| if url == PREFIX { "an invite" } else { url }),
+                    ),
+                ),
                 ("sequence", defaults.sequence.to_string()),
                 ("addresses", defaults.addresses.join(" ")),
             ]),
             self.table(),
         ];
-        let current = BTreeSet::from_iter(defaults.committee.iter().map(|seat| seat.identity));
-        for earlier in self
-            .adopted
-            .earlier
-            .iter()
-            .filter(|earlier| earlier.is_subset(&current))
-        {
+        for earlier in &self.earlier {
             let members = Vec::from_iter(earlier.iter().map(PublicKey::fingerprint)).join(", ");
             parts.push(format!(
                 "A default committee that you adopted earlier stays trusted: {members}."
@@ -112,7 +120,7 @@ impl Overview {
         };
         let mut value = json!({
             "network": defaults.network,
-            "url": url,
+            "url": url.as_ref().filter(|url| *url != PREFIX),
             "sequence": defaults.sequence,
             "addresses": defaults.addresses,
             "founder": party(&defaults.founder),

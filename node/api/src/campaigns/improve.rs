@@ -32,6 +32,9 @@ pub struct ImproveModel {
     /// Return only the forecast, and sign nothing.
     #[serde(default)]
     pub dry_run: bool,
+    /// Sign levels that single out records of a registered dataset.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_private_data: bool,
 }
 
 /// An improvement campaign with its forecast.

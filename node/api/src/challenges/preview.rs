@@ -20,6 +20,21 @@ pub struct PreviewWith {
     pub mode: Mode,
 }
 
+/// Where a request stands in the sequence of one join.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct JoinStep {
+    /// Return only the terms: read no record, and run no model.
+    #[serde(default)]
+    pub terms_only: bool,
+    /// The milliseconds that the client has spent reading the dataset since the last event that others can see, such as a download.
+    /// The node pads them and its own reading to a time that follows from the dataset's declared size.
+    pub read_ms: Option<u64>,
+    /// Whether that included registering the dataset.
+    #[serde(default)]
+    pub registered: bool,
+}
+
 /// Preview of joining a challenge, a feedback series or a campaign.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JoinPreview {
@@ -55,6 +70,15 @@ pub struct JoinPreview {
     pub leaves: ReportSize,
     /// The aggregators that would receive a share of the report.
     pub committee: Vec<PreviewedSeat>,
+    /// The sets of the trust policy that cover the committee. Each is assumed to have an honest member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assumptions: Vec<Vec<PublicKey>>,
+    /// The operator; absent before version 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operator: Option<Participant>,
+    /// What the owner has chosen for this series, if that is in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standing: Option<crate::consents::JoinChoice>,
     /// The domain that the operator has published, as this node checked it; absent if it has published none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator_domain: Option<crate::admission::DomainProof>,
@@ -190,7 +214,7 @@ pub struct PreviewedSeat {
     pub name: Option<String>,
     /// Whether this aggregator is the leader.
     pub leader: bool,
-    /// Whether this node relies on this aggregator. A network's default aggregator counts only with the whole default committee.
+    /// Whether this node relies on this aggregator. One that is trusted in a set counts only with the whole set.
     pub trusted: bool,
 }
 

@@ -16,7 +16,7 @@
 //! Beside the batches stand the ids of all reports ever taken, `report-id/` ‖ id → task id ‖ window ‖
 //! contributor: a report is unique by its id for ever.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_ledger::identity;
 use fieldmark_protocol::aggregation::{BatchId, RejectionReason, Transcript};
@@ -24,7 +24,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::report::Metadata;
 use fieldmark_protocol::task::Task;
-use fieldmark_protocol::{ReportId, groups, merkle, wire};
+use fieldmark_protocol::{PublicKey, ReportId, groups, merkle, wire};
 use prost::Message;
 
 use crate::kernel::context::Context;
@@ -258,6 +258,20 @@ impl Concluded {
         Ok(Some(Self::from_wire(&wire).ok_or_else(damaged)?))
     }
 
+    /// The identities whose reports were accepted.
+    pub(crate) fn contributors(&self, store: &dyn Read) -> Result<BTreeSet<PublicKey>, StoreError> {
+        let mut found = BTreeSet::new();
+        for id in &self.accepted {
+            let noted = store.get(Column::Aggregation, &id_key(id))?;
+            found.extend(
+                noted
+                    .and_then(|value| value.last_chunk().copied())
+                    .map(PublicKey::new),
+            );
+        }
+        Ok(found)
+    }
+
     /// The accepted reports in the order of the Transcript's root: sorted, or as they were drawn into groups.
     pub(crate) fn ordered(&self, group_seed: Option<&ContentHash>) -> Vec<ReportId> {
         match group_seed {
@@ -304,7 +318,6 @@ impl Concluded {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use fieldmark_protocol::PublicKey;
     use fieldmark_protocol::RecordId;
 
     fn id(byte: u8) -> ReportId {

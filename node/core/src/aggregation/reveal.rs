@@ -28,6 +28,7 @@ use fieldmark_protocol::{Kind, RecordId, ReportId, groups};
 use crate::aggregation::jobs::ShareJob;
 use crate::aggregation::leader::Leader;
 use crate::aggregation::member::{self, Concluded};
+use crate::aggregation::overlap::{self, Overlap};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Context, Work};
 use crate::kernel::machine::Machine;
@@ -47,6 +48,8 @@ pub const ADD_MAX: usize = 256;
 pub const ADD_BYTES_MAX: usize = 4 << 20;
 /// Time that a node needs to hear from the others: after it starts, and for the leader's abort.
 const GRACE_MS: u64 = 5_000;
+/// Time between two comparisons of a waiting version window, each of which reads its whole series.
+const COMPARE_MS: u64 = 2_000;
 /// Longest label of a member. Five must fit into the 512 bytes of an abort's detail, or a long name could prevent the abort.
 const LABEL_BYTES_MAX: usize = 90;
 
@@ -55,6 +58,8 @@ const LABEL_BYTES_MAX: usize = 90;
 pub(crate) struct Reveal {
     /// Batches this node aggregates that have not ended, with when it took them up and when they are due.
     active: BTreeMap<BatchId, (u64, u64)>,
+    /// When the version windows that wait for an earlier window are compared with it again.
+    compare_at: BTreeMap<BatchId, u64>,
 }
 
 impl Machine for Reveal {
@@ -106,7 +111,9 @@ impl Reveal {
             // `expire` aborts it.
             _ if !view.any_share() && ctx.now >= task.task.due_at_ms() => false,
             _ => {
-                if let Some(concluded) = Concluded::load(&ctx.view, batch)? {
+                if let Some(concluded) = Concluded::load(&ctx.view, batch)?
+                    && self.may_commit(ctx, &task.task, &view, &concluded)?
+                {
                     step(ctx, &task.task, &view, &concluded)?;
                 }
                 false
@@ -114,10 +121,38 @@ impl Reveal {
         };
         if over {
             self.active.remove(&batch);
+            self.compare_at.remove(&batch);
             let reports = view.transcript().map_or(0, |t| t.count);
             member::notify(ctx, batch, phase_name(&view.phase), reports);
         }
         Ok(over)
+    }
+
+    /// Applies the [`overlap`] rule until this node has committed. No share is published without every commitment, so one aggregator
+    /// that objects stops the result.
+    fn may_commit(
+        &mut self,
+        ctx: &mut Context<'_>,
+        task: &Task,
+        view: &BatchView,
+        concluded: &Concluded,
+    ) -> Result<bool, StoreError> {
+        let own = task.seat(&ctx.node_key()).and_then(|seat| view.seats.get(seat));
+        if own.is_none_or(|own| own.commitment.is_some()) {
+            return Ok(true);
+        }
+        if self.compare_at.get(&view.batch).is_some_and(|at| ctx.now < *at) {
+            return Ok(false);
+        }
+        match overlap::check(&ctx.view, (view.batch, task), concluded)? {
+            Overlap::Safe => return Ok(true),
+            Overlap::Undecided => drop(
+                self.compare_at
+                    .insert(view.batch, ctx.now.saturating_add(COMPARE_MS)),
+            ),
+            Overlap::Revealing(why) => abort(ctx, view.batch, AbortReason::TooFewReports, why)?,
+        }
+        Ok(false)
     }
 
     /// Aborts the batches that are overdue, and names only the members that this node knows to be at fault.

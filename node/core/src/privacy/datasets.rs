@@ -15,14 +15,16 @@
 //! `datasets/copies.rs` compares, and says what each source keeps for that. While any of it cannot be read, no data is
 //! added: it could be that source's.
 
-pub use fieldmark_api::datasets::Dataset;
+pub use fieldmark_api::datasets::{Dataset, Declaration};
 use std::collections::BTreeMap;
 
+use fieldmark_api::approvals::ApprovedData;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::text;
 use fieldmark_results::Remedy;
+use serde::{Deserialize, Serialize};
 
 use crate::kernel::audit::{Action, Entry};
 use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
@@ -51,20 +53,57 @@ pub struct Pinned {
     /// A hash that covers its reading options too, if a charge relies on which of its records are held out.
     pub split: Option<ContentHash>,
     /// The dataset as it was charged, which later versions do not replace.
-    pub charged: Option<Box<Dataset>>,
+    pub charged: Option<Sealed>,
     /// The label map of the join.
     pub label_map: BTreeMap<String, String>,
+}
+
+/// One version of a dataset, which the code that decides about reports can keep and compare, but not read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Sealed(Box<Dataset>);
+
+impl Sealed {
+    /// The registered version of a dataset.
+    pub(crate) fn current(store: &dyn Read, name: &str) -> Result<Option<Self>, StoreError> {
+        Ok(dataset(store, name)?.map(Box::new).map(Self))
+    }
+
+    /// The version that a task was joined with, as [`pinned`] finds it.
+    pub(crate) fn pinned(store: &dyn Read, joined: &Pinned) -> Checked<Self> {
+        Ok(pinned(store, joined)?.map(Box::new).map(Self))
+    }
+
+    /// Its declared facts.
+    #[must_use]
+    pub fn declaration(&self) -> Declaration {
+        self.0.declaration()
+    }
+
+    /// All of it, for the shell that reads its records.
+    #[must_use]
+    pub fn unsealed(self) -> Dataset {
+        *self.0
+    }
+
+    /// Whether it is the data that an approver has accepted, if it is read with this label map.
+    pub(crate) fn is_approved(&self, label_map: &BTreeMap<String, String>, approved: &ApprovedData) -> bool {
+        ApprovedData::from(Dataset::clone(&self.0).with_label_map(label_map)) == *approved
+    }
 }
 
 impl Pinned {
     fn is(&self, dataset: &Dataset) -> bool {
         let is_same = (&self.source, &self.version) == (&dataset.source, &dataset.version);
-        (self.version.is_empty() || is_same) && self.split.is_none_or(|key| key == split_key(dataset))
+        (self.version.is_empty() || is_same)
+            && self
+                .split
+                .is_none_or(|key| key == split_key(&dataset.declaration()))
     }
 }
 
 /// A hash of everything about a dataset that decides which of its records a campaign holds out.
-pub(crate) fn split_key(data: &Dataset) -> ContentHash {
+pub(crate) fn split_key(data: &Declaration) -> ContentHash {
     // Another bound keeps other rows, among which equal ones can change sides.
     let bound = data.stated_max.map(|most| format!(" {most}")).unwrap_or_default();
     // A table's split reads each row's class.
@@ -98,13 +137,26 @@ pub fn dataset(store: &dyn Read, name: &str) -> Result<Option<Dataset>, StoreErr
     Ok(datasets(store)?.into_iter().find(|d| d.name == name))
 }
 
+/// The declared facts of the dataset with this name.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn declared(store: &dyn Read, name: &str) -> Result<Option<Declaration>, StoreError> {
+    Ok(dataset(store, name)?.as_ref().map(Dataset::declaration))
+}
+
+/// Those of all datasets, by name.
+pub(crate) fn declarations(store: &dyn Read) -> Result<Vec<Declaration>, StoreError> {
+    Ok(datasets(store)?.iter().map(Dataset::declaration).collect())
+}
+
 /// The dataset that a task was joined with. Until the charge, it is refused if it is gone or has another version or source.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn pinned(store: &dyn Read, joined: &Pinned) -> Checked<Dataset> {
     if let Some(charged) = &joined.charged {
-        return Ok(Ok(Dataset::clone(charged)));
+        return Ok(Ok(Dataset::clone(&charged.0)));
     }
     let name = &joined.name;
     let found = dataset(store, name)?.map(|found| found.with_label_map(&joined.label_map));
@@ -220,7 +272,7 @@ fn owner(
     }
     owner
         .warnings
-        .extend(or_refuse!(populations::covers(store, dataset)?));
+        .extend(or_refuse!(populations::covers(store, &dataset.declaration())?));
     Ok(Ok((owner, left)))
 }
 

@@ -16,7 +16,7 @@ use fieldmark_results::Remedy;
 use serde::{Deserialize, Serialize};
 
 use super::budgets::{self, SourceBudget};
-use super::datasets::{self, Dataset, DatasetSketch};
+use super::datasets::{self, Dataset, DatasetSketch, Declaration};
 use super::identities::Identities;
 use super::persons::{LEDGER_PREFIX, Period, Population};
 use crate::kernel::audit::{Action, Entry};
@@ -44,7 +44,9 @@ struct PersonColumn {
 impl PersonColumn {
     fn of(dataset: &Dataset) -> Option<Self> {
         Some(Self {
-            column: dataset.persons.and_then(|_| named_column(dataset, "person"))?,
+            column: dataset
+                .persons
+                .and_then(|_| named_column(&dataset.reading, "person"))?,
             population: dataset.source.clone(),
         })
     }
@@ -52,8 +54,8 @@ impl PersonColumn {
 
 /// The column that one of a dataset's reading options names.
 #[must_use]
-pub fn named_column(dataset: &Dataset, option: &str) -> Option<String> {
-    let options: serde_json::Value = serde_json::from_str(&dataset.reading).ok()?;
+pub fn named_column(reading: &str, option: &str) -> Option<String> {
+    let options: serde_json::Value = serde_json::from_str(reading).ok()?;
     options.get(option)?.as_str().map(str::to_owned)
 }
 
@@ -61,15 +63,15 @@ pub fn named_column(dataset: &Dataset, option: &str) -> Option<String> {
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub fn covers(store: &dyn Read, dataset: &Dataset) -> Checked<Option<String>> {
-    if dataset.persons.is_some() {
+pub fn covers(store: &dyn Read, dataset: &Declaration) -> Checked<Option<String>> {
+    if dataset.has_persons {
         return Ok(Ok(None));
     }
     let plain = |name: &str| name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
     let mut known = REMOVED_COLUMNS.all(store)?;
     known.extend(datasets::datasets(store)?.iter().filter_map(PersonColumn::of));
     known.retain(|known| !GENERIC_COLUMNS.contains(&plain(&known.column).as_str()));
-    let id = named_column(dataset, "id");
+    let id = named_column(&dataset.reading, "id");
     for column in dataset
         .columns
         .iter()

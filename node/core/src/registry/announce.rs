@@ -85,12 +85,18 @@ pub fn published(store: &dyn Read, author: &PublicKey, release: &Release) -> Che
     let mine = catalogue::by_author(store, author)?;
     let same =
         |r: &&catalogue::ReleaseView| r.release.name == release.name && r.release.version == release.version;
-    // Earlier versions did not copy the card's languages into the record, and derived a lower task version from some manifests.
+    // Earlier versions did not copy the card's languages into the record, derived a lower task version from some manifests, and left
+    // the manifest and the sample of a restricted release public.
     let differs = |before: &Release| {
         let languages = before.languages.clone();
+        let mut restriction = release.restriction.clone();
+        if let Some((new, old)) = restriction.as_mut().zip(before.restriction.as_ref()) {
+            (new.sample, new.has_restricted_manifest) = (old.sample.clone(), old.has_restricted_manifest);
+        }
         *before
             != Release {
                 languages,
+                restriction,
                 measured_from: before.measured_from,
                 ..release.clone()
             }

@@ -3,7 +3,7 @@
 //! A request is identified by its terms, and the join is built from those terms, in the same write as the approval. The shell
 //! authenticates approvers. Layout in `Column::Meta`: `approvals/` ‖ id → JSON.
 
-use fieldmark_api::approvals::{ApprovalRequest, ApprovalState, ApprovalTerms, ApprovedData};
+use fieldmark_api::approvals::{ApprovalRequest, ApprovalState, ApprovalTerms};
 use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_api::consents::TrustBasis;
 use fieldmark_api::series::JoinKind;
@@ -20,7 +20,7 @@ use super::contributor::{self, State};
 use crate::kernel::company_policy::REFUSED;
 use crate::kernel::context::{Checked, Context, refuse};
 use crate::kernel::table::Table;
-use crate::privacy::datasets;
+use crate::privacy::datasets::Sealed;
 
 mod commands;
 
@@ -62,8 +62,8 @@ impl Row {
         let own = own.filter(|own| (&own.version, own.mode) == (&terms.data.version, terms.mode));
         let consents = consent::of_series(store, &terms.record)?;
         let is_in_force = consents.iter().any(|one| is_standing(terms, one, u64::MAX));
-        let is_current = datasets::dataset(store, &terms.data.name)?
-            .is_some_and(|data| terms.data == data.with_label_map(&terms.data.label_map).into());
+        let is_current = Sealed::current(store, &terms.data.name)?
+            .is_some_and(|data| data.is_approved(&terms.data.label_map, &terms.data));
         match own {
             _ if is_in_force && is_current => {
                 let failed = own.filter(|own| own.state == State::Failed);
@@ -150,10 +150,9 @@ pub(super) fn check(
         .map_or(consent.label_map(), |own| &own.label_map)
         .clone();
     let data = match own.and_then(|own| own.charged_data) {
-        Some(charged) => Some(*charged),
-        None => datasets::dataset(&ctx.view, dataset.unwrap_or(&consent.choice.dataset))?,
+        Some(charged) => Some(charged),
+        None => Sealed::current(&ctx.view, dataset.unwrap_or(&consent.choice.dataset))?,
     };
-    let data = data.map(|data| ApprovedData::from(data.with_label_map(&label_map)));
     let covers = |Row { request, .. }: &Row| {
         let terms = &request.terms;
         let has_window = match terms.follows {
@@ -163,7 +162,10 @@ pub(super) fn check(
         request.state == ApprovalState::Approved
             && has_window
             && covers_mode(terms, consent, mode)
-            && (is_enrolling || data.as_ref() == Some(&terms.data))
+            && (is_enrolling
+                || data
+                    .as_ref()
+                    .is_some_and(|data| data.is_approved(&label_map, &terms.data)))
             && (!runs_models || terms.isolation <= Some(policy.sandbox.level()))
     };
     if REQUESTS.all(&ctx.view)?.iter().any(covers) {

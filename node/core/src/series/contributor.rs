@@ -50,7 +50,7 @@ use crate::kernel::audit::{self, Cause};
 use crate::kernel::context::{CommandResult, Context, Work, not_found, or_refuse};
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::table::Table;
-use crate::privacy::datasets::Dataset;
+use crate::privacy::datasets::Sealed;
 use crate::privacy::own_sums;
 use crate::registry::blobs::Blobs;
 use crate::series::consent::Consent;
@@ -192,7 +192,7 @@ pub struct Contribution {
     pub time_charge: Option<ContentHash>,
     /// The dataset as it was charged, until the report has reached the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub charged_data: Option<Box<Dataset>>,
+    pub charged_data: Option<Sealed>,
     /// The label map of its join.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub label_map: BTreeMap<String, String>,

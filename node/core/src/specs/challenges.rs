@@ -256,7 +256,7 @@ impl Draft<'_> {
         let metric = statistics.extra.score.name().to_owned();
         let opens_at_ms = now_ms.saturating_add(self.opens_in_seconds.saturating_mul(1_000));
         let recurrence = self.feedback.as_ref().map(recurrence);
-        let task = Task {
+        let mut task = Task {
             version: recurrence
                 .map_or(1, |series| {
                     series.least_version(&statistics).max(EXCHANGE_VERSION)
@@ -279,6 +279,7 @@ impl Draft<'_> {
             training: None,
             replicate_groups: self.replicate_groups,
         };
+        task.state_pixels();
         let slice = |s: &SliceSpec| Slice {
             name: s.name.clone(),
             description: s.description.clone(),

@@ -13,7 +13,8 @@ impl Package {
         card::is_gated(&self.card)
     }
 
-    /// Its release with this access. The sample stays public, and so does a licence file that the card links to.
+    /// Its release with this access. A licence file that the card links to stays public. The sample does not, and nor does a
+    /// manifest with categories: both have values of the training data.
     #[must_use]
     pub fn with_access(&self, release: Release, access: Access, mirrors: Vec<PublicKey>) -> Release {
         let mut release = release.with_access(access, mirrors);
@@ -24,7 +25,7 @@ impl Package {
         let linked = release.artifacts.iter().find(|file| file.path == link);
         let linked = linked.filter(|file| file.path != release.entry && file.size <= LICENSE_BYTES_MAX);
         if let Some(terms) = &mut release.restriction {
-            terms.sample = self.manifest.sample.as_ref().map(|sample| sample.file.clone());
+            terms.has_restricted_manifest = self.manifest.has_categories();
             terms.license_hash = linked.map_or(terms.license_hash, |file| file.blake3);
         }
         release

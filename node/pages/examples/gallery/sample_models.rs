@@ -382,6 +382,7 @@ fn release() -> ReleaseDetail {
         author_equivocated: false,
         card: None,
         card_text: Some(CARD.into()),
+        restricted_manifest: None,
         manifest: None,
         reference: "digits-augmented".into(),
         newest_version: None,

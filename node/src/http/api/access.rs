@@ -119,7 +119,7 @@ pub(crate) async fn request(handle: NodeHandle, Json(request): Json<RequestAcces
             challenge,
         },
     };
-    handle.command(Command::Access(command)).await?;
+    handle.clear_and_publish(Command::Access(command)).await?;
     row(&handle, access::subject(&view, handle.home.identity.public())).await
 }
 
@@ -185,7 +185,7 @@ async fn decide(handle: &NodeHandle, decision: DecideAccess, choice: Choice) -> 
         },
         (Some(_), _) => return Err(Failure::invalid("'for_challenge' applies only to grants")),
     };
-    handle.command(Command::Access(command)).await?;
+    handle.clear_and_publish(Command::Access(command)).await?;
     row(handle, access::subject(&view, customer)).await
 }
 

@@ -115,7 +115,7 @@ pub(crate) async fn decide(
     Json(decision): Json<DecideAdmission>,
 ) -> JsonResult<AdmissionRow> {
     let reply = handle
-        .command(Command::Admission(Request::Decide(decision)))
+        .clear_and_publish(Command::Admission(Request::Decide(decision)))
         .await?;
     let row = reply.value::<AdmissionRow>();
     row.map(Json)

@@ -7,6 +7,7 @@ use fieldmark_api::campaigns::{
     CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, JoinCampaign, LeftCampaign, OwnPart,
     StepCharge, StopCampaign, StoppedCampaign, VerifiedCampaign,
 };
+use fieldmark_api::challenges::JoinStep;
 use fieldmark_api::challenges::{Mistake, ShowWindow};
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
@@ -27,6 +28,7 @@ use super::extract::{Json, JsonResult, Path, Query};
 use super::joining::{self, JoinPlan, Offer};
 use crate::private_eval::tables;
 use crate::services::failure::Failure;
+use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
 use crate::training::improve;
 
@@ -177,6 +179,15 @@ pub(crate) struct CreateOptions {
     allow_private_data: bool,
 }
 
+impl CreateOptions {
+    fn search(&self, spec: &CampaignSpec) -> Search {
+        Search {
+            is_waived: self.allow_private_data,
+            campaign: spec.kind().is_table().then(|| Box::new(spec.clone())),
+        }
+    }
+}
+
 /// Checks a campaign specification as far as possible without its model. Signs nothing.
 #[utoipa::path(post, path = "/campaign-previews", params(CreateOptions), responses((status = OK, body = CampaignPreview), Failure))]
 pub(crate) async fn preview(
@@ -185,16 +196,16 @@ pub(crate) async fn preview(
     Json(spec): Json<CampaignSpec>,
 ) -> JsonResult<CampaignPreview> {
     let author = handle.home.identity.public();
-    super::read_with(&handle, move |node, store| {
+    let (name, search) = (spec.name.clone(), options.search(&spec));
+    let campaign = super::read(&handle, move |store| {
         let campaign = campaigns::preview(&spec, store, &author, now_ms())?;
-        if spec.kind().is_table() && !options.allow_private_data {
-            crate::training::fingerprint::check_contract(store, &node.home, &spec)?;
-        }
         fieldmark_protocol::campaign::Campaign::decode(&campaign.encode())
             .map_err(|error| Failure::invalid(error.to_string()))?;
-        Ok(Json(CampaignPreview { name: spec.name }))
+        Ok(Box::new(campaign))
     })
-    .await
+    .await?;
+    gate::clear(&handle, Command::Campaign(Request::Create(campaign)), search).await?;
+    Ok(Json(CampaignPreview { name }))
 }
 
 /// Creates and signs a campaign.
@@ -205,13 +216,10 @@ pub(crate) async fn create(
     Json(spec): Json<CampaignSpec>,
 ) -> JsonResult<CampaignDetail> {
     let author = handle.home.identity.public();
-    let public_rows = spec.public_rows.clone();
+    let (public_rows, search) = (spec.public_rows.clone(), options.search(&spec));
     let mut campaign = super::read_with(&handle, move |node, store| {
         let trained = |release: &Release, part: &str| trained(node, release, part);
         let campaign = campaigns::draft(&spec, store, &author, now_ms(), trained)?;
-        if spec.kind().is_table() && !options.allow_private_data {
-            crate::training::fingerprint::check_contract(store, &node.home, &spec)?;
-        }
         if let (Some(base), Ok(setup)) = (campaign.base(), fieldmark_fl::table::Setup::of(&campaign)) {
             improve::table::check_base(&node.runners.release(base)?, &setup.layout)?;
         }
@@ -227,22 +235,23 @@ pub(crate) async fn create(
     ))
     .await?;
     let command = Command::Campaign(Request::Create(Box::new(campaign)));
-    let id = super::models::sign(&handle, command).await?;
+    let id = super::models::sign_cleared(&handle, gate::clear(&handle, command, search).await?).await?;
     show(handle, Path(id.to_string()), Query(ShowWindow::default())).await
 }
 
 /// Joins a campaign. The node contributes to every step until its ε (epsilon) limit is reached.
 #[utoipa::path(
-    post, path = "/campaigns/{reference}/join",
+    post, path = "/campaigns/{reference}/join", params(JoinStep),
     responses((status = OK, body = CampaignDetail), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
 )]
 pub(crate) async fn join(
     handle: NodeHandle,
     Path(reference): Path<String>,
+    Query(step): Query<JoinStep>,
     Json(join): Json<JoinCampaign>,
 ) -> Result<Outcome<CampaignDetail>, Failure> {
     let offer = Offer::to_join(&handle, JoinKind::Campaign, &reference).await?;
-    let mut plan = JoinPlan::campaign(&handle, offer, join.clone()).await?;
+    let mut plan = JoinPlan::campaign(&handle, offer, join.clone(), step).await?;
     if !join.dry_run
         && let Outcome::Pending(pending) = Box::pin(plan.carry_out(&handle)).await?
     {

@@ -31,8 +31,8 @@ pub(super) use crate::home::now_ms;
 use crate::private_eval::{self, levels};
 use crate::services::cards::Audience;
 use crate::services::failure::Failure;
+use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
-use crate::training::fingerprint;
 
 const OPEN_EARLY_CLOSE: &str = "Anyone may contribute, so one party with made-up identities could fill `reports_expected` and close the \
     window to others. The leaderboard will carry this warning. To prevent it, set `eligible` or `endorsed_by`; to accept it, set \
@@ -202,13 +202,6 @@ fn open_early_close(task: &Task) -> &'static str {
     }
 }
 
-/// Refuses a task that would publish something of a registered record.
-fn check_public(node: &NodeHandle, spec: &ChallengeSpec, task: &Task) -> Result<(), Failure> {
-    fingerprint::check_examples(&node.store, &node.home, task)?;
-    fingerprint::check_topics(&node.store, &node.home, task)?;
-    fingerprint::check_levels(&node.store, &node.home, &spec.levels)
-}
-
 /// Creates and signs a challenge.
 #[utoipa::path(post, path = "/challenges", responses((status = OK, body = CreatedChallenge), Failure))]
 pub(crate) async fn create(
@@ -230,9 +223,6 @@ pub(crate) async fn create(
         if !unrunnable.is_empty() {
             return Err(Refused::Mistakes(unrunnable).into());
         }
-        if !spec.allow_private_data {
-            check_public(node, &spec, &task)?;
-        }
         Ok((task, challenge, spec))
     })
     .await?;
@@ -243,6 +233,7 @@ pub(crate) async fn create(
         spec.allow_private_data,
     ))
     .await?;
+    let search = Search::unless(spec.allow_private_data);
     let mut options = PlanOptions::default();
     options.assumed.prevalence = Draft(&spec).prevalence().unwrap_or(options.assumed.prevalence);
     if let Some(found) = public_rows {
@@ -269,7 +260,8 @@ pub(crate) async fn create(
     notes.extend(hopeless.map(super::windows::too_few));
     let conditions = describe_tested(&task.statistics.extra.conditions);
     let command = SeriesCommand::CreateChallenge { task, challenge };
-    let challenge = super::models::sign(&handle, command).await?;
+    let challenge =
+        super::models::sign_cleared(&handle, gate::clear(&handle, command, search).await?).await?;
     let view = super::read(&handle, move |store| Ok(tasks::challenge(store, &challenge)?)).await?;
     let view = view.ok_or_else(super::models::unexpected)?;
     Ok(Json(CreatedChallenge {

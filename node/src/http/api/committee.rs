@@ -87,9 +87,9 @@ pub(crate) async fn await_certificates(
 /// What whoever poses a challenge should know of its committee.
 pub(crate) async fn for_operator(handle: &NodeHandle, task: &Task) -> Result<Vec<String>, Failure> {
     let mut notes = reachability(handle, task).await?;
-    let (trust, task) = (handle.trust()?, task.clone());
+    let (defaults, task) = (handle.home.default_committee()?, task.clone());
     let uncovered = super::read(handle, move |store| {
-        Ok(coverage::for_operator(store, &trust, &task)?)
+        Ok(coverage::for_operator(store, &defaults, &task)?)
     })
     .await?;
     notes.extend(uncovered.map(|warning| format!("warning: {warning}")));

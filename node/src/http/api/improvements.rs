@@ -12,6 +12,7 @@ use super::campaigns;
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::home::now_ms;
 use crate::services::failure::Failure;
+use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
 use crate::training::improve::correctable;
 
@@ -21,7 +22,7 @@ pub(crate) async fn create(
     handle: NodeHandle,
     Json(mut request): Json<ImproveModel>,
 ) -> JsonResult<CreatedImprovement> {
-    let is_dry_run = request.dry_run;
+    let (is_dry_run, search) = (request.dry_run, Search::unless(request.allow_private_data));
     let (drafted, forecast) = super::read_with(&handle, move |node, store| {
         let model = improvable(node, store, &request.model)?;
         if model.series.is_none() {
@@ -34,9 +35,10 @@ pub(crate) async fn create(
         Ok((Box::new(drafted), forecast))
     })
     .await?;
+    let cleared = gate::clear(&handle, Command::Campaign(Request::Create(drafted)), search).await?;
     let mut campaign = None;
     if !is_dry_run {
-        let id = super::models::sign(&handle, Command::Campaign(Request::Create(drafted))).await?;
+        let id = super::models::sign_cleared(&handle, cleared).await?;
         let shown = campaigns::show(handle, Path(id.to_string()), Query(ShowWindow::default()));
         campaign = Some(Box::pin(shown).await?.0);
     }

@@ -166,10 +166,23 @@ async fn signed(handle: &NodeHandle, wanted: NewInvite, ticket: Option<Ticket>) 
     }))
 }
 
-/// An invite to the network, if this node has an address that others can reach.
+/// An invite to the network, if this node has an address that others can reach. It carries the network's defaults, if they fit.
 pub(crate) fn line(handle: &NodeHandle) -> Option<String> {
     let addresses = Some(to_join_through(handle, &handle.status()?)).filter(|all| !all.is_empty())?;
-    to_network(handle, addresses).line(&handle.home.identity).ok()
+    let plain = to_network(handle, addresses);
+    let with_defaults = Invite {
+        defaults: handle.home.defaults().ok()?.map(|adopted| adopted.file),
+        ..plain.clone()
+    };
+    let line = |invite: &Invite| invite.line(&handle.home.identity).ok();
+    line(&with_defaults).or_else(|| line(&plain))
+}
+
+/// The URL from which this node has adopted the network's defaults, unless only this machine can reach it.
+pub(crate) fn network_url(handle: &NodeHandle) -> Option<String> {
+    let url = handle.home.defaults().ok()??.url?;
+    let base = url.strip_suffix(fieldmark_protocol::defaults::PATH)?;
+    base.starts_with("https://").then(|| crate::shell_quoted(base))
 }
 
 fn to_network(handle: &NodeHandle, addresses: Vec<String>) -> Invite {
@@ -183,6 +196,7 @@ fn to_network(handle: &NodeHandle, addresses: Vec<String>) -> Invite {
         challenge: None,
         ticket: None,
         offer: None,
+        defaults: None,
     }
 }
 

@@ -13,8 +13,9 @@ use fieldmark_protocol::issue::{Environment, Issue};
 use fieldmark_protocol::machine::Read;
 
 use super::extract::{Json, JsonResult, Path};
-use super::models::{named, sign};
+use super::models::{named, sign_cleared};
 use crate::services::failure::Failure;
+use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
 
 /// Lists the issues of a model.
@@ -77,8 +78,10 @@ pub(crate) async fn open(
         slice: issue.slice.clone(),
         environment: issue.environment.as_ref().map(told),
     };
+    let search = Search::unless(open.allow_private_data);
+    let cleared = gate::clear(&handle, RegistryCommand::OpenIssue(issue), search).await?;
     if !open.dry_run {
-        answer.issue = Some(sign(&handle, RegistryCommand::OpenIssue(issue)).await?);
+        answer.issue = Some(sign_cleared(&handle, cleared).await?);
     }
     Ok(Json(answer))
 }
@@ -90,10 +93,16 @@ pub(crate) async fn open(
 pub(crate) async fn comment(
     handle: NodeHandle,
     Path(id): Path<String>,
-    Json(WriteComment { body, opens }): Json<WriteComment>,
+    Json(WriteComment {
+        body,
+        opens,
+        allow_private_data,
+    }): Json<WriteComment>,
 ) -> JsonResult<WrittenComment> {
     let issue = super::read(&handle, move |store| Ok(issues::resolve(store, &id)?)).await?;
-    let comment = sign(&handle, RegistryCommand::Comment { issue, body, opens }).await?;
+    let command = RegistryCommand::Comment { issue, body, opens };
+    let cleared = gate::clear(&handle, command, Search::unless(allow_private_data)).await?;
+    let comment = sign_cleared(&handle, cleared).await?;
     Ok(Json(WrittenComment {
         issue,
         comment,

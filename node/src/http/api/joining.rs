@@ -2,7 +2,7 @@
 
 use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::challenges::{
-    ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith,
+    ChallengeSpec, JoinChallenge, JoinStep, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith,
 };
 use fieldmark_api::series::{JoinKind, LeftChallenge};
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -22,21 +22,24 @@ use crate::services::handle::NodeHandle;
 
 mod offer;
 mod plan;
+mod reading;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use offer::{Offer, Signed, check_operator, last_window, notices};
 pub(crate) use plan::{Action, JoinPlan, SeriesJoin, Source, check_file};
+pub(crate) use reading::Reading;
 
 /// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
 /// window, or to the next one to open. With `epsilon_max`, the node also joins later windows.
 #[utoipa::path(
-    post, path = "/challenges/{reference}/join",
+    post, path = "/challenges/{reference}/join", params(JoinStep),
     responses((status = OK, body = JoinedChallenge), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
 )]
 pub(crate) async fn join(
     handle: NodeHandle,
     Path(reference): Path<String>,
+    Query(step): Query<JoinStep>,
     Json(asked): Json<JoinChallenge>,
 ) -> Result<Outcome<JoinedChallenge>, Failure> {
     let offer = Offer::to_join(&handle, JoinKind::Challenge, &reference).await?;
@@ -47,7 +50,7 @@ pub(crate) async fn join(
         false => found.challenge.challenge.name.clone(),
     };
     let notices = notices(&handle.store, offer.task())?;
-    let mut plan = JoinPlan::challenge(&handle, offer.clone(), asked.clone()).await?;
+    let mut plan = JoinPlan::challenge(&handle, offer.clone(), asked.clone(), step).await?;
     let reply = match Box::pin(plan.carry_out(&handle)).await? {
         Outcome::Done(reply) => reply,
         Outcome::Pending(pending) => return Ok(Outcome::Pending(pending)),

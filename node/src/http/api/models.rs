@@ -8,17 +8,19 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::names;
 use fieldmark_ledger::store::Overlay;
 use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::registry::blobs::provenance::is_provider;
 use fieldmark_node_core::series::campaigns;
 use fieldmark_node_core::views::marketplace::{Directory, Reader, texts};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::card::{self, Card};
 use fieldmark_protocol::machine::{Batch, Read};
-use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE};
+use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Artifact;
 
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;
+use crate::services::gate::{self, Cleared, Search};
 use crate::services::handle::NodeHandle;
 use crate::services::releases::row;
 
@@ -103,9 +105,14 @@ pub(crate) async fn resolve(handle: &NodeHandle, reference: String) -> Result<Re
     super::read(handle, move |store| Ok(catalogue::resolve(store, &reference)?)).await
 }
 
-/// Runs a command that signs records, and returns the first.
+/// Signs what a command holds unless it has private data, and returns the first record.
 pub(crate) async fn sign(handle: &NodeHandle, command: impl Into<Command>) -> Result<RecordId, Failure> {
-    match Box::pin(handle.command(command)).await? {
+    sign_cleared(handle, gate::clear(handle, command, Search::default()).await?).await
+}
+
+/// Signs what has passed the gate, and returns the first record.
+pub(crate) async fn sign_cleared(handle: &NodeHandle, cleared: Cleared) -> Result<RecordId, Failure> {
+    match Box::pin(handle.publish(cleared)).await? {
         Reply::Recorded(ids) => ids.first().copied().ok_or_else(unexpected),
         _ => Err(unexpected()),
     }
@@ -143,6 +150,27 @@ fn artifact_row(artifact: &Artifact) -> ArtifactRow {
     }
 }
 
+/// A release's manifest as anyone may see it, and for this node's users also whole, if that differs. Only the vendor and its mirrors show
+/// a restricted one to visitors, because that would reveal a customer.
+fn manifests(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    view: &ReleaseView,
+    audience: Audience,
+) -> (Option<String>, Option<String>) {
+    let is_manifest = |file: &&Artifact| file.path == MANIFEST_FILE && file.size <= MANIFEST_BYTES_MAX as u64;
+    let file = view.release.artifacts.iter().find(is_manifest);
+    let text = |audience| cards::text(handle, store, view, file?, audience);
+    if !view.release.has_restricted_manifest() {
+        return (text(audience), None);
+    }
+    let is_shown = audience == Audience::Owner
+        || is_provider(&handle.home.identity.public(), &view.author, &view.release);
+    let whole = text(Audience::Owner).filter(|_| is_shown);
+    let public = whole.as_deref().and_then(Manifest::without_categories);
+    (public, whole.filter(|_| audience == Audience::Owner))
+}
+
 pub(crate) fn detail(
     handle: &NodeHandle,
     store: &dyn Read,
@@ -152,7 +180,7 @@ pub(crate) fn detail(
     let release = &view.release;
     let text = |file| cards::text(handle, store, view, file, audience);
     let card = texts::card(view).and_then(text);
-    let is_manifest = |file: &&Artifact| file.path == MANIFEST_FILE && file.size <= MANIFEST_BYTES_MAX as u64;
+    let (manifest, restricted_manifest) = manifests(handle, store, view, audience);
     let newest = catalogue::current(store, &view.model())?;
     let tensors = |specs: &[fieldmark_protocol::release::TensorSpec]| {
         let row = |s: &fieldmark_protocol::release::TensorSpec| TensorRow {
@@ -172,7 +200,8 @@ pub(crate) fn detail(
         withdrawn_reason: view.withdrawn.as_ref().map(|w| w.reason.clone()),
         author_equivocated: view.author_equivocated,
         card_text: card.as_deref().map(card_text),
-        manifest: release.artifacts.iter().find(is_manifest).and_then(text),
+        manifest,
+        restricted_manifest,
         card: card.and_then(|card| Card::parse(&card).ok()),
         reference: catalogue::shortest(store, view)?,
         newest_version: newest

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::datasets::AddDataset;
+use fieldmark_api::datasets::{AddDataset, default_bound};
 use fieldmark_api::persons::{AdmitPersons, AdmittedPersons, DatasetPersons, Period};
 use fieldmark_node_core::io::{
     CommandError, Dataset, DatasetSketch, PrivacyCommand, SeriesCommand, SourceBudget,
@@ -51,8 +51,8 @@ pub(super) fn declare(
         add.rows_max.or(before.stated_rows_max),
     );
     let declared = DatasetPersons {
-        persons_max: stated_persons_max.unwrap_or(count),
-        rows_max: stated_rows_max.unwrap_or_else(|| dataset.rows_max()),
+        persons_max: stated_persons_max.unwrap_or_else(|| default_bound(count)),
+        rows_max: stated_rows_max.unwrap_or_else(|| dataset.declaration().rows_max),
         stated_persons_max,
         stated_rows_max,
         are_distinct: add.distinct_persons,
@@ -88,6 +88,10 @@ fn declare_records(node: &NodeHandle, add: &AddDataset, dataset: &mut Dataset) -
     dataset.stated_max = add
         .rows_max
         .or(before.stated_max.filter(|_| before.persons.is_none()));
+    dataset.default_max = dataset
+        .stated_max
+        .is_none()
+        .then(|| default_bound(dataset.records));
     let refusal = dataset
         .stated_max
         .and_then(|most| crate::datasets::bound_refusal(dataset.rows, most, "rows"));
@@ -117,7 +121,7 @@ fn count_persons(node: &NodeHandle, dataset: &Dataset, roster: &Roster) -> Resul
 
 /// The column that identifies the persons of a dataset.
 fn person_column(dataset: &Dataset) -> Option<String> {
-    populations::named_column(dataset, "person")
+    populations::named_column(&dataset.reading, "person")
 }
 
 /// Refuses a file that its population has with another person column, once that has spent anything.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
-    JoinPreview, Mode, PerSite, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
+    JoinPreview, JoinStep, Mode, PerSite, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize,
+    Revealed,
 };
 use fieldmark_api::failure::Refusal;
 use fieldmark_api::series::JoinKind;
@@ -18,13 +19,13 @@ use fieldmark_node_core::io::{Dataset, SeriesCommand};
 use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::contributor::Preview;
-use fieldmark_node_core::series::{campaigns, contributor};
+use fieldmark_node_core::series::{campaigns, consent, contributor};
 use fieldmark_node_core::specs::challenges::{protection, statistics};
 use fieldmark_prediction::conditions::{column_names, reads_texts};
 use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Extra, Statistic, Task};
-use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::trust::{TrustPolicy, identities};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::extract::{Json, JsonResult, Path, Query};
@@ -46,60 +47,70 @@ pub(super) const HISTORY: &str = "The first window of this series also takes req
 
 /// Previews joining a challenge, without joining it or charging the privacy budget.
 #[utoipa::path(
-    get, path = "/challenges/{reference}/preview", params(PreviewWith), responses((status = OK, body = JoinPreview), Failure)
+    get, path = "/challenges/{reference}/preview", params(PreviewWith, JoinStep), responses((status = OK, body = JoinPreview), Failure)
 )]
 pub(crate) async fn preview(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
+    Query(step): Query<JoinStep>,
 ) -> JsonResult<JoinPreview> {
     let offer = Offer::find(&handle, JoinKind::Challenge, reference).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
-    let (shown, found) = with_dataset(&handle, offer, dataset, BTreeMap::new(), mode).await?;
+    check_operator(&handle, &offer, step).await?;
+    let (shown, found) = with_dataset(&handle, offer, (dataset, BTreeMap::new()), mode, step).await?;
     let warnings = found.lines();
     Ok(Json(JoinPreview { warnings, ..shown }))
 }
 
 /// Previews the terms and the cost of a whole campaign. The dry run of its join request checks whether the node would join.
 #[utoipa::path(
-    get, path = "/campaigns/{reference}/preview", params(PreviewWith), responses((status = OK, body = JoinPreview), Failure)
+    get, path = "/campaigns/{reference}/preview", params(PreviewWith, JoinStep), responses((status = OK, body = JoinPreview), Failure)
 )]
 pub(crate) async fn campaign(
     handle: NodeHandle,
     Path(reference): Path<String>,
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
+    Query(step): Query<JoinStep>,
 ) -> JsonResult<JoinPreview> {
     let offer = Offer::find(&handle, JoinKind::Campaign, reference).await?;
-    Ok(Json(for_plan(&handle, &offer, &dataset, mode).await?))
+    check_operator(&handle, &offer, step).await?;
+    Ok(Json(
+        for_join(&handle, &offer, (&dataset, &BTreeMap::new()), mode, step).await?,
+    ))
 }
 
-/// The preview of joining with a dataset, whose warnings have no prefix.
-pub(crate) async fn for_plan(
+/// Fetches the proof of the operator's domain, which the terms then state. Its web server sees that, so a join that has begun to read
+/// its dataset keeps the proof that it has.
+pub(crate) async fn check_operator(
     handle: &NodeHandle,
-    offer: &Arc<Offer>,
-    dataset: &str,
-    mode: Mode,
-) -> Result<JoinPreview, Failure> {
-    for_join(handle, offer, dataset, &BTreeMap::new(), mode).await
+    offer: &Offer,
+    step: JoinStep,
+) -> Result<(), Failure> {
+    if step.read_ms.is_none() {
+        published::forget_old(handle);
+    }
+    let id = offer.id();
+    super::read_with(handle, move |node, store| {
+        let operator = log::record(store, &id)?.map(|record| record.header().author);
+        operator
+            .map_or(Ok(None), |key| published::of(node, &key))
+            .map(drop)
+    })
+    .await
 }
 
-/// The same with a stated label map.
+/// The preview of joining with a dataset and a stated label map. Its warnings have no prefix.
 pub(crate) async fn for_join(
     handle: &NodeHandle,
     offer: &Arc<Offer>,
-    dataset: &str,
-    label_map: &BTreeMap<String, String>,
+    (dataset, label_map): (&str, &BTreeMap<String, String>),
     mode: Mode,
+    step: JoinStep,
 ) -> Result<JoinPreview, Failure> {
-    let (shown, found) = with_dataset(
-        handle,
-        Arc::clone(offer),
-        dataset.to_owned(),
-        label_map.clone(),
-        mode,
-    )
-    .await?;
+    let data = (dataset.to_owned(), label_map.clone());
+    let (shown, found) = with_dataset(handle, Arc::clone(offer), data, mode, step).await?;
     let warnings = [found.notes, found.warnings].concat();
     Ok(JoinPreview { warnings, ..shown })
 }
@@ -108,9 +119,9 @@ pub(crate) async fn for_join(
 async fn with_dataset(
     handle: &NodeHandle,
     offer: Arc<Offer>,
-    dataset: String,
-    label_map: BTreeMap<String, String>,
+    (dataset, label_map): (String, BTreeMap<String, String>),
     mode: Mode,
+    step: JoinStep,
 ) -> Result<(JoinPreview, Findings), Failure> {
     let checked = match (&offer.signed, offer.key_error.clone()) {
         (Signed::Campaign(_), Some(error)) => return Err(error.into()),
@@ -132,7 +143,7 @@ async fn with_dataset(
         let mut findings = Findings::default();
         shown.dataset = dataset;
         if let Some(data) = &data {
-            draw(node, &mut shown, task, data);
+            draw(node, &mut shown, task, data, step);
         }
         match &offer.signed {
             Signed::Campaign(view) => for_campaign(store, &mut shown, &view.campaign, data.as_ref())?,
@@ -142,16 +153,19 @@ async fn with_dataset(
                 let mut refusal = offer.key_error.clone().or(checked.refusal);
                 if let Some(data) = &data {
                     refusal = refusal.or_else(|| private_eval::check_corpus(task, data).err());
-                    if data.exceeds(task.statistics.records_max)
+                    if data.declaration().exceeds(task.statistics.records_max)
                         && let Ok(rho) = contributor::cost(&found.task, true)
                         && let Ok(delta) = Delta::new(task.privacy.delta())
                     {
                         let rho = contributor::with_time(&found.task, rho);
                         shown.reveals = reveals(task, epsilon_of(rho, delta), Some(rho))?;
                     }
+                }
+                if let Some(data) = data.as_ref().filter(|_| !step.terms_only) {
                     findings = private_eval::warnings(node, task, data);
-                    let inputs = private_eval::input_warnings(node, task, data);
-                    findings.warnings.extend(inputs);
+                    findings
+                        .warnings
+                        .extend(private_eval::input_warnings(node, task, data));
                 }
                 shown.challenge = found.challenge.id;
                 shown.name.clone_from(&found.challenge.challenge.name);
@@ -178,8 +192,8 @@ fn for_campaign(
     campaign: &Campaign,
     data: Option<&Dataset>,
 ) -> Result<(), Failure> {
-    let round = &campaign.round;
-    let cost = match data {
+    let (round, data) = (&campaign.round, data.map(Dataset::declaration));
+    let cost = match &data {
         Some(data) => campaigns::Cost::for_dataset(campaign, data, shown.mode),
         None => campaigns::Cost::of(campaign),
     };
@@ -188,7 +202,7 @@ fn for_campaign(
     shown.costs = costs;
     shown.organisation = organisation.flatten();
     shown.reveals = reveals(round, campaigns::epsilon(campaign, rho), Some(rho))?;
-    shown.sampled = data.is_some_and(|data| campaigns::is_sampled(campaign, data));
+    shown.sampled = data.is_some_and(|data| campaigns::is_sampled(campaign, &data));
     if campaign.kind().is_table() {
         for_tables(shown, campaign);
     }
@@ -232,11 +246,13 @@ fn for_tables(preview: &mut JoinPreview, campaign: &Campaign) {
 }
 
 /// Adds who would be in the report. If the file cannot be read, joining reports that.
-fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Dataset) {
+fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Dataset, step: JoinStep) {
     // The noise of a feedback series covers a sample, so that costs no more.
     let costs_more = !task.covers_exchange() || task.statistics.extra.positives_max != 0;
-    preview.sampled = costs_more && data.exceeds(task.statistics.records_max);
-    preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
+    preview.sampled = costs_more && data.declaration().exceeds(task.statistics.records_max);
+    if !step.terms_only {
+        preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
+    }
     preview.registration = registration(data);
 }
 
@@ -305,6 +321,15 @@ pub(crate) fn terms(
         refused: None,
         leaves: leaves(task)?,
         committee: committee(store, task, &trust)?,
+        assumptions: trust
+            .covering(&identities(task))
+            .into_iter()
+            .map(Vec::from_iter)
+            .collect(),
+        operator: operator.map(|key| participant(store, &trust, key)).transpose()?,
+        standing: consent::earlier_choice(store, &id)?
+            .filter(|it| it.is_in_force)
+            .map(|it| it.choice),
         operator_domain,
         eligibility: task.eligibility.name().to_owned(),
         eligible: eligible(store, task, &trust)?,
@@ -336,11 +361,15 @@ fn eligible(store: &dyn Read, task: &Task, trust: &TrustPolicy) -> Result<Vec<Pa
         &task.eligibility
     {
         for &identity in keys {
-            let name = names::shown(store, trust, &identity)?;
-            eligible.push(Participant { identity, name });
+            eligible.push(participant(store, trust, identity)?);
         }
     }
     Ok(eligible)
+}
+
+fn participant(store: &dyn Read, trust: &TrustPolicy, identity: PublicKey) -> Result<Participant, Failure> {
+    let name = names::shown(store, trust, &identity)?;
+    Ok(Participant { identity, name })
 }
 
 /// What a task reads besides the models' inputs and the new requests: the columns of its conditions, and old requests.
@@ -492,7 +521,7 @@ fn disclosures(
     let pooled = [
         format!("{subtraction} read your totals, up to the noise."),
         others.to_owned(),
-        "Comparing results with and without your report also gives an estimate of your totals.".to_owned(),
+        "Anyone can also estimate your totals by comparing results with and without your report, in this or another series. Only a version window is withheld for that.".to_owned(),
     ];
     let elimination = "companies that reveal their own rows narrow down which one is yours.";
     let mut lines = vec![format!(

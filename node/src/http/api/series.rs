@@ -36,7 +36,10 @@ pub(super) async fn stop(
     series: RecordId,
     reason: String,
 ) -> Result<StoppedSeries, Failure> {
-    let Reply::Recorded(records) = handle.command(SeriesCommand::Stop { series, reason }).await? else {
+    let Reply::Recorded(records) = handle
+        .clear_and_publish(SeriesCommand::Stop { series, reason })
+        .await?
+    else {
         return Err(unexpected());
     };
     let (&stopped, aborted) = records.split_first().ok_or_else(unexpected)?;

@@ -68,7 +68,7 @@ pub(crate) async fn decide(
         accepted: decision.accepted,
         reason: decision.reason,
     };
-    handle.command(Command::Submission(request)).await?;
+    handle.clear_and_publish(Command::Submission(request)).await?;
     row(&handle, challenge, release).await
 }
 

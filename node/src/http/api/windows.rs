@@ -6,7 +6,8 @@ use std::sync::Arc;
 use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::budgets::Price;
 use fieldmark_api::campaigns::Participant;
-use fieldmark_api::challenges::{JoinPreview, Mode};
+use fieldmark_api::challenges::{JoinPreview, JoinStep, Mode};
+use fieldmark_api::consents::{JoinChoice, TrustBasis};
 use fieldmark_api::feedback::{
     EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, ScheduledReport, SeriesRequest, Windows,
 };
@@ -24,8 +25,8 @@ use fieldmark_protocol::task::{SKEW_MS, Task};
 use self::stored::{Outlook, Stored};
 use super::approvals::filing::Outcome;
 use super::challenges::{self, Found, now_ms};
-use super::extract::{Json, JsonResult, Path};
-use super::joining::{self, Action, JoinPlan, Offer, SeriesJoin, Source};
+use super::extract::{Json, JsonResult, Path, Query};
+use super::joining::{self, Action, JoinPlan, Offer, Reading, SeriesJoin, Source};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -36,16 +37,18 @@ mod stored;
 /// Joins a feedback series: this node reports a dataset to it, or from now on sampled production requests. What would fail is refused
 /// here, before anything is charged.
 #[utoipa::path(
-    post, path = "/challenges/{reference}/enrol",
+    post, path = "/challenges/{reference}/enrol", params(JoinStep),
     responses((status = OK, body = EnrolledRelease), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
 )]
 pub(crate) async fn enrol(
     handle: NodeHandle,
     Path(reference): Path<String>,
-    Json(asked): Json<EnrolRelease>,
+    Query(step): Query<JoinStep>,
+    Json(mut asked): Json<EnrolRelease>,
 ) -> Result<Outcome<EnrolledRelease>, Failure> {
     let offer = Offer::to_join(&handle, JoinKind::Feedback, &reference).await?;
-    let mut plan = JoinPlan::feedback(&handle, offer, &asked).await?;
+    asked.dry_run |= step.terms_only;
+    let mut plan = JoinPlan::feedback(&handle, offer, &asked, step).await?;
     let reply = match asked.dry_run {
         true => None,
         false => match Box::pin(plan.carry_out(&handle)).await? {
@@ -57,7 +60,7 @@ pub(crate) async fn enrol(
         return Err(super::models::unexpected());
     };
     let task = plan.offer.task();
-    if asked.dry_run {
+    if asked.dry_run && !step.terms_only {
         add_run_time(&handle, task, &mut series).await?;
     }
     // The window may have closed since the plan was made.
@@ -73,9 +76,16 @@ impl JoinPlan {
         handle: &NodeHandle,
         offer: Arc<Offer>,
         asked: &EnrolRelease,
+        step: JoinStep,
     ) -> Result<Self, Failure> {
+        super::preview::check_operator(handle, &offer, step).await?;
+        let (reading, mut asked) = (Reading::start(step), asked.clone());
+        if let Some(earlier) = consent::earlier_choice(&handle.store, &offer.id())? {
+            earlier.complete(&mut asked);
+        }
+        let asked = &asked;
         let (source, expected) = match &asked.dataset {
-            Some(name) => Box::pin(dataset::plan(handle, &offer, name, asked)).await?,
+            Some(name) => Box::pin(dataset::plan(handle, &offer, (name, asked), step)).await?,
             None if asked.new_records => {
                 return Err(Failure::invalid("`new_records` applies to a `dataset`"));
             }
@@ -89,7 +99,11 @@ impl JoinPlan {
             expected,
             is_forced: asked.force,
         }));
-        Ok(Self { offer, action })
+        Ok(Self {
+            offer,
+            action,
+            reading,
+        })
     }
 }
 
@@ -134,6 +148,13 @@ async fn plan_traffic(
         shown.costs = (price.per_person || joining.source.is_some()).then(|| price.clone());
         let mut expected = expectation(node, found, shown, outlook.warnings)?;
         expected.warnings.extend(dataset::reported_before(node, view)?);
+        expected.choice = Some(JoinChoice {
+            traffic: enrolment.traffic.clone(),
+            mode: joining.mode,
+            trust_basis: TrustBasis::of(joining.mode, joining.vendor_trust),
+            label_map: joining.label_map.clone(),
+            ..JoinChoice::default()
+        });
         expected.traffic = enrolment.traffic;
         expected.own_forecast = outlook.forecast;
         expected.first_window_at_ms = Some(opens_at_ms);
@@ -183,6 +204,7 @@ fn expectation(
         run_time: None,
         first_window_at_ms: None,
         dataset_plan: None,
+        choice: None,
     })
 }
 

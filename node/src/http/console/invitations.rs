@@ -7,7 +7,7 @@ use fieldmark_api::access::RequestAccess;
 use fieldmark_api::approvals::{ApprovalDecision, ApprovalState, ApprovalTerms, ConsentForm};
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_api::campaigns::JoinCampaign;
-use fieldmark_api::challenges::JoinChallenge;
+use fieldmark_api::challenges::{JoinChallenge, JoinStep};
 use fieldmark_api::feedback::EnrolRelease;
 use fieldmark_api::invites::Invitation;
 use fieldmark_api::series::JoinKind;
@@ -154,11 +154,19 @@ async fn find(visit: &Visit) -> Result<Invitation, Failure> {
     })
 }
 
+/// A preview that reads no record.
+const TERMS: JoinStep = JoinStep {
+    terms_only: true,
+    read_ms: None,
+    registered: false,
+};
+
 /// The plan of joining with the chosen dataset and mode.
 async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failure> {
     let Visit { handle, fields, .. } = visit;
     let offer = Offer::to_join(handle, invitation.terms.kind, &invitation.record.to_string()).await?;
-    let dataset = fields.dataset.clone();
+    let (dataset, step) = (fields.dataset.clone(), JoinStep::default());
+    api::preview::check_operator(handle, &offer, step).await?;
     match offer.kind {
         JoinKind::Challenge => {
             let request = JoinChallenge {
@@ -168,11 +176,18 @@ async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failur
                 remote: None,
                 label_map: Default::default(),
             };
-            JoinPlan::challenge(handle, offer, request).await
+            JoinPlan::challenge(handle, offer, request, step).await
         }
-        JoinKind::Feedback => JoinPlan::feedback(handle, offer, &feedback_options(fields)).await,
+        JoinKind::Feedback => JoinPlan::feedback(handle, offer, &feedback_options(fields), step).await,
         JoinKind::Campaign => {
-            let shown = api::preview::for_plan(handle, &offer, &dataset, fields.mode).await?;
+            let shown = api::preview::for_join(
+                handle,
+                &offer,
+                (&dataset, &Default::default()),
+                fields.mode,
+                TERMS,
+            )
+            .await?;
             let request = JoinCampaign {
                 dataset,
                 epsilon_max: (shown.reveals.epsilon * 100.0).ceil() / 100.0,
@@ -181,7 +196,7 @@ async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failur
                 dry_run: false,
                 label_map: Default::default(),
             };
-            JoinPlan::campaign(handle, offer, request).await
+            JoinPlan::campaign(handle, offer, request, step).await
         }
     }
 }
@@ -189,10 +204,12 @@ async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failur
 /// The form as far as it depends on no data.
 async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentForm, Failure> {
     let (handle, id, mode) = (&visit.handle, invitation.record.to_string(), visit.fields.mode);
+    crate::services::webhook::domain_proof::published::forget_old(handle);
     let (offer, mut preview, scope) = match invitation.terms.kind {
         JoinKind::Campaign => {
             let offer = Offer::find(handle, JoinKind::Campaign, id).await?;
-            let preview = api::preview::for_plan(handle, &offer, "", mode).await?;
+            let preview =
+                api::preview::for_join(handle, &offer, ("", &Default::default()), mode, TERMS).await?;
             (offer, preview, "The ε shown is for all steps of the campaign.")
         }
         kind => {

@@ -6,6 +6,7 @@ use std::path::Path;
 use fieldmark_api::approvals::ApprovalState;
 use fieldmark_api::budgets::BudgetView;
 use fieldmark_api::health::HealthProblem;
+use fieldmark_api::marketplace::trust_command;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::aggregation::committee::{self, KeyError};
@@ -20,10 +21,11 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
 use super::conditions::{
-    AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, SKIPPED, UNCHECKED,
-    UNRECONCILED,
+    AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, SINGLE_KEYS, SKIPPED,
+    UNCHECKED, UNRECONCILED,
 };
 use super::tally::Tally;
+use crate::home::{Home, Role};
 
 const DAY_MS: u64 = 86_400_000;
 const BACKUP_AGE_MS_MAX: u64 = 7 * DAY_MS;
@@ -67,6 +69,18 @@ pub(super) fn backup(last_ms: Option<u64>, now: u64) -> Option<HealthProblem> {
     let age_ms = now.saturating_sub(last_ms);
     (age_ms > BACKUP_AGE_MS_MAX)
         .then(|| BACKUP.problem(format!("the last backup is {} days old", age_ms / DAY_MS)))
+}
+
+/// The problem of a contributor whose trust policy may assume more than its owner meant. An unreadable policy is reported elsewhere.
+pub(super) fn single_keys(home: &Home) -> Option<HealthProblem> {
+    let keys = home.trust_now().ok()?.unconfirmed();
+    (keys.len() > 1 && home.config.roles.contains(&Role::Contributor)).then(|| {
+        SINGLE_KEYS.problem(format!(
+            "any one of {} aggregators could read your reports, in a committee with a second identity of its own; if they are one committee, run `{}`",
+            keys.len(),
+            trust_command(keys.iter().copied())
+        ))
+    })
 }
 
 /// Checks the budgets other than populations, and the requests for approval.

@@ -12,7 +12,7 @@ pub(crate) struct Condition {
     pub(super) remedy: &'static str,
 }
 
-pub(crate) const ALL: [Condition; 13] = [
+pub(crate) const ALL: [Condition; 15] = [
     UNRECONCILED,
     CLOCK,
     DISK,
@@ -25,6 +25,8 @@ pub(crate) const ALL: [Condition; 13] = [
     EMPTY,
     STALE,
     AGGREGATOR,
+    SINGLE_KEYS,
+    EXPOSED,
     UNCHECKED,
 ];
 
@@ -96,6 +98,17 @@ pub(super) const AGGREGATOR: Condition = Condition {
     remedy: "contact the aggregator's owner; if it will not return, the operator aborts its open windows \
              and runs `fieldmark feedback next NAME --committee FIRST,SECOND` (or `challenge next`); a sent \
              report is then refunded with `fieldmark budget refund CHALLENGE --trust-abort`",
+};
+pub(super) const SINGLE_KEYS: Condition = Condition {
+    name: "trusted-alone",
+    summary: "several aggregators are each trusted by themselves, as an earlier version or an editor stored them",
+    remedy: "for each committee, run `fieldmark trust add --together FIRST SECOND`; to keep trusting one by itself, confirm it with \
+             `fieldmark trust add IDENTITY`",
+};
+pub(super) const EXPOSED: Condition = Condition {
+    name: "restricted-exposed",
+    summary: "a restricted release of an earlier version serves its categories or its sample to anyone",
+    remedy: "publish the package again with a higher version, which restricts them; what was public may have been copied",
 };
 pub(super) const UNCHECKED: Condition = Condition {
     name: "check-failed",

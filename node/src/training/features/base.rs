@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use fieldmark_fl::head::{self, Head, HeadTraining, Label, Linear, Start};
 use fieldmark_fl::table::Setup;
-use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::io::{CommandError, Declaration};
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_data::PERSON_RECORDS_MAX;
 use fieldmark_node_data::{Source, Target};
@@ -163,12 +163,13 @@ impl Base {
     }
 
     /// Most records of one person that train: as many as the cache has room for.
-    pub(crate) fn records_each(&self, data: &Dataset) -> u32 {
+    pub(crate) fn records_each(&self, data: &Declaration) -> u32 {
         let row = cache::row_bytes(self.statistics.slices.len(), self.dimension()) + cache::PERSON_BYTES;
         let room = cache::BYTES_MAX / (row as u64 * u64::from(self.statistics.records_max)).max(1);
-        data.persons.map_or(1, |_| {
-            u32::try_from(room.clamp(1, PERSON_RECORDS_MAX as u64)).unwrap_or(1)
-        })
+        match data.has_persons {
+            true => u32::try_from(room.clamp(1, PERSON_RECORDS_MAX as u64)).unwrap_or(1),
+            false => 1,
+        }
     }
 
     /// The features and label of a record.

@@ -17,9 +17,10 @@ use fieldmark_protocol::task::CLASSES_MAX;
 use super::data::{self, Data};
 use super::{Request, add_metric, check};
 use crate::home::Home;
+use crate::services::disclosure;
 use crate::training::features::{self, Row};
 use crate::training::metric::Metric;
-use crate::training::{fingerprint, invalid, refused, size};
+use crate::training::{invalid, refused, size};
 
 /// Most rows that the backbone runs on.
 const ROWS_MAX: u32 = 3_000;
@@ -110,7 +111,7 @@ pub fn plan(
         check(&spec)?;
         let (linear, bounds) = (&chosen.head.linear, &chosen.settings.bounds);
         size::check(linear.outputs(), linear.dimension(), spec.records, bounds)?;
-        let record = |rows| fingerprint::record(rows, &chosen.head, home);
+        let record = |rows| disclosure::record(rows, &chosen.head, home);
         let fingerprint = data.file().map(record).transpose()?;
         let new = NewHead {
             name: &spec.name,

@@ -18,7 +18,8 @@ use serde::Serialize;
 
 use super::{Request, check, choose};
 use crate::home::Home;
-use crate::training::{fingerprint, invalid};
+use crate::services::disclosure;
+use crate::training::invalid;
 
 /// Statistics get no larger ε than gives this margin, as a fraction of all records.
 const MARGIN: f64 = 0.01;
@@ -143,7 +144,7 @@ pub fn plan(request: &Request, home: Option<&Home>) -> anyhow::Result<Proposal> 
     }
     check(&spec)?;
     if let Some(file) = file.filter(|_| is_inferred && home.is_some()) {
-        fingerprint::record_contract(&file, &spec, request.draft.column.is_empty(), home)?;
+        disclosure::record_contract(&file, &spec, request.draft.column.is_empty(), home)?;
     }
     Ok(Proposal {
         warning: weak_comparison(&spec, &layout, &rows),

@@ -15,13 +15,13 @@ use super::LIMIT;
 
 const KEY: [u8; 32] = [77; 32];
 /// The first byte of an answer with groups, of the whole answer to a blob that is not offered, and of an offer.
-pub(super) const GROUPS: u8 = 0;
+pub(crate) const GROUPS: u8 = 0;
 pub(super) const NOT_OFFERED: u8 = 1;
 pub(super) const OFFER: u8 = 5;
 
 /// Where a node listens.
 #[derive(Debug, Clone, serde::Deserialize)]
-pub(super) struct Address {
+pub(crate) struct Address {
     pub(super) node_key: PublicKey,
     pub(super) blobs: SocketAddr,
     pub(super) multiaddrs: Vec<String>,
@@ -31,7 +31,7 @@ pub(super) struct Address {
 }
 
 /// A request for the first group of a file, and an inquiry about it, both under a release if one is given.
-pub(super) fn requests(file: &[u8], release: Option<RecordId>) -> [Vec<u8>; 2] {
+pub(crate) fn requests(file: &[u8], release: Option<RecordId>) -> [Vec<u8>; 2] {
     let scope = release.map_or(Vec::new(), |id| [&[3][..], id.as_bytes()].concat());
     let blob = [
         &blake3::hash(file).as_bytes()[..],
@@ -44,7 +44,7 @@ pub(super) fn requests(file: &[u8], release: Option<RecordId>) -> [Vec<u8>; 2] {
     ]
 }
 
-pub(super) struct Peer {
+pub(crate) struct Peer {
     handle: Handle,
     responses: mpsc::Receiver<Option<Vec<u8>>>,
     runtime: Runtime,
@@ -52,7 +52,7 @@ pub(super) struct Peer {
 
 impl Peer {
     /// Connects to a node with a key that no identity has certified.
-    pub(super) fn connect(node: &Address) -> Result<Self> {
+    pub(crate) fn connect(node: &Address) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -92,7 +92,7 @@ impl Peer {
     }
 
     /// The answers to requests over QUIC, from the node with this secret key or else from this peer.
-    pub(super) fn over_quic(
+    pub(crate) fn over_quic(
         &self,
         node: &Address,
         key: Option<[u8; 32]>,

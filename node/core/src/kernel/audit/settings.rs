@@ -1,10 +1,6 @@
 //! Changes to the trust policy and the policy file, found by comparing them with what was logged last: `audit/trust` → the
-//! trust policy as JSON, `audit/policy` → the SHA-256 of the policy file, or nothing if there is none, `audit/granted` → the
-//! aggregators that are trusted only as members of a default committee, as JSON.
+//! trust policy as JSON, `audit/policy` → the SHA-256 of the policy file, or nothing if there is none.
 
-use std::collections::BTreeSet;
-
-use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 
@@ -12,7 +8,6 @@ use super::chain::{Appender, sha256};
 use super::entry::{Action, Cause, Entry};
 
 const TRUST: &[u8] = b"audit/trust";
-const GRANTED: &[u8] = b"audit/granted";
 const POLICY: &[u8] = b"audit/policy";
 /// How entries name the trust policy's `models_by`. Logs of earlier releases are searched for it.
 pub(crate) const MODELS_BY: &str = "authors whose releases run in trusted mode";
@@ -34,10 +29,7 @@ impl Settings {
     pub fn are_logged(&self, store: &dyn Read) -> Result<bool, StoreError> {
         let trust = logged_trust(store.get(Column::Meta, TRUST)?);
         let policy = store.get(Column::Meta, POLICY)?.unwrap_or_default();
-        let is_same_trust = self
-            .trust
-            .as_ref()
-            .is_none_or(|now| now.without_defaults() == trust);
+        let is_same_trust = self.trust.as_ref().is_none_or(|now| *now == trust);
         Ok(is_same_trust && policy == policy_hash(self.policy.as_deref()).as_bytes())
     }
 }
@@ -55,7 +47,7 @@ fn policy_hash(policy: Option<&[u8]>) -> String {
 
 pub(crate) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause) -> Result<(), StoreError> {
     let before = logged_trust(log.get(TRUST)?);
-    if before == now.without_defaults() {
+    if before == *now {
         return Ok(());
     }
     let lists = [
@@ -72,32 +64,35 @@ pub(crate) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause
             }
         }
     }
+    log_sets(log, &before, now, cause);
     // Serialising plain owned data to memory has no way to fail.
     log.set(TRUST, serde_json::to_vec(now).unwrap_or_default());
     Ok(())
 }
 
-/// Logs the default aggregators that the owner has come to trust by themselves, which changes no list of the policy.
-pub(crate) fn log_chosen(log: &mut Appender<'_>, now: &TrustPolicy) -> Result<(), StoreError> {
-    let before = log
-        .get(GRANTED)?
-        .and_then(|json| serde_json::from_slice(&json).ok());
-    let before: BTreeSet<PublicKey> = before.unwrap_or_default();
-    let granted = &now.defaults.granted;
-    if before == *granted {
-        return Ok(());
-    }
-    let chosen = &(&before - granted) & &now.aggregators;
-    if !chosen.is_empty() {
-        let what = "now trusted in any committee, not only with the whole default committee";
+/// Logs the assumptions that changed, unless adding or removing an aggregator has said so.
+fn log_sets(log: &mut Appender<'_>, before: &TrustPolicy, now: &TrustPolicy, cause: &Cause) {
+    let (old, new) = (before.assumptions(), now.assumptions());
+    let mut append = |what: &str, set: &std::collections::BTreeSet<_>| {
         log.append(
             Entry::new(Action::Trust, what.to_owned())
-                .to(chosen)
-                .cause(Cause::File),
+                .to(set.clone())
+                .cause(cause.clone()),
         );
+    };
+    for set in old
+        .iter()
+        .filter(|set| !new.contains(set) && set.is_subset(&now.aggregators))
+    {
+        append("no longer trusted with reports without further aggregators", set);
     }
-    log.set(GRANTED, serde_json::to_vec(granted).unwrap_or_default());
-    Ok(())
+    for set in new.iter().filter(|set| !old.contains(set)) {
+        match set.len() {
+            1 if set.is_subset(&before.aggregators) => append("now trusted in any committee", set),
+            1 => {}
+            _ => append("trusted together: a committee must include all of them", set),
+        }
+    }
 }
 
 pub(crate) fn log_policy(log: &mut Appender<'_>, policy: Option<&[u8]>) -> Result<(), StoreError> {

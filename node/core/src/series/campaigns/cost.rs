@@ -1,7 +1,7 @@
 //! What a campaign costs a record, and whether its terms hold.
 
 use fieldmark_api::challenges::Mode;
-use fieldmark_api::datasets::Dataset;
+use fieldmark_api::datasets::Declaration;
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::privacy::{self, Delta, Rho};
 use fieldmark_fl::rehearsal::Expected;
@@ -87,7 +87,7 @@ impl Cost {
     ///
     /// # Errors
     /// As [`Self::of`].
-    pub fn for_dataset(campaign: &Campaign, data: &Dataset, mode: Mode) -> Result<Self, ParamsError> {
+    pub fn for_dataset(campaign: &Campaign, data: &Declaration, mode: Mode) -> Result<Self, ParamsError> {
         Ok(Self {
             is_parallel: is_parallel(campaign, data, mode),
             ..Self::for_contributor(campaign, is_sampled(campaign, data))?
@@ -107,17 +107,17 @@ impl Cost {
 
 /// Whether a campaign takes a sample of a dataset in which one record can displace another. A thinned dataset is not sampled.
 #[must_use]
-pub fn is_sampled(campaign: &Campaign, data: &Dataset) -> bool {
+pub fn is_sampled(campaign: &Campaign, data: &Declaration) -> bool {
     // The scope decides only who is drawn.
     Sample::of_campaign(RecordId::new([0; 32]), campaign.round.statistics.records_max).displaces(data)
 }
 
 /// Whether no record of a dataset can influence both a round and the comparison.
-pub(in crate::series) fn is_parallel(campaign: &Campaign, data: &Dataset, mode: Mode) -> bool {
+pub(in crate::series) fn is_parallel(campaign: &Campaign, data: &Declaration, mode: Mode) -> bool {
     let statistics = &campaign.round.statistics;
     // An image's pixels decide its side, and without a stated limit they are scaled to fit the time that a step has left.
     let is_rescaled = data.kind == "pictures"
-        && data.persons.is_none()
+        && !data.has_persons
         && mode == Mode::Isolated
         && statistics.extra.pixels_max == 0;
     // A TorchScript campaign decodes its records anew in every step. In a sample, a record can displace one of the other side.

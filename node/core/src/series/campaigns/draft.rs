@@ -225,6 +225,7 @@ pub fn draft(
     let mut campaign =
         compose_for(wishes, release.task_version()).map_err(|error| refused(&error, outputs))?;
     campaign.round.version = campaign.round.version.max(release.task_version());
+    campaign.round.state_pixels();
     Ok(campaign)
 }
 

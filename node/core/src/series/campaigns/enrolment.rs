@@ -24,7 +24,7 @@ use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refu
 use crate::kernel::output::{CommandError, Event, Reply};
 use crate::kernel::own_log;
 use crate::privacy::budgets;
-use crate::privacy::datasets::{self, Dataset};
+use crate::privacy::datasets::{self, Declaration};
 use crate::series::consent::{CONSENTS, Choice, Consent, Scope};
 use crate::series::contributor::{Contribution, Schedule, State, charge_id, contributions, suited};
 
@@ -265,7 +265,7 @@ fn joinable(
         Err(refusal) => refusal,
     };
     // In a sample, the first round alone can exceed the limit. A limit that covers only that would be refused again.
-    let data = datasets::dataset(&ctx.view, &wish.dataset)?;
+    let data = datasets::declared(&ctx.view, &wish.dataset)?;
     if let Some(data) = data.filter(|data| refusal.code == "budget" && cost::is_sampled(&view.campaign, data))
         && let Err(mut whole) = payable(ctx, view, wish, &data)?
     {
@@ -276,7 +276,7 @@ fn joinable(
 }
 
 /// Whether the owner's limit and the source's budget are enough for the whole campaign.
-fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Dataset) -> Checked<()> {
+fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Declaration) -> Checked<()> {
     let is_sampled = cost::is_sampled(&view.campaign, data);
     let (mut cost, source) = (or_refuse!(terms(&ctx.view, view, is_sampled)?), &data.source);
     cost.is_parallel = cost::is_parallel(&view.campaign, data, wish.mode);
@@ -292,11 +292,7 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Data
                 "the rounds and the comparison cost"
             },
             (needed * 100.0).ceil() / 100.0,
-            if data.persons.is_some() {
-                "person"
-            } else {
-                "record"
-            },
+            if data.has_persons { "person" } else { "record" },
             if is_sampled {
                 " for a sample of this dataset, which exceeds records_max"
             } else if view.campaign.head.is_some() && !cost.is_parallel {

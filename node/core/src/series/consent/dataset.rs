@@ -75,7 +75,7 @@ pub(crate) fn series_sources(store: &dyn Read) -> Result<BTreeSet<String>, Store
             None if consent.reports_dataset() => &consent.choice.dataset,
             None => continue,
         };
-        sources.extend(datasets::dataset(store, name)?.map(|data| data.source));
+        sources.extend(datasets::declared(store, name)?.map(|data| data.source));
     }
     Ok(sources)
 }
@@ -97,7 +97,7 @@ pub(in crate::series) fn join_with_dataset(
         true => DatasetPlan::OpenWindow,
         false => plan,
     });
-    let is_known = datasets::dataset(&ctx.view, &join.dataset)?.is_some();
+    let is_known = datasets::declared(&ctx.view, &join.dataset)?.is_some();
     if join.is_dry_run && !is_known {
         or_refuse!(contributor::may_report(
             ctx,

@@ -18,7 +18,7 @@ use crate::aggregation::signing;
 use crate::kernel::context::{Checked, Context, or_refuse, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::kernel::own_log;
-use crate::privacy::datasets::Dataset;
+use crate::privacy::datasets::Declaration;
 use crate::privacy::populations;
 use crate::registry::lifecycle::phase_name;
 use crate::series::consent::{Choice, Consent, Scope};
@@ -120,7 +120,7 @@ fn has_unit(ctx: &Context<'_>, task: &Task, is_per_person: bool) -> Verdict<()> 
 fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
     if !payer.is_per_person {
         or_refuse!(populations::takes_records(&ctx.view, &payer.source)?);
-        if let Some(data) = datasets::dataset(&ctx.view, &payer.dataset)? {
+        if let Some(data) = datasets::declared(&ctx.view, &payer.dataset)? {
             or_refuse!(populations::covers(&ctx.view, &data)?);
         }
     }
@@ -137,7 +137,7 @@ fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
             .filter(|epsilon| *epsilon > most)
         {
             Some(epsilon) => no(format!(
-                "the dataset exceeds records_max, and a sample of it costs epsilon {}, but `epsilon_max` in config.toml allows at most {most}",
+                "the dataset's declared size exceeds records_max, and a sample of it costs epsilon {}, but `epsilon_max` in config.toml allows at most {most}",
                 format_epsilon(epsilon)
             )),
             None => Ok(cost),
@@ -146,17 +146,21 @@ fn payable(ctx: &Context<'_>, view: &TaskView, payer: &Payer) -> Checked<Rho> {
 }
 
 /// A dataset with the label map of a join.
-fn registered(ctx: &Context<'_>, consent: &Consent, dataset: &str) -> Checked<Dataset> {
+fn registered(ctx: &Context<'_>, consent: &Consent, dataset: &str) -> Checked<Declaration> {
     let missing = CommandError::new("not-found", format!("dataset '{dataset}' not found"));
-    let data = datasets::dataset(&ctx.view, dataset)?.map(|data| data.with_label_map(consent.label_map()));
+    let data = datasets::declared(&ctx.view, dataset)?.map(|data| data.with_label_map(consent.label_map()));
     Ok(data.ok_or_else(|| missing.with(Remedy::AddDataset)))
 }
 
 /// The dataset of a standing consent, if it can be given.
-pub(in crate::series) fn suited(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<Dataset> {
+pub(in crate::series) fn suited(
+    ctx: &Context<'_>,
+    consent: &Consent,
+    view: &TaskView,
+) -> Checked<Declaration> {
     let data = or_refuse!(registered(ctx, consent, &consent.choice.dataset)?);
     or_refuse!(may_report(ctx, consent, view, consent.choice.mode, None)?);
-    or_refuse!(has_unit(ctx, &view.task, data.persons.is_some()));
+    or_refuse!(has_unit(ctx, &view.task, data.has_persons));
     let cost = or_refuse!(payable(
         ctx,
         view,
@@ -186,7 +190,7 @@ pub(super) fn admissible(
     consent: &Consent,
     (view, dataset): (&TaskView, &str),
     mode: Mode,
-) -> Checked<Dataset> {
+) -> Checked<Declaration> {
     if let Some(before) = kept(&ctx.view, view.batch())?.filter(|own| own.state != State::Failed) {
         return Ok(Err(before.conflict(&view.task.name)));
     }

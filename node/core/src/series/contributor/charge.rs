@@ -14,7 +14,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use super::{Contribution, Sample, charge_id, of_charge, parallel};
 use crate::kernel::context::{Checked, Context, or_refuse};
 use crate::kernel::output::CommandError;
-use crate::privacy::datasets::Dataset;
+use crate::privacy::datasets::Declaration;
 use crate::{aggregation::params, privacy::budgets, series::feedback};
 
 /// Who pays for a report, and at which price.
@@ -33,14 +33,14 @@ impl Payer {
     pub(in crate::series) fn of(
         store: &dyn Read,
         view: &TaskView,
-        data: &Dataset,
+        data: &Declaration,
         mode: Mode,
     ) -> Result<Self, StoreError> {
         let is_sampled = Sample::of(store, view.id, &view.task)?.displaces(data);
         Ok(Self {
             dataset: data.name.clone(),
             source: data.source.clone(),
-            is_per_person: data.persons.is_some(),
+            is_per_person: data.has_persons,
             is_sampled,
             split: parallel::split(store, view, data, mode)?,
         })

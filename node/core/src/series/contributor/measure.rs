@@ -21,7 +21,7 @@ use crate::aggregation::params;
 use crate::kernel::context::{Checked, Context, Work, invalid, or_refuse};
 use crate::kernel::output::CommandError;
 use crate::privacy::budgets;
-use crate::privacy::datasets::{self, Pinned};
+use crate::privacy::datasets::{self, Pinned, Sealed};
 use crate::registry::blobs::{self, Blobs};
 use crate::series::campaigns::{self, Lesson};
 use crate::series::consent::{self, Scope};
@@ -327,7 +327,7 @@ fn refreshed(
     view: &TaskView,
     own: &Contribution,
 ) -> Result<Option<Contribution>, StoreError> {
-    let Some(data) = datasets::dataset(&ctx.view, &own.dataset)?.filter(|data| data.version != own.version)
+    let Some(data) = datasets::declared(&ctx.view, &own.dataset)?.filter(|data| data.version != own.version)
     else {
         return Ok(None);
     };
@@ -354,7 +354,8 @@ fn charge(
     contribution: &Contribution,
     time: Option<TimeCharge>,
 ) -> Checked<(Batch, Contribution)> {
-    let data = or_refuse!(datasets::pinned(&ctx.view, &contribution.pinned())?);
+    let sealed = or_refuse!(Sealed::pinned(&ctx.view, &contribution.pinned())?);
+    let data = sealed.declaration();
     let (payer, mut writes) = (contribution.payer(), Batch::new());
     let mut current = Payer::of(&ctx.view, view, &data, contribution.mode)?;
     // A step that an earlier release joined has no split.
@@ -387,7 +388,7 @@ fn charge(
         admission,
         covered,
         time_charge: time_charge.or(contribution.time_charge),
-        charged_data: Some(Box::new(data)),
+        charged_data: Some(sealed),
         ..contribution.clone()
     };
     Ok(Ok((writes, paid)))

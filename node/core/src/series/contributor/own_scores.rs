@@ -78,7 +78,7 @@ pub(super) fn keep_sums(store: &dyn Read, writes: &mut Batch, own: &Contribution
                 .flat_map(|counts| counts.unclipped.clone())
                 .collect(),
         };
-        if origin.dataset.is_none() || datasets::dataset(store, &own.dataset)?.is_some() {
+        if origin.dataset.is_none() || datasets::declared(store, &own.dataset)?.is_some() {
             own_sums::put(writes, &origin, values);
         }
     }

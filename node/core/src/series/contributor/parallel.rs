@@ -14,7 +14,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use super::{Contribution, Payer, charge_id, contributions};
 use crate::kernel::context::Context;
 use crate::privacy::budgets;
-use crate::privacy::datasets::{self, Dataset};
+use crate::privacy::datasets::{self, Declaration};
 use crate::privacy::persons::Population;
 use crate::series::campaigns;
 
@@ -22,7 +22,7 @@ use crate::series::campaigns;
 pub(super) fn split(
     store: &dyn Read,
     view: &TaskView,
-    data: &Dataset,
+    data: &Declaration,
     mode: Mode,
 ) -> Result<Option<ContentHash>, StoreError> {
     let training = view.task.training.as_ref();

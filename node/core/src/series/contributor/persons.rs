@@ -23,7 +23,7 @@ use super::{charge_id, cost, with_time};
 use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse};
 use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::budgets;
-use crate::privacy::datasets::{self, Dataset};
+use crate::privacy::datasets::{self, Declaration};
 use crate::privacy::persons::{Population, Terms};
 use crate::series::campaigns::Cost;
 use crate::series::consent::Consent;
@@ -78,14 +78,14 @@ impl Sample {
     /// If the dataset is thinned, the draw below which a person or record is kept. It follows from the owner's stated bound, and never
     /// from a count.
     #[must_use]
-    pub fn threshold(&self, data: &Dataset) -> Option<u64> {
+    pub fn threshold(&self, data: &Declaration) -> Option<u64> {
         let rate = thinning::rate(self.size, data.stated_max.filter(|_| self.is_campaign)?)?;
         Some(to_u64(rate * u64::MAX as f64))
     }
 
     /// Whether one person or record of the dataset can displace another, which costs more.
     #[must_use]
-    pub fn displaces(&self, data: &Dataset) -> bool {
+    pub fn displaces(&self, data: &Declaration) -> bool {
         data.exceeds(self.size) && self.threshold(data).is_none()
     }
 
@@ -101,7 +101,7 @@ impl Sample {
 
     /// The key of its admission with this version of a dataset.
     #[must_use]
-    pub fn key(&self, data: &Dataset) -> ContentHash {
+    pub fn key(&self, data: &Declaration) -> ContentHash {
         let size = self.displaces(data);
         ContentHash::of(
             format!(
@@ -120,7 +120,7 @@ impl Sample {
 pub fn terms(
     store: &dyn Read,
     population: &Population,
-    (id, data): (RecordId, &Dataset),
+    (id, data): (RecordId, &Declaration),
     now: u64,
 ) -> Checked<Terms> {
     let view = tasks::task(store, &id)?;
@@ -184,7 +184,7 @@ pub(in crate::series) fn terms_of(
     ctx: &Context<'_>,
     population: &Population,
     view: &TaskView,
-    data: &Dataset,
+    data: &Declaration,
 ) -> Checked<Terms> {
     let window = feedback::is_served(&view.task, &data.name)
         .then(|| feedback::person_window(&ctx.view, view, &data.name));
@@ -203,7 +203,7 @@ pub(crate) fn hold(ctx: &mut Context<'_>, id: RecordId, dataset: &str) -> Comman
         let consent = Consent::single(&ctx.view, &view, dataset, Mode::Trusted)?.previewed(true);
         or_refuse!(admissible(ctx, &consent, (&view, dataset), Mode::Trusted)?);
     }
-    let data = datasets::dataset(&ctx.view, dataset)?;
+    let data = datasets::declared(&ctx.view, dataset)?;
     let data =
         or_refuse!(data.ok_or_else(|| CommandError::not_found(format!("dataset '{dataset}' not found"))));
     let mut population = or_refuse!(Population::named(&ctx.view, &data.source, ctx.confirmed_now())?);
@@ -217,7 +217,7 @@ pub(crate) fn hold(ctx: &mut Context<'_>, id: RecordId, dataset: &str) -> Comman
 pub(super) fn pay(
     ctx: &Context<'_>,
     writes: &mut Batch,
-    (view, data): (&TaskView, &Dataset),
+    (view, data): (&TaskView, &Declaration),
     reserved: Filter,
     time_charge: Option<ContentHash>,
 ) -> Checked<u32> {

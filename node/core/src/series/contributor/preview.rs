@@ -55,7 +55,7 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mo
         return not_found("task", task.short());
     };
     let sample = super::Sample::of(&ctx.view, view.id, &view.task)?;
-    let is_sampled = datasets::dataset(&ctx.view, dataset)?.is_some_and(|data| sample.displaces(&data));
+    let is_sampled = datasets::declared(&ctx.view, dataset)?.is_some_and(|data| sample.displaces(&data));
     let (price, organisation) = match super::cost(&view, is_sampled) {
         Ok(report) => {
             let price = |rho| prices(&ctx.view, (view.id, &view.task), dataset, rho);
@@ -86,7 +86,7 @@ pub fn prices(
     dataset: &str,
     rho: Rho,
 ) -> Result<Option<(Price, Option<Price>)>, StoreError> {
-    let Some(data) = datasets::dataset(store, dataset)? else {
+    let Some(data) = datasets::declared(store, dataset)? else {
         return Ok(None);
     };
     let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &data.source))? else {

@@ -48,13 +48,12 @@ impl Guardian {
 pub(super) fn guardians(ctx: &Context<'_>, contribution: &Contribution) -> Result<Vec<Guardian>, StoreError> {
     let trust = &ctx.shared.policy.trust;
     let endings = ledger_batch::endings(&ctx.view, contribution.batch())?;
-    let guarantors = trust.guarantors(&endings.iter().map(|(seat, _)| seat.identity).collect());
+    let relied_on = trust.relied_on(&endings.iter().map(|(seat, _)| seat.identity).collect());
     let mut guardians = Vec::new();
     for (seat, (aggregator, ending)) in endings.into_iter().enumerate() {
         let identity = aggregator.identity;
-        let is_guarantor = guarantors.contains(&identity);
-        let trusted = is_guarantor && trust.aggregators.contains(&identity);
-        if is_guarantor || contribution.trusted.contains(&identity) {
+        let trusted = trust.aggregators.contains(&identity);
+        if relied_on.contains(&identity) || contribution.trusted.contains(&identity) {
             guardians.push(Guardian {
                 seat,
                 identity,

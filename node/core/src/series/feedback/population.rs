@@ -46,7 +46,7 @@ pub fn lacks_persons(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Resu
 /// [`StoreError`] when the store fails or is damaged.
 pub fn excludes_persons(store: &dyn Read, dataset: &str) -> Result<bool, StoreError> {
     let is_decided =
-        datasets::dataset(store, dataset)?.is_some_and(|data| data.persons.is_some() || data.no_population);
+        datasets::declared(store, dataset)?.is_some_and(|data| data.has_persons || data.no_population);
     Ok(!is_decided && !populations::names(store)?.is_empty())
 }
 
@@ -94,7 +94,7 @@ pub(super) fn choose(
         return Ok(Ok(None));
     }
     // Everyone would pay the earlier windows, so that needs the owner's explicit choice.
-    let source = datasets::dataset(&ctx.view, dataset)?.map_or_else(|| dataset.clone(), |data| data.source);
+    let source = datasets::declared(&ctx.view, dataset)?.map_or_else(|| dataset.clone(), |data| data.source);
     let own = budgets::closed(budgets::filter(&ctx.view, &source))?;
     let has_spent = own.map_or(true, |own| {
         own.is_some_and(|filter| filter.charges().next().is_some())
@@ -128,5 +128,5 @@ pub(super) fn assign(ctx: &mut Context<'_>, entering: &Entering<'_>) -> Checked<
 }
 
 fn has_persons(store: &dyn Read, dataset: &str) -> Result<bool, StoreError> {
-    Ok(datasets::dataset(store, dataset)?.is_some_and(|data| data.persons.is_some()))
+    Ok(datasets::declared(store, dataset)?.is_some_and(|data| data.has_persons))
 }

@@ -85,7 +85,7 @@ pub(crate) fn person_windows(
     agreed: &TaskView,
     dataset: &str,
 ) -> Result<Option<PersonWindows>, StoreError> {
-    let data = datasets::dataset(store, dataset)?.filter(|data| data.persons.is_some());
+    let data = datasets::declared(store, dataset)?.filter(|data| data.has_persons);
     Ok(data.map(|data| in_population(agreed, data.source)))
 }
 

@@ -33,7 +33,7 @@ pub(super) fn chosen(store: &dyn Read, mut stand_in: Dataset, stated: Option<&st
         stand_in.source = before.unwrap_or(stand_in.source);
         return Ok(Ok(stand_in));
     };
-    let source = datasets::dataset(store, stated)?.map_or_else(|| stated.to_owned(), |data| data.source);
+    let source = datasets::declared(store, stated)?.map_or_else(|| stated.to_owned(), |data| data.source);
     if or_refuse!(budgets::closed(budgets::filter(store, &source))?).is_none() {
         let message = format!("dataset or data source '{stated}' not found");
         return refuse_with("not-found", message, Remedy::SeeBudgets);
@@ -78,15 +78,15 @@ pub(super) fn assign(ctx: &mut Context<'_>, stand_in: &Dataset) -> Checked<()> {
 
 /// The source that the traffic has had outside a population.
 pub(super) fn earlier_source(store: &dyn Read, stand_in: &Dataset) -> Result<Option<String>, StoreError> {
-    let before = datasets::dataset(store, &stand_in.name)?;
+    let before = datasets::declared(store, &stand_in.name)?;
     Ok(before
-        .filter(|before| before.persons.is_none())
+        .filter(|before| !before.has_persons)
         .map(|before| before.source))
 }
 
 /// A registered dataset of a source.
 fn sharing(store: &dyn Read, source: Option<&str>) -> Result<Option<String>, StoreError> {
-    let mut all = datasets::datasets(store)?.into_iter();
+    let mut all = datasets::declarations(store)?.into_iter();
     let found = all.find(|data| Some(data.source.as_str()) == source && !is_stand_in(&data.name));
     Ok(found.map(|data| data.name))
 }

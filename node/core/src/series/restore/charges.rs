@@ -67,7 +67,7 @@ pub(super) fn assume(
     consent: Option<&mut Consent>,
 ) -> Checked<()> {
     let missing = || CommandError::not_found(format!("dataset '{dataset}' or its budget not found"));
-    let mut data = or_refuse!(datasets::dataset(&ctx.view, dataset)?.ok_or_else(missing));
+    let mut data = or_refuse!(datasets::declared(&ctx.view, dataset)?.ok_or_else(missing));
     data.label_map = consent
         .as_deref()
         .map(Consent::label_map)
@@ -139,7 +139,7 @@ fn assume_time(
     gap: &Gap,
     view: &TaskView,
     payer: &Payer,
-    data: &datasets::Dataset,
+    data: &datasets::Declaration,
 ) -> Checked<Option<ContentHash>> {
     let filter = or_refuse!(budgets::closed(budgets::filter(&ctx.view, &data.source))?);
     let time = TimeCharge::of(view, payer).zip(filter);

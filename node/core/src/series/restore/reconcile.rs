@@ -220,7 +220,7 @@ fn answer(all: &mut [Missed], request: &Reconcile) -> Checked<()> {
 fn registered(store: &dyn Read, all: &[Missed]) -> Checked<()> {
     for MissedSeries { name, dataset, .. } in all.iter().map(|series| &series.row) {
         if let Some(dataset) = dataset
-            && datasets::dataset(store, dataset)?.is_none()
+            && datasets::declared(store, dataset)?.is_none()
         {
             return refuse_with(
                 "not-found",
@@ -242,8 +242,8 @@ fn charge(ctx: &mut Context<'_>, gap: &Gap, all: &[Missed], mut consents: Vec<Co
     );
     // Proven reports come first, because the others are charged only as far as the budget allowed them.
     // A person pays for a limited number of windows, which must be the most expensive ones.
-    let mut with_persons = datasets::datasets(&ctx.view)?;
-    with_persons.retain(|data| data.persons.is_some());
+    let mut with_persons = datasets::declarations(&ctx.view)?;
+    with_persons.retain(|data| data.has_persons);
     due.sort_by_cached_key(|(view, series)| {
         let has_persons = with_persons
             .iter()

@@ -190,7 +190,7 @@ pub(super) fn settings(extra: &Extra) -> Vec<String> {
         Normaliser::named(&structure.normaliser).map(|one| format!("Normaliser: {}.", one.describe())),
         (!language.is_empty()).then(|| format!("Spoken language: {language}.")),
         (!limits.is_empty()).then(|| format!("A record with more than {limits} is not scored, and counts as unlabelled.")),
-        (pixels > 0).then(|| format!("In isolated mode, an image with more than {pixels} pixels is scaled down with its annotations. Feedback series leave it out, in both modes. An image with several hundred boxes may count as unlabelled.")),
+        (pixels > 0 && info.keys.contains(&"pixels_max")).then(|| format!("In isolated mode, an image with more than {pixels} pixels is scaled down with its annotations. Feedback series leave it out, in both modes. An image with several hundred boxes may count as unlabelled.")),
         info.keys.contains(&"count_max").then(|| format!("A record adds at most {bound} to each count of the metric; one with more is scaled down.")),
         protection(extra).map(str::to_owned),
     ];

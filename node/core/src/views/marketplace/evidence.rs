@@ -77,7 +77,7 @@ struct Leaderboard {
 #[derive(Debug, PartialEq)]
 struct Untrusted {
     standing: PublisherStanding,
-    /// For each model without a trusted result in the series, the untrusted aggregators of its latest window.
+    /// For each model without a trusted result in the series, the committee of its latest window.
     aggregators: BTreeMap<RecordId, Vec<PublicKey>>,
 }
 
@@ -301,7 +301,8 @@ impl Evidence {
                 }
                 Phase::Released if !strangers.is_empty() => {
                     let releases = task.statistics.releases.iter();
-                    aggregators.extend(releases.map(|id| (*id, strangers.clone())));
+                    let committee = Vec::from_iter(task.committee.iter().map(|seat| seat.identity));
+                    aggregators.extend(releases.map(|id| (*id, committee.clone())));
                 }
                 _ => {}
             }
@@ -592,10 +593,12 @@ impl Evidence {
         let Some(first) = left_out.first() else {
             return Ok(UntrustedLeaderboards::default());
         };
+        let mut strangers = Vec::clone(first);
+        strangers.retain(|key| !directory.reader.trust.aggregators.contains(key));
         Ok(UntrustedLeaderboards {
             count: left_out.len(),
-            aggregators: directory.publishers(first)?,
-            command: Some(fieldmark_api::marketplace::trust_command(first)),
+            aggregators: directory.publishers(&strangers)?,
+            command: Some(fieldmark_api::marketplace::trust_command(first.iter().copied())),
         })
     }
 

@@ -48,8 +48,8 @@ pub(super) struct Measured {
     pub(super) trusted: bool,
     /// Whether anyone could have stuffed it.
     pub(super) is_unvetted: bool,
-    /// The aggregators that the reader does not accept.
-    strangers: Vec<fieldmark_protocol::PublicKey>,
+    /// Its committee, if the reader does not accept it.
+    untrusted_committee: Vec<fieldmark_protocol::PublicKey>,
 }
 
 impl Measured {
@@ -272,7 +272,13 @@ fn measure(
     };
     let at_ms = crate::views::board::released_at_ms(store, &inputs.batch)?.unwrap_or(0);
     let trusted = crate::views::board::ranks(store, policy, &inputs.task, &inputs.batch)?;
-    let strangers = policy.strangers(task, &inputs.task.author);
+    let is_untrusted = !policy.strangers(task, &inputs.task.author).is_empty();
+    let untrusted_committee = Vec::from_iter(
+        task.committee
+            .iter()
+            .map(|seat| seat.identity)
+            .filter(|_| is_untrusted),
+    );
     let unvetted = crate::views::board::unvetted(store, policy, &inputs.task)?;
     Ok(Some(Measured {
         is_unvetted: unvetted.is_some(),
@@ -281,7 +287,7 @@ fn measure(
         aggregate,
         at_ms,
         trusted,
-        strangers,
+        untrusted_committee,
     }))
 }
 
@@ -295,13 +301,13 @@ fn aggregate(model: &Model, release: &ReleaseView, board: &Measured, previous: O
             || format!("{} companies", now.contributors),
             |change| change.to_string(),
         );
-    let doubt = match board.strangers.as_slice() {
+    let doubt = match board.untrusted_committee.as_slice() {
         _ if board.trusted => board.warning(),
         [] => "; an aggregator's key is no longer valid, and nobody whom you trust confirms the result"
             .to_owned(),
-        strangers => format!(
+        committee => format!(
             "; your trust policy does not accept its committee. If you trust these aggregators, run `{}`",
-            fieldmark_api::marketplace::trust_command(strangers)
+            fieldmark_api::marketplace::trust_command(committee.iter().copied())
         ),
     };
     let (label, name) = (release.label(), board.name());

@@ -97,7 +97,7 @@ pub(super) async fn padded(node: &NodeHandle, task: &Task, before: &Dataset) {
     } else {
         node.health.set_stale(dataset, None);
     }
-    timing::pad(started, timing::refresh(before)).await;
+    timing::pad(started, timing::refresh(&before.declaration())).await;
 }
 
 /// A refresh that nobody watches, of a file that had the fingerprint `seen`.

@@ -208,7 +208,7 @@ async fn a_followed_window_waits_for_a_refresh_even_if_the_file_is_unchanged() {
     let ward = Ward::new(false).await;
     let (data, started) = (ward.data(), tokio::time::Instant::now());
     Box::pin(refresh::padded(&ward.node, &Task::example(), &data)).await;
-    assert!(started.elapsed() >= refresh::SETTLING + crate::datasets::timing::refresh(&data));
+    assert!(started.elapsed() >= refresh::SETTLING + crate::datasets::timing::refresh(&data.declaration()));
     assert_eq!(ward.data(), data);
 }
 
@@ -314,7 +314,7 @@ async fn a_public_table_is_accepted_if_only_its_numeric_columns_coincide_with_pr
     };
     let source_of = |rows: &[String]| {
         let file = fieldmark_node_data::open(write("public", 50_000, rows)).unwrap();
-        crate::training::fingerprint::source_of_file(&ward.node.store, &ward.node.home, &file).unwrap()
+        crate::services::disclosure::source_of_file(&ward.node.store, &ward.node.home, &file).unwrap()
     };
     let private = rows(1, 600);
     let body = AddDataset {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fieldmark_api::approvals::{ApprovalTerms, ConsentForm};
 use fieldmark_api::budgets::Price;
 use fieldmark_api::campaigns::JoinCampaign;
-use fieldmark_api::challenges::{JoinChallenge, JoinPreview, Mode};
+use fieldmark_api::challenges::{JoinChallenge, JoinPreview, JoinStep, Mode};
 use fieldmark_api::feedback::EnrolledRelease;
 use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply, SeriesCommand};
 use fieldmark_node_core::privacy::exposure;
@@ -18,7 +18,7 @@ use fieldmark_node_core::series::consent::{self, DatasetJoin};
 use fieldmark_node_core::series::{campaigns, feedback};
 use fieldmark_protocol::task::Task;
 
-use super::{Offer, file_of, own};
+use super::{Offer, Reading, file_of, own};
 use crate::home::read_policy;
 use crate::http::api::approvals::filing::{self, Outcome};
 use crate::http::api::{models, preview, windows};
@@ -30,6 +30,7 @@ use crate::services::handle::NodeHandle;
 pub(crate) struct JoinPlan {
     pub(crate) offer: Arc<Offer>,
     pub(crate) action: Action,
+    pub(crate) reading: Reading,
 }
 
 /// What differs between the kinds.
@@ -73,7 +74,9 @@ impl JoinPlan {
         handle: &NodeHandle,
         offer: Arc<Offer>,
         mut request: JoinChallenge,
+        step: JoinStep,
     ) -> Result<Self, Failure> {
+        let reading = Reading::start(step);
         request.label_map = match &request.scored {
             Some(scored) => scored.label_map.clone(),
             None => binding::join_map(handle, offer.task(), &request.dataset, &request.label_map)?,
@@ -90,7 +93,11 @@ impl JoinPlan {
         }
         let request = Box::new(request);
         let action = Action::Challenge { request, is_new };
-        Ok(Self { offer, action })
+        Ok(Self {
+            offer,
+            action,
+            reading,
+        })
     }
 
     /// For every step of a campaign.
@@ -98,8 +105,9 @@ impl JoinPlan {
         handle: &NodeHandle,
         offer: Arc<Offer>,
         request: JoinCampaign,
+        step: JoinStep,
     ) -> Result<Self, Failure> {
-        let task = offer.task();
+        let (task, reading) = (offer.task(), Reading::start(step));
         private_eval::check_outputs(handle, task)?;
         let wish = campaigns::Enrolment {
             campaign: offer.id(),
@@ -126,7 +134,11 @@ impl JoinPlan {
             .await?;
         }
         let action = Action::Campaign(wish);
-        Ok(Self { offer, action })
+        Ok(Self {
+            offer,
+            action,
+            reading,
+        })
     }
 
     /// Joins, or requests approval if the policy requires one.
@@ -140,7 +152,9 @@ impl JoinPlan {
                 scored.clone_from(&request.scored);
             }
             Action::Feedback(series) => {
-                windows::add_run_time(handle, self.offer.task(), series).await?;
+                self.reading
+                    .apart(windows::add_run_time(handle, self.offer.task(), series))
+                    .await?;
                 windows::refuse_futile(series)?;
             }
             Action::Campaign(wish) => {
@@ -167,7 +181,24 @@ impl JoinPlan {
                 return Ok(Outcome::Pending(pending));
             }
         }
+        if let Some(name) = self.isolated_dataset()
+            && let Some(data) = file_of(handle, self.offer.task(), name)?
+        {
+            self.reading.pad(&data.declaration()).await;
+        }
         Ok(Outcome::Done(handle.command(command).await?))
+    }
+
+    /// The dataset of a report that this join starts in isolated mode. In trusted mode, ε does not cover the time of a report.
+    fn isolated_dataset(&self) -> Option<&str> {
+        match (&self.action, self.source()) {
+            (Action::Challenge { request, is_new }, _) if *is_new && request.scored.is_none() => {
+                Some(&request.dataset)
+            }
+            (Action::Campaign(wish), _) if wish.mode == Mode::Isolated => Some(&wish.dataset),
+            (_, Some(Source::Dataset { join, .. })) => Some(&join.dataset),
+            _ => None,
+        }
     }
 
     /// The terms that an approver accepts, and their consent form. Runs no model.
@@ -214,14 +245,14 @@ impl JoinPlan {
                 let remote_level = request.remote.as_ref().map(|remote| remote.isolation);
                 let own_level = scored.map(|scored| scored.isolation).or(remote_level);
                 let mode = own_level.map_or(Mode::Isolated, |_| Mode::Trusted);
-                shown = preview::for_join(handle, &self.offer, &request.dataset, &request.label_map, mode)
-                    .await?;
+                let data = (request.dataset.as_str(), &request.label_map);
+                shown = preview::for_join(handle, &self.offer, data, mode, JoinStep::default()).await?;
                 shown.isolation = own_level.unwrap_or(shown.isolation);
                 shown.vendor_trust = scored.is_some_and(|scored| scored.vendor_trust);
             }
             Action::Campaign(wish) => {
-                shown =
-                    preview::for_join(handle, &self.offer, &wish.dataset, &wish.label_map, wish.mode).await?;
+                let data = (wish.dataset.as_str(), &wish.label_map);
+                shown = preview::for_join(handle, &self.offer, data, wish.mode, JoinStep::default()).await?;
                 shown.vendor_trust = wish.vendor_trust;
             }
             Action::Feedback(series) => {

@@ -72,6 +72,10 @@ const RULES: [(Check, Expected); 13] = [
     (Check::OddValues, Joins),
 ];
 
+fn at_start() -> Query<JoinStep> {
+    Query(JoinStep::default())
+}
+
 fn exception(check: Check, kind: &str) -> Option<Expected> {
     match (check, kind) {
         // Traffic has no file, and its requests arrive after the join.
@@ -209,11 +213,11 @@ async fn post(node: NodeHandle, kind: &str, reference: String, check: Check) -> 
     let response = match kind {
         "challenge" => {
             let body = Json(typed(json!({ "dataset": "rows" })));
-            Box::pin(join(node, path, body)).await.into_response()
+            Box::pin(join(node, path, at_start(), body)).await.into_response()
         }
         "campaign" => {
             let body = Json(typed(json!({ "dataset": "rows", "epsilon_max": 3.0 })));
-            Box::pin(api::campaigns::join(node, path, body))
+            Box::pin(api::campaigns::join(node, path, at_start(), body))
                 .await
                 .into_response()
         }
@@ -222,7 +226,7 @@ async fn post(node: NodeHandle, kind: &str, reference: String, check: Check) -> 
                 "dataset" => json!({ "dataset": "rows", "epsilon": 3.0, "force": true }),
                 _ => json!({ "epsilon": budget(check), "force": true }),
             };
-            Box::pin(api::windows::enrol(node, path, Json(typed(body))))
+            Box::pin(api::windows::enrol(node, path, at_start(), Json(typed(body))))
                 .await
                 .into_response()
         }
@@ -285,7 +289,7 @@ async fn each_join_of_one_dataset_keeps_its_own_label_map() {
     );
     let challenge = async |map: &Value| {
         let body = Json(typed(json!({ "dataset": "rows", "label_map": map })));
-        Box::pin(join(node.clone(), Path("challenge".to_owned()), body))
+        Box::pin(join(node.clone(), Path("challenge".to_owned()), at_start(), body))
             .await
             .into_response()
             .status()
@@ -305,6 +309,7 @@ async fn each_join_of_one_dataset_keeps_its_own_label_map() {
     let enrolled = Box::pin(api::windows::enrol(
         node.clone(),
         Path("dataset".to_owned()),
+        at_start(),
         body,
     ))
     .await;

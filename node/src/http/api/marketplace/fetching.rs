@@ -16,6 +16,8 @@ const HUB: &str = "127.0.0.1:8090";
 pub(super) struct Options {
     /// An invite to the network.
     pub(super) invite: Option<String>,
+    /// The network's URL, which is shorter and always has its current defaults.
+    pub(super) url: Option<String>,
     /// Whether the network is private, so that invites are secrets and every hub requires a token.
     pub(super) is_private: bool,
     /// Whether the reader has yet to request access.
@@ -82,7 +84,7 @@ fn steps(view: &ReleaseView, is_unique: bool, options: Options) -> FetchInstruct
         _ => None,
     };
     let join = |invite| step("join", "Join the network", format!("fieldmark join {invite}"));
-    let mut steps = Vec::from_iter(options.invite.as_ref().map(join));
+    let mut steps = Vec::from_iter(options.url.as_ref().or(options.invite.as_ref()).map(join));
     if options.is_private {
         let title = "Join the network, with an invite from one of its administrators";
         steps.push(step("join", title, "fieldmark join".to_owned()));

@@ -44,7 +44,7 @@ pub(crate) async fn model_overview(
     let card = async { cards::fetch(handle, &view, texts::card(&view)?, audience, PATIENCE).await };
     let license =
         async { cards::fetch(handle, &view, view.release.license_file()?, audience, PATIENCE).await };
-    // It names the input columns. A restricted release does not serve it to strangers.
+    // It names the input columns. Asking for a restricted release's would show this node's interest, and may need a grant.
     let manifest = view
         .release
         .artifacts
@@ -84,6 +84,7 @@ fn build(
     let is_private = node.home.config.is_private();
     let options = fetching::Options {
         invite: if is_private { None } else { invites::line(node) },
+        url: invites::network_url(node),
         is_private,
         needs_request: terms.access != Access::Public && !terms.standing.is_some_and(Standing::allows_fetch),
         is_split: gguf::parts(&view.release.entry).len() > 1,

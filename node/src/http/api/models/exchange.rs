@@ -8,7 +8,7 @@ use std::sync::Arc;
 use fieldmark_api::releases::{Publish, Published, Pull, Pulled, ReleasePreview};
 use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::io::{Command, CommandError, RegistryCommand, Reply};
+use fieldmark_node_core::io::{Command, CommandError, Reply};
 use fieldmark_node_core::registry::announce;
 use fieldmark_package::{self as package, Packed};
 use fieldmark_prediction::{output_tensors, predictions};
@@ -17,7 +17,7 @@ use fieldmark_protocol::release::Access;
 use fieldmark_store::BlobHash;
 
 use super::plan::Plan;
-use super::{artifact_row, known, named, sign, unexpected};
+use super::{artifact_row, known, named, sign_cleared, unexpected};
 use crate::http::api::held::room;
 use crate::http::extract::{Json, JsonResult, Path};
 use crate::http::{blocking, read};
@@ -104,7 +104,7 @@ async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), 
     let artifacts = packed.release.artifacts.clone();
     let signed = async {
         let packed = plan.apply(handle, packed).await?;
-        let id = sign(handle, RegistryCommand::Publish(packed.release.clone())).await?;
+        let id = sign_cleared(handle, plan.cleared.release(packed.release.clone())).await?;
         Ok((id, packed))
     };
     let signed = signed.await;

@@ -11,11 +11,14 @@ use fieldmark_protocol::release::{Access, MIRRORS_MAX, Release};
 
 use crate::http::{blocking, read};
 use crate::services::failure::Failure;
+use crate::services::gate::{self, ClearedPackage};
 use crate::services::handle::NodeHandle;
+use crate::services::releases;
 
 /// A package with the access that its release gets.
 pub(super) struct Plan {
     package: Package,
+    pub(super) cleared: ClearedPackage,
     intent: Intent,
     terms: Terms,
 }
@@ -42,9 +45,6 @@ impl Plan {
             if let Some(message) = package.unconfirmed().filter(|_| !request.confirm_redistribution) {
                 return Err(Failure::refused(message));
             }
-            if !request.allow_private_data {
-                crate::training::fingerprint::check_publishable(store, &home, &package)?;
-            }
             let model = &package.manifest().model;
             let original = package.compressed().ok().flatten().and_then(|it| it.original);
             let intent = Intent {
@@ -59,6 +59,7 @@ impl Plan {
             };
             let terms = publishing::terms(store, &me, &intent)??;
             Ok(Self {
+                cleared: gate::clear_package(store, &home, (&package, terms.0), request.allow_private_data)?,
                 package,
                 intent,
                 terms,
@@ -107,7 +108,11 @@ impl Plan {
             .check()
             .map_err(|error| Failure::invalid(error.to_string()))?;
         let (me, intent) = (handle.home.identity.public(), self.intent.clone());
+        let blobs = handle.blobs.clone();
         read(handle, move |store| {
+            let exposed = releases::exposed(store, &me, &blobs)?.into_iter();
+            let exposed = exposed.filter(|(view, _)| view.release.name == intent.name);
+            packed.advice.extend(exposed.map(|(_, warning)| warning));
             let warnings = publishing::review(store, &me, &intent, &packed.release)??;
             packed.advice.extend(warnings);
             Ok(packed)

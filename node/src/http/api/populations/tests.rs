@@ -7,7 +7,7 @@ use fieldmark_protocol::task::{PromptTask, Task};
 use super::*;
 use crate::http::api;
 use crate::http::console::tests::start;
-use crate::training::fingerprint::check_examples;
+use crate::services::disclosure::check_examples;
 
 /// Registers 40 texts about a topic. The identifiers of their persons start with the dataset's name.
 async fn register(

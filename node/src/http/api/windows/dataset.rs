@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use fieldmark_api::challenges::Mode;
+use fieldmark_api::challenges::{JoinStep, Mode};
+use fieldmark_api::consents::JoinChoice;
 use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Dataset, SeriesCommand};
@@ -24,8 +25,8 @@ use crate::services::handle::NodeHandle;
 pub(super) async fn plan(
     handle: &NodeHandle,
     offer: &Arc<Offer>,
-    name: &str,
-    asked: &EnrolRelease,
+    (name, asked): (&str, &EnrolRelease),
+    step: JoinStep,
 ) -> Result<(Source, EnrolledRelease), Failure> {
     check_fields(asked)?;
     let found = offer.window()?;
@@ -59,10 +60,10 @@ pub(super) async fn plan(
         .clone()
         .filter(|_| plan != DatasetPlan::Reported)
         .map(Box::new);
-    if due.is_some() {
+    if due.is_some() && !step.terms_only {
         joining::check_file(handle, task, name).await?;
     }
-    let mut shown = preview::for_join(handle, offer, name, &join.label_map, Mode::Isolated).await?;
+    let mut shown = preview::for_join(handle, offer, (name, &join.label_map), Mode::Isolated, step).await?;
     // That is the verdict on this one window, and the dry run has checked the series.
     shown.refused = None;
     // That limit starts again with each set of releases.
@@ -86,7 +87,18 @@ pub(super) async fn plan(
         expected.warnings.push(warning.to_owned());
     }
     set_plan(&mut expected, task, plan);
+    expected.choice = Some(choice(&join));
     Ok((Source::Dataset { join, due }, expected))
+}
+
+fn choice(join: &DatasetJoin) -> JoinChoice {
+    JoinChoice {
+        dataset: Some(join.dataset.clone()),
+        budget: Some(join.epsilon_max),
+        version_windows: Some(join.version_windows),
+        label_map: join.label_map.clone(),
+        ..JoinChoice::default()
+    }
 }
 
 fn version_windows(task: &Task, asked: &EnrolRelease) -> u32 {
@@ -107,9 +119,7 @@ pub(super) fn set_plan(expected: &mut EnrolledRelease, task: &Task, plan: Datase
 }
 
 fn check_fields(asked: &EnrolRelease) -> Result<(), Failure> {
-    let has_budget = asked.delta.is_some() || asked.period.is_some() || asked.source.is_some();
-    let has_population = asked.population.is_some() || asked.no_population;
-    if has_budget || has_population || !asked.traffic.is_empty() || asked.mode == Some(Mode::Trusted) {
+    if asked.is_about_requests() {
         return Err(Failure::invalid(
             "a dataset has its own budget and population, and is reported in isolated mode; omit `delta`, `period`, `source`, \
              `population`, `no_population`, `traffic` and `mode`",

@@ -108,13 +108,17 @@ pub fn of_committee(
     }))
 }
 
-/// Checks the domain in an identity's profile; `None` if it has none. Blocks for up to the time limit of a fetch.
+/// Makes [`of`] repeat the checks that are no longer recent.
+pub(crate) fn forget_old(node: &NodeHandle) {
+    lock(&node.proofs.0).retain(|one| one.at.elapsed() < REUSED_FOR);
+}
+
+/// Checks the domain in an identity's profile, unless it has been; `None` if it has none. Blocks for up to the time limit of a fetch.
 pub(crate) fn of(node: &NodeHandle, key: &PublicKey) -> Result<Option<DomainProof>, Failure> {
     let Some(claimed) = identity::profile(&node.store, key)?.and_then(|profile| profile.domain) else {
         return Ok(None);
     };
-    let is_same =
-        |one: &&Recent| one.identity == *key && one.claimed == claimed && one.at.elapsed() < REUSED_FOR;
+    let is_same = |one: &&Recent| one.identity == *key && one.claimed == claimed;
     let known = lock(&node.proofs.0)
         .iter()
         .find(is_same)

@@ -18,7 +18,7 @@ use fieldmark_protocol::text;
 use fieldmark_results::CommandError;
 
 use crate::datasets::split::CLEAN;
-use crate::training::fingerprint::{PERSONS_MIN, again};
+use crate::services::disclosure::{PERSONS_MIN, again};
 use crate::training::plan::data::range_of;
 use crate::training::{invalid, listed, table};
 

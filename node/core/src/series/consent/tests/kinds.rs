@@ -249,8 +249,7 @@ impl Company {
             Change::SplitDefaults => {
                 let trust = &mut policy.trust;
                 trust.aggregators.insert(PublicKey::new([0x63; 32]));
-                trust.defaults.granted = trust.aggregators.clone();
-                trust.defaults.committees = vec![trust.aggregators.clone()];
+                trust.regroup(trust.aggregators.clone());
                 let command = Command::Trust(trust.clone());
                 self.command(command)
             }

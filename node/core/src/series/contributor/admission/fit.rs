@@ -8,15 +8,15 @@ use fieldmark_results::Remedy;
 
 use super::{Verdict, no, no_with};
 use crate::kernel::output::CommandError;
-use crate::privacy::datasets::Dataset;
+use crate::privacy::datasets::Declaration;
 use crate::series::feedback;
 
-pub(super) fn fits(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
+pub(super) fn fits(task: &Task, data: &Declaration, mode: Mode) -> Verdict<()> {
     fitting(task, data, mode).and_then(|()| has_columns(task, data))
 }
 
 /// Whether the data has the columns of the task's contract. Only their names count, never their values.
-fn has_columns(task: &Task, data: &Dataset) -> Verdict<()> {
+fn has_columns(task: &Task, data: &Declaration) -> Verdict<()> {
     let contract = task
         .statistics
         .extra
@@ -40,7 +40,7 @@ fn has_columns(task: &Task, data: &Dataset) -> Verdict<()> {
 
 /// Whether a dataset has a column, ignoring case, spaces, `-` and `_`. True if its column names were not recorded.
 #[must_use]
-pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
+pub fn has_column(data: &Declaration, name: &str, kind: ColumnKind) -> bool {
     let plain = |name: &str| name.replace([' ', '-', '_'], "").to_lowercase();
     let (wanted, mut names) = (
         plain(name),
@@ -55,7 +55,7 @@ pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
 ///
 /// # Errors
 /// `refused` with what does not fit.
-pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandError> {
+pub fn fitting(task: &Task, data: &Declaration, mode: Mode) -> Result<(), CommandError> {
     let extra = &task.statistics.extra;
     // A record of a feedback series is in the slices that it names, and needs none.
     // Nor does one of an improvement, which is the only campaign with missing views.
@@ -80,21 +80,15 @@ pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandErr
 ///
 /// # Errors
 /// `refused` with what it lacks.
-pub fn measurable((slices, extra): (&[String], &Extra), data: &Dataset) -> Result<(), CommandError> {
+pub fn measurable((slices, extra): (&[String], &Extra), data: &Declaration) -> Result<(), CommandError> {
     has_slices((slices, extra), data).and_then(|()| answering(extra, data))
 }
 
-fn has_slices((slices, extra): (&[String], &Extra), data: &Dataset) -> Verdict<()> {
-    let lacking = data
-        .slices
-        .iter()
-        .zip(&data.slice_records)
-        .find(|(slice, records)| slices.contains(slice) && **records < data.records);
-    if let Some((slice, records)) = lacking.filter(|_| !extra.missing_views) {
+fn has_slices((slices, extra): (&[String], &Extra), data: &Declaration) -> Verdict<()> {
+    let lacking = data.partial_slices.iter().find(|slice| slices.contains(slice));
+    if let Some(slice) = lacking.filter(|_| !extra.missing_views) {
         return no(format!(
-            "the task requires every record in every slice, but only {records} of the dataset's {} records have a view \
-                 in '{slice}'",
-            data.records
+            "the task requires every record in every slice, but only some of the dataset's records have a view in '{slice}'"
         ));
     }
     let missing: Vec<&String> = slices.iter().filter(|s| !data.slices.contains(s)).collect();
@@ -107,7 +101,7 @@ fn has_slices((slices, extra): (&[String], &Extra), data: &Dataset) -> Verdict<(
     Ok(())
 }
 
-/// What labels a task compares with, as [`Dataset::target`] names it.
+/// What labels a task compares with, as [`Declaration::target`] names it.
 #[must_use]
 pub fn target(extra: &Extra) -> &'static str {
     match extra.score {
@@ -119,7 +113,7 @@ pub fn target(extra: &Extra) -> &'static str {
 
 /// Whether the data's labels are what the task's score compares with. What notes of old do not tell is left
 /// to the evaluation.
-fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
+fn answering(extra: &Extra, data: &Declaration) -> Verdict<()> {
     let needed = target(extra);
     let is_text = (needed, data.target.as_str()) == ("class", "text");
     if !data.target.is_empty() && data.target != needed && !is_text {
@@ -162,13 +156,13 @@ mod tests {
     fn a_preference_needs_preferences_and_the_two_models_they_are_about() {
         let mut task = Task::example();
         let refused =
-            |task: &Task, data: &Dataset| fitting(task, data, Mode::Isolated).map_err(|e| e.message);
-        let mut data = Dataset {
+            |task: &Task, data: &Declaration| fitting(task, data, Mode::Isolated).map_err(|e| e.message);
+        let mut data = Declaration {
             name: "chats".into(),
             slices: task.statistics.slices.clone(),
             target: "class".into(),
             attributes: Some(vec!["a".into()]),
-            ..Dataset::default()
+            ..Declaration::default()
         };
         assert_eq!(refused(&task, &data), Ok(()));
         task.statistics.extra.score = ScoreKind::Preference;

@@ -12,7 +12,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Column, Store, Topic};
 use fieldmark_protocol::report::{Metadata, Report};
 use fieldmark_protocol::task::{Aggregator, Task};
-use fieldmark_protocol::trust::{DefaultTrust, TrustPolicy};
+use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, Record, ReportId, SecretKey, wire};
 use prost::Message;
 
@@ -164,10 +164,7 @@ impl Field {
     fn owe_trust_to_defaults(&mut self, others: &[PublicKey]) {
         let trust = &mut self.options.policy.trust;
         trust.aggregators.extend(others);
-        trust.defaults = DefaultTrust {
-            granted: trust.aggregators.clone(),
-            committees: vec![trust.aggregators.clone()],
-        };
+        trust.regroup(trust.aggregators.clone());
         self.restart();
     }
 

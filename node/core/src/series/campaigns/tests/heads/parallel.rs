@@ -33,7 +33,7 @@ impl Trained {
             *campaign = ending(compose(wishes).unwrap());
         });
         let data = register(&mut company.node, change);
-        let cost = Cost::for_dataset(&company.campaign, &data, Mode::Isolated).unwrap();
+        let cost = Cost::for_dataset(&company.campaign, &data.declaration(), Mode::Isolated).unwrap();
         let limit = limit.unwrap_or_else(|| epsilon(&company.campaign, cost.total()));
         company.join(Mode::Isolated, limit).unwrap();
         let round = company.report(0);
@@ -207,7 +207,7 @@ fn a_stated_bound_avoids_the_cost_of_sampling() {
         let mut data = register(&mut company.node, |data| data.records = 5_003);
         let refusal = company.join(Mode::Isolated, limit).unwrap_err();
         assert!(refusal.message.contains("exceeds records_max"), "{refusal:?}");
-        assert!(is_sampled(&company.campaign, &data));
+        assert!(is_sampled(&company.campaign, &data.declaration()));
 
         data = register(&mut company.node, |data| {
             data.stated_max = Some(6_000);
@@ -217,7 +217,7 @@ fn a_stated_bound_avoids_the_cost_of_sampling() {
             }
         });
         assert_eq!(
-            Cost::for_dataset(&company.campaign, &data, Mode::Isolated).unwrap(),
+            Cost::for_dataset(&company.campaign, &data.declaration(), Mode::Isolated).unwrap(),
             stated
         );
         company.join(Mode::Isolated, limit).unwrap();
@@ -308,7 +308,11 @@ fn images_cost_the_sum_only_in_isolated_mode_without_a_pixel_limit() {
     assert!(refused.contains("states no pixels_max"), "{refused}");
     company.join(Mode::Trusted, 2.01).unwrap();
     company.campaign.round.statistics.extra.pixels_max = 65_536;
-    assert!(is_parallel(&company.campaign, &data, Mode::Isolated));
+    assert!(is_parallel(
+        &company.campaign,
+        &data.declaration(),
+        Mode::Isolated
+    ));
 }
 
 #[test]

@@ -238,7 +238,12 @@ fn stopping_a_campaign_releases_the_hold_of_its_waiting_request() {
     };
     let (node, mut writes) = (&company.node, Batch::new());
     let mut held = population(node);
-    let terms = contributor::persons::terms(node.store(), &held, (company.series, &data), node.now);
+    let terms = contributor::persons::terms(
+        node.store(),
+        &held,
+        (company.series, &data.declaration()),
+        node.now,
+    );
     let admission = held.hold(&terms.unwrap().unwrap()).unwrap();
     held.save(&mut writes);
     company = company.started_after(&writes);

@@ -1,8 +1,7 @@
 //! Rows that are about to be disclosed, as keyed hashes of their values, in a form that no file format changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_api::challenges::LevelsSpec;
 use fieldmark_node_data::{
     DataError, DatasetFile, Source, View, alike, cell_number, in_utc, is_gap, is_spelling,
 };
@@ -15,6 +14,8 @@ use crate::datasets::split::CLEAN;
 
 /// Most values of a probe. Of a larger file, evenly spaced rows are used.
 const VALUES_MAX: usize = 500_000;
+/// The fewest bytes of a text that the search can tell from chance by itself.
+const PASSAGE_BYTES_MIN: usize = 23;
 /// The column name of a value that has none.
 pub(super) const UNNAMED: &str = "";
 
@@ -92,19 +93,14 @@ impl Probe {
         self.values
     }
 
-    /// The categories of a task's columns.
-    pub(super) fn of_levels(levels: &[LevelsSpec], secret: &[u8; 32]) -> Self {
+    /// Categories, each with the name of its column.
+    pub(super) fn of_categories(categories: &[(&str, &str)], secret: &[u8; 32]) -> Self {
         let mut probe = Self {
             has_categories: true,
             ..Self::default()
         };
-        for LevelsSpec {
-            column, categories, ..
-        } in levels
-        {
-            for category in categories {
-                probe.add_cells(std::iter::once((column.as_str(), category.as_str())), secret);
-            }
+        for category in categories {
+            probe.add_cells(std::iter::once(*category), secret);
         }
         probe
     }
@@ -167,8 +163,41 @@ impl Probe {
         self.push(&row, secret);
     }
 
+    /// Adds what free text may quote of a record: lines of numbers, the rows of tables, JSON, and long lines, quotations and words.
+    pub(super) fn add_prose(&mut self, text: &str, secret: &[u8; 32]) {
+        self.add_lines(text, secret);
+        for line in text
+            .lines()
+            .map(|line| line.trim_start_matches(['>', '-', '*', ' ']).trim())
+        {
+            let object = line
+                .find('{')
+                .zip(line.rfind('}'))
+                .and_then(|(start, end)| line.get(start..=end));
+            if let Some(Ok(json)) = object.map(serde_json::from_str::<Value>) {
+                self.add_json(&json, secret);
+            }
+            let cells = Vec::from_iter(
+                line.split([',', ';', '|', '\t'])
+                    .map(|cell| cell.trim_matches([' ', '"', '\'', '`'])),
+            );
+            if cells.iter().filter(|cell| !cell.is_empty()).count() >= 3 {
+                self.add_cells(cells.iter().map(|cell| (UNNAMED, *cell)), secret);
+            }
+            let quotations = line.split(['"', '`', '“', '”']);
+            let words = line
+                .split_whitespace()
+                .map(|word| word.trim_matches(|c: char| c.is_ascii_punctuation()));
+            let after_colon = line.split_once(": ").map(|(_, rest)| rest);
+            let passages = quotations.chain(words).chain(after_colon).chain([line]);
+            for passage in BTreeSet::from_iter(passages.filter(|it| it.len() >= PASSAGE_BYTES_MIN)) {
+                self.add_cells(std::iter::once((UNNAMED, passage)), secret);
+            }
+        }
+    }
+
     /// Adds the lines of a text that have at least three numbers, as the rows of tables and code examples do.
-    pub(super) fn add_lines(&mut self, text: &str, secret: &[u8; 32]) {
+    fn add_lines(&mut self, text: &str, secret: &[u8; 32]) {
         for line in text.lines() {
             let words = line.split(|c: char| !c.is_alphanumeric() && !".-+".contains(c));
             let numbers = words.filter_map(|word| Cell::number(word.parse::<f64>().ok()?));

@@ -45,7 +45,7 @@ fn one_distinctive_row_is_recognised_in_any_form() {
     let mut example = Probe::default();
     example.add_json(&json!({ "data": [[f64::from(1.812_345_6_f32), 73.125]] }), SECRET);
     let mut card = Probe::default();
-    card.add_lines("# Example\n| 73.125 | 1.812345678912 | 0.93 |", SECRET);
+    card.add_prose("# Example\n| 73.125 | 1.812345678912 | 0.93 |", SECRET);
     let probes = [
         probe_of(HEADER, &mixed),
         probe_of("a,b,c", &mixed),
@@ -57,6 +57,30 @@ fn one_distinctive_row_is_recognised_in_any_form() {
     private.push(PATIENT.to_owned());
     for (at, probe) in probes.iter().enumerate() {
         assert!(is_found(probe, &private), "{at}");
+    }
+}
+
+#[test]
+fn free_text_is_recognised_if_it_quotes_a_record() {
+    const NOTE: &str = "moved from the cardiac ward after a fall in the second night";
+    let mut private = rows(1, 200, 90);
+    private.extend([PATIENT.to_owned(), format!("5,1.5,{NOTE}")]);
+    for (text, expected) in [
+        (format!("It fails on this row:\n```\n{PATIENT}\n```"), true),
+        (
+            r#"Input: {"age": 73.125, "marker": 1.812345678912}"#.to_owned(),
+            true,
+        ),
+        (format!("It misreads \"{NOTE}\" every time."), true),
+        (format!("> {NOTE}"), true),
+        (
+            "Accuracy falls from 0.91 to 0.73 on 200 rows, mostly in the north, at any age".to_owned(),
+            false,
+        ),
+    ] {
+        let mut probe = Probe::default();
+        probe.add_prose(&text, SECRET);
+        assert_eq!(is_found(&probe, &private), expected, "{text}");
     }
 }
 
@@ -110,12 +134,10 @@ fn categories_are_recognised_if_they_are_identifiers() {
     let mut private = rows(1, 200, 50);
     private.extend(["ada", "bob", "eve"].map(|name| format!("1,2.5,{name}")));
     let found = |categories: [&str; 3]| {
-        let levels = LevelsSpec {
-            column: "ward".to_owned(),
-            categories: categories.map(String::from).into(),
-            edges: Vec::new(),
-        };
-        is_found(&Probe::of_levels(&[levels], SECRET), &private)
+        is_found(
+            &Probe::of_categories(&categories.map(|name| ("ward", name)), SECRET),
+            &private,
+        )
     };
     assert!(found(["ada", "bob", "eve"]));
     assert!(!found(["north", "south", "eve"]) && !found(["x", "y", "z"]));

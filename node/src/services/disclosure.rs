@@ -1,4 +1,4 @@
-//! The guard against publishing registered records, or anything that was derived from them without noise.
+//! The searches behind the [gate](super::gate): for registered records, and for anything that was derived from them without noise.
 //!
 //! `campaign plan` needs no node, and the rows may be registered later, so they are compared when a head is published. Their
 //! fingerprint is stored twice: as a hidden file of the package, which follows it to other machines but is not part of a
@@ -19,7 +19,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
-use fieldmark_api::challenges::LevelsSpec;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 use fieldmark_fl::head::Head;
 use fieldmark_node_core::io::{CommandError, Dataset, DatasetSketch};
@@ -35,14 +34,14 @@ use serde_json::Value;
 
 pub use self::overlap::overlap_warnings;
 use self::probe::Probe;
-pub(crate) use self::topics::check_topics;
+pub(super) use self::topics::check_topics;
 pub use self::topics::record_topics;
 use crate::home::Home;
 use crate::services::failure::Failure;
 use crate::support::{invalid, storage};
 
 /// A value or row that fewer persons share can identify them. Without a person column, each record is a person.
-pub(super) const PERSONS_MIN: usize = 5;
+pub(crate) const PERSONS_MIN: usize = 5;
 /// The hidden file in which Python's `publish` passes the sample of a model that stores its training rows.
 const TRAINING_ROWS_FILE: &str = ".fieldmark-training-rows.csv";
 /// The extensions of the files in a package that are read as tables.
@@ -70,7 +69,7 @@ pub fn record(rows: &DatasetFile, head: &Head, home: Option<&Home>) -> anyhow::R
 }
 
 /// Stores the fingerprint of the `rows` that a campaign's data contract was inferred from.
-pub(super) fn record_contract(
+pub(crate) fn record_contract(
     rows: &DatasetFile,
     spec: &CampaignSpec,
     are_columns_inferred: bool,
@@ -126,7 +125,7 @@ fn keep(home: &Home, key: &[u8], bytes: &[u8]) -> anyhow::Result<()> {
 }
 
 /// Refuses a package that holds registered records, or whose head was fitted on private records without noise.
-pub(crate) fn check_publishable(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
+pub(super) fn check_publishable(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
     if let Some(message) = package.private_data_refusal() {
         return Err(Failure::refused(message));
     }
@@ -161,7 +160,7 @@ pub(crate) fn check_publishable(store: &dyn Read, home: &Home, package: &Package
 }
 
 /// Refuses a table campaign whose data contract was inferred from a registered source.
-pub(crate) fn check_contract(store: &dyn Read, home: &Home, spec: &CampaignSpec) -> Result<(), Failure> {
+pub(super) fn check_contract(store: &dyn Read, home: &Home, spec: &CampaignSpec) -> Result<(), Failure> {
     let campaign = &spec.name;
     let refusal = |origin: String| {
         Failure::refused(format!(
@@ -195,16 +194,30 @@ pub(crate) fn check_examples(store: &dyn Read, home: &Home, task: &Task) -> Resu
     }
 }
 
-/// Refuses levels that single out registered records, as the categories of a column of email addresses do.
-pub(crate) fn check_levels(store: &dyn Read, home: &Home, levels: &[LevelsSpec]) -> Result<(), Failure> {
-    match source_with(store, home, &Probe::of_levels(levels, &home.dataset_secret))? {
-        Some(source) => Err(Failure::refused(format!(
-            "levels: the categories of a column single out records of the private data source '{source}', and the task publishes \
-             them; pass --no-conditions or, if they may be disclosed, --allow-private-data (in a file: `conditions = false`, \
-             `allow_private_data = true`, or other [[levels]])"
-        ))),
-        None => Ok(()),
-    }
+/// The source whose records some categories single out, as those of a column of email addresses do. Each has its column's name.
+pub(super) fn source_of_categories(
+    store: &dyn Read,
+    home: &Home,
+    categories: &[(&str, &str)],
+) -> Result<Option<String>, CommandError> {
+    source_with(
+        store,
+        home,
+        &Probe::of_categories(categories, &home.dataset_secret),
+    )
+}
+
+/// The source whose records some free text quotes.
+pub(super) fn source_of_texts(
+    store: &dyn Read,
+    home: &Home,
+    texts: &[&str],
+) -> Result<Option<String>, CommandError> {
+    let mut probe = Probe::default();
+    texts
+        .iter()
+        .for_each(|text| probe.add_prose(text, &home.dataset_secret));
+    source_with(store, home, &probe)
 }
 
 /// The registered source that a file belongs to, or shares records with.
@@ -269,7 +282,7 @@ fn is_searchable_by_name(data: &Dataset, probe: &Probe) -> bool {
 }
 
 /// Opens a dataset for another pass.
-pub(super) fn again(file: &DatasetFile) -> Result<DatasetFile, DataError> {
+pub(crate) fn again(file: &DatasetFile) -> Result<DatasetFile, DataError> {
     file.again()
         .map_or_else(|| open_with(file.path(), file.reading()), Ok)
 }
@@ -345,7 +358,7 @@ fn probe_packaged(package: &Package, name: &str, home: &Home) -> anyhow::Result<
     if manifest.sample.as_ref().is_some_and(|sample| sample.file == name) {
         probe.add_sample(&package.sample()?, &manifest.inputs, &home.dataset_secret);
     } else if name == CARD_FILE {
-        probe.add_lines(&fs::read_to_string(&path)?, &home.dataset_secret);
+        probe.add_prose(&fs::read_to_string(&path)?, &home.dataset_secret);
     } else if name.ends_with("input_example.json") {
         probe.add_json(
             &serde_json::from_slice::<Value>(&fs::read(&path)?)?,

@@ -48,7 +48,7 @@ pub fn record_topics(home: &Home, topics: &Topics, path: &Path, texts: &[String]
 }
 
 /// Refuses a task whose topics were made from registered records.
-pub(crate) fn check_topics(store: &dyn Read, home: &Home, task: &Task) -> Result<(), Failure> {
+pub(in crate::services) fn check_topics(store: &dyn Read, home: &Home, task: &Task) -> Result<(), Failure> {
     let refusal = |origin: String| {
         Failure::refused(format!(
             "the topics were made from {origin}, and their names and centroids would be published without noise. Use public or \

@@ -1,0 +1,402 @@
+//! Two companies whose data differs in one unit run the same commands. Others must see no difference, except in bounded sums.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, ensure};
+use fieldmark_fl::seal;
+use fieldmark_ledger::tasks;
+use fieldmark_ledger_rocks::RocksStore;
+use fieldmark_node_core::aggregation::params;
+use fieldmark_node_core::series::contributor::{self, Contribution, State};
+use fieldmark_protocol::machine::{Column, Read as _};
+use fieldmark_protocol::report::{Report, seal_info};
+use fieldmark_protocol::task::Task;
+use fieldmark_protocol::{RecordId, wire};
+use fieldmark_tests::{COMPANIES, OPERATOR, audit_log, together, until};
+use prost::Message as _;
+use serde_json::Value;
+
+use super::data::{Data, Kind, UNITS, Unit};
+use super::{COMMITTEE, Harness, LIMIT, stranger};
+
+/// The company that has the further unit.
+const LARGER: &str = COMPANIES[0];
+const CENSUS: &str = "kind = 'statistics'\nepsilon = 1.0\ndelta = 1e-6\ncompanies = 2\nrecords = 3000\n\
+    class = [{ name = 'no' }, { name = 'yes' }]\n\
+    column = [{ name = 'x0', type = 'number', min = -2, max = 2 }, { name = 'x1', type = 'number', min = -2, max = 2 }]";
+
+/// What must be the same at both companies.
+#[derive(Debug, PartialEq)]
+struct Seen {
+    codes: Vec<Option<i32>>,
+    /// The kind and the length of each record that the company has signed, except its profile.
+    signed: BTreeSet<(&'static str, usize)>,
+    /// The audit log's entries of the report's charges.
+    charges: Vec<Value>,
+    /// The time that the join has planned for reading.
+    reading_ms: u64,
+    is_sampled: bool,
+    report_bytes: usize,
+}
+
+/// The first report that follows a join.
+struct Sent {
+    seen: Seen,
+    task: Task,
+    own: Contribution,
+    sums: Vec<i128>,
+}
+
+fn now_ms() -> Result<u64> {
+    Ok(u64::try_from(
+        SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis(),
+    )?)
+}
+
+/// The sums of a report, as its aggregators could read them if all colluded.
+fn open(harness: &Harness, task: &Task, report: &Report) -> Result<Vec<i128>> {
+    let vdaf = params::shape(task).vdaf().map_err(anyhow::Error::msg)?;
+    let (context, data) = (
+        report.metadata.batch.key(),
+        report.metadata.associated_data(&report.public_share),
+    );
+    let (mut states, mut verifiers) = (Vec::new(), Vec::new());
+    for ((seat, name), sealed) in (0_u8..).zip(COMMITTEE).zip(&report.sealed) {
+        let seed: RecordId = fs::read_to_string(harness.person(name)?.data.join("hpke.key"))?
+            .trim()
+            .parse()?;
+        let input = seal::open(&seal::keypair(seed.as_bytes()).0, &seal_info(seat), &data, sealed)?;
+        let nonce = report.metadata.report_id.as_bytes();
+        let (state, verifier) =
+            vdaf.verify_init(&[7; 32], &context, seat, nonce, &report.public_share, &input)?;
+        states.push(state);
+        verifiers.push(verifier);
+    }
+    let (message, mut shares) = (vdaf.combine(&context, &verifiers)?, Vec::new());
+    for state in states {
+        let mut share = vdaf.zero();
+        share.accumulate(&vdaf.verify_next(&context, state, &message)?)?;
+        shares.push(share);
+    }
+    Ok(vdaf.unshard(&shares)?)
+}
+
+/// Runs a company's commands, and waits for the first report after them.
+fn send(harness: &Harness, company: &str, lines: &[String]) -> Result<Sent> {
+    let (one, started_ms) = (harness.person(company)?, now_ms()?);
+    let logged = audit_log(one)?.len();
+    let outputs = lines
+        .iter()
+        .map(|line| harness.run(company, line))
+        .collect::<Result<Vec<_>>>()?;
+    let last = outputs.last().context("no command")?.clone().success()?.json()?;
+    let reading_ms = fieldmark_fl::cast::to_u64(last["reading_seconds"].as_f64().unwrap_or(0.0) * 1e3);
+    let (own, store) = until("a report", LIMIT, || {
+        // A running node may replace a file while its store is being opened.
+        let Ok(store) = RocksStore::read_only(&one.data.join("ledger")) else {
+            return Ok(None);
+        };
+        let mut all = contributor::contributions(&store)?;
+        let failed = all.iter().find(|own| own.state == State::Failed);
+        ensure!(failed.is_none(), "{failed:?}");
+        all.retain(|own| own.schedule.from_ms >= started_ms);
+        let first = all.into_iter().min_by_key(|own| own.schedule.from_ms);
+        Ok(first
+            .filter(|own| matches!(own.state, State::Uploaded { .. } | State::Counted))
+            .map(|own| (own, store)))
+    })?;
+    let view = tasks::task(&store, &own.task)?.context("no task")?;
+    let stored = store
+        .get(
+            Column::Contributions,
+            &[b"o".as_slice(), &view.batch().key()].concat(),
+        )?
+        .context("no report")?;
+    let report = Report::stored(wire::Report::decode(stored.as_slice())?)?;
+    let entries = audit_log(one)?.split_off(logged);
+    check_order(&entries, (started_ms, reading_ms), &own)?;
+    let mut records = stranger::records(one)?;
+    records.retain(|record| {
+        record.header().author.to_string() == one.identity && record.header().kind.name() != "profile"
+    });
+    let charges = entries
+        .iter()
+        .filter(|entry| entry["action"] == "charge" && entry["task"] == own.task.to_string());
+    let seen = Seen {
+        codes: outputs.iter().map(|output| output.code).collect(),
+        signed: records
+            .iter()
+            .map(|record| (record.header().kind.name(), record.payload().len()))
+            .collect(),
+        charges: charges.map(|entry| entry["rho"].clone()).collect(),
+        reading_ms,
+        is_sampled: own.is_sampled,
+        report_bytes: report.sealed.iter().map(Vec::len).sum(),
+    };
+    Ok(Sent {
+        sums: open(harness, &view.task, &report)?,
+        task: view.task,
+        seen,
+        own,
+    })
+}
+
+/// The charge follows the download, or else the start, by at least the planned reading.
+fn check_order(entries: &[Value], (started_ms, reading_ms): (u64, u64), own: &Contribution) -> Result<()> {
+    let time_of = |action: &str| {
+        entries
+            .iter()
+            .find(|entry| entry["action"] == action)
+            .and_then(|entry| entry["at_ms"].as_u64())
+    };
+    let seen_ms = time_of("pull").unwrap_or(started_ms);
+    ensure!(
+        own.schedule.from_ms >= seen_ms + reading_ms,
+        "{reading_ms} ms were planned from {seen_ms}: {own:?}"
+    );
+    Ok(())
+}
+
+/// Has both companies report, and compares them. Returns the larger one's report.
+fn compare(
+    harness: &Harness,
+    case: &str,
+    lines_of: impl Fn(&str) -> Result<Vec<String>> + Sync,
+) -> Result<Sent> {
+    let mut both = together(&COMPANIES, |company| send(harness, company, &lines_of(company)?))
+        .context(case.to_owned())?;
+    let (without, with) = both.pop().zip(both.pop()).context("no reports")?;
+    ensure!(
+        with.seen == without.seen,
+        "{case}: {:?} and {:?}",
+        with.seen,
+        without.seen
+    );
+    ensure!(
+        !with.seen.charges.is_empty() && without.sums.iter().any(|sum| *sum != 0),
+        "{case}: nothing was reported"
+    );
+    let moved: i128 = with
+        .sums
+        .iter()
+        .zip(&without.sums)
+        .map(|(one, other)| (one - other).pow(2))
+        .sum();
+    // In a sample one unit can displace another, which the charge covers.
+    let bound = i128::from(with.task.privacy.l2_squared) * if with.seen.is_sampled { 4 } else { 1 };
+    ensure!(
+        moved <= bound,
+        "{case}: the sums differ by {moved}, more than {bound}"
+    );
+    if with.own.isolation.is_none() {
+        // Without a model nothing is measured for the plan. A slow machine doubles it.
+        let [one, other] =
+            [&with, &without].map(|sent| sent.own.schedule.leaves_at_ms - sent.own.schedule.from_ms);
+        let (short, long) = (one.min(other).max(1), one.max(other));
+        ensure!(
+            long % short == 0 && (long / short).is_power_of_two(),
+            "{case}: planned {one} and {other} ms"
+        );
+    }
+    Ok(with)
+}
+
+/// Joins with neighbouring files. `command` is `challenge`, `feedback` or `campaign`.
+fn join(harness: &Harness, command: &str, task: &str, data: Data<'_>) -> Result<Sent> {
+    compare(harness, &format!("{command} join with {data:?}"), |company| {
+        let options = Data {
+            has_more: company == LARGER,
+            ..data
+        }
+        .write(harness, company)?;
+        let (show, force) = match command {
+            "feedback" => ("challenge", " --force"),
+            other => (other, ""),
+        };
+        harness.known(company, &format!("{show} show {task}"))?;
+        Ok(vec![format!(
+            "{command} join {task} {options} --budget 30 --yes{force}"
+        )])
+    })
+}
+
+/// A series and a challenge for each unit. The first of them downloads the model and registers the file.
+fn series_and_challenges(harness: &Harness, kind: Kind) -> Result<()> {
+    for (unit, name, commands) in [
+        (Unit::Record, "rows", ["feedback", "challenge"]),
+        (Unit::Person, "people", ["challenge", "feedback"]),
+    ] {
+        kind.publish(harness, name)?;
+        harness.ask(
+            OPERATOR,
+            &format!(
+                "feedback create {name} --name {name}-feedback {} --records-max 40",
+                harness.parties
+            ),
+        )?;
+        let keys = format!("models = ['{name}']\nrecords_max = {UNITS}\nwindow_seconds = 3600");
+        harness.network.create(&format!("{name}-challenge"), &keys)?;
+        for command in commands {
+            let data = Data {
+                kind,
+                unit,
+                name,
+                has_more: false,
+            };
+            let sent = join(harness, command, &format!("{name}-{command}"), data)?;
+            ensure!(sent.seen.reading_ms > 0, "no reading was planned");
+            ensure!(
+                kind != Kind::Images || sent.task.statistics.extra.pixels_max > 0,
+                "the task states no image size"
+            );
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_row_or_person_of_a_table_changes_only_bounded_sums() -> Result<()> {
+    let harness = Harness::start()?;
+    series_and_challenges(&harness, Kind::Table)?;
+    let (committee, eligible) = harness.network.identities()?;
+    for (unit, name) in [(Unit::Record, "census"), (Unit::Person, "survey")] {
+        let text = format!("name = '{name}'\n{CENSUS}\ncommittee = {committee:?}\neligible = {eligible:?}\n");
+        fs::write(harness.network.path("campaign.toml"), text)?;
+        harness.ask(OPERATOR, "campaign create campaign.toml")?;
+        join(
+            &harness,
+            "campaign",
+            name,
+            Data {
+                kind: Kind::Table,
+                unit,
+                name,
+                has_more: false,
+            },
+        )?;
+    }
+    logged_requests(&harness)?;
+    harness.ask(
+        OPERATOR,
+        &format!(
+            "campaign create --improve people --name better {} --companies 2",
+            harness.parties
+        ),
+    )?;
+    join(
+        &harness,
+        "campaign",
+        "better",
+        Data {
+            kind: Kind::Table,
+            unit: Unit::Person,
+            name: "training",
+            has_more: false,
+        },
+    )?;
+    stranger::search(&harness)?;
+    harness.has_covered("reports")
+}
+
+/// The same for a log of requests with persons.
+fn logged_requests(harness: &Harness) -> Result<()> {
+    Kind::Table.publish(harness, "served")?;
+    harness.ask(
+        OPERATOR,
+        &format!("feedback create served {} --records-max 400", harness.parties),
+    )?;
+    let sent = compare(harness, "a log", |company| {
+        let data = Data {
+            kind: Kind::Table,
+            unit: Unit::Person,
+            name: "log",
+            has_more: company == LARGER,
+        };
+        let mut text = "time,guess,id,x0,x1,label,customer\n".to_owned();
+        for (at, unit) in data.rows() {
+            text += &format!(
+                "2024-01-01T00:00:00Z,yes,{}",
+                data.line(&harness.network.path(""), at, unit)?
+            );
+        }
+        fs::write(harness.network.path(&format!("{company}-log.csv")), text)?;
+        harness.known(company, "challenge show served-in-use")?;
+        let columns = "--id id --time time --prediction guess --label label --inputs x0,x1 --person customer";
+        Ok(vec![
+            "feedback join served-in-use --force".to_owned(),
+            format!("feedback log served {company}-log.csv {columns}"),
+            "feedback report served-in-use".to_owned(),
+        ])
+    });
+    sent.map(drop)
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_text_or_its_person_changes_only_bounded_sums() -> Result<()> {
+    let harness = Harness::start()?;
+    series_and_challenges(&harness, Kind::Texts)?;
+    stranger::search(&harness)
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_image_or_its_person_changes_only_bounded_sums() -> Result<()> {
+    let harness = Harness::start()?;
+    series_and_challenges(&harness, Kind::Images)?;
+    // No padding can hide a large image, so each folder is registered before its model is downloaded.
+    let entries = audit_log(harness.person(LARGER)?)?;
+    let actions = entries.iter().filter_map(|entry| entry["action"].as_str());
+    let order = Vec::from_iter(actions.filter(|action| ["dataset-add", "pull"].contains(action)));
+    ensure!(
+        order == ["dataset-add", "pull", "dataset-add", "pull"],
+        "{order:?}"
+    );
+    stranger::search(&harness)
+}
+
+#[test]
+#[ignore = "slow: waits for a window to close"]
+fn a_version_window_without_one_company_is_not_released() -> Result<()> {
+    const THREE: [&str; 3] = ["acme", "globex", "initech"];
+    let harness = Harness::with(&THREE, |_| Ok(()))?;
+    Kind::Table.publish(&harness, "sign")?;
+    let options = format!("{} --reports-expected 3 --records-max 200", harness.parties);
+    let plan = harness.ask(OPERATOR, &format!("feedback plan sign {options}"))?;
+    let file = harness.network.path("series.toml");
+    fs::write(&file, plan["toml"].as_str().context("no file")?)?;
+    fieldmark_tests::set_keys(&file, &["window_seconds = 90"])?;
+    harness.known(OPERATOR, &format!("challenge create {}", file.display()))?;
+    together(&THREE, |company| {
+        let data = Data {
+            kind: Kind::Table,
+            unit: Unit::Record,
+            name: company,
+            has_more: false,
+        }
+        .write(&harness, company)?;
+        harness.known(company, "challenge show sign-in-use")?;
+        let windows = usize::from(*company != "initech");
+        harness.ask(
+            company,
+            &format!("feedback join sign-in-use {data} --force --version-windows {windows}"),
+        )
+    })?;
+    harness.network.board("sign-in-use")?;
+    let manifest = harness.network.path("packages/sign/fieldmark.toml");
+    fs::write(
+        &manifest,
+        fs::read_to_string(&manifest)?.replace("1.0.0", "2.0.0"),
+    )?;
+    harness.ask(OPERATOR, "publish packages/sign")?;
+    harness.known(OPERATOR, "challenge show sign-in-use-v1")?;
+    let result = harness.run(OPERATOR, "leaderboard sign-in-use-v1 --wait 200")?;
+    ensure!(
+        result.code != Some(0) && result.stderr.contains("subtracting the results"),
+        "{result:?}"
+    );
+    Ok(())
+}
