@@ -27,8 +27,8 @@ pub(crate) struct Output {
     /// Whether a program wants to hear of progress.
     progress: bool,
     invocation: Arc<Mutex<Invocation>>,
-    /// Microseconds that the user has taken to answer questions.
-    answering: Arc<AtomicU64>,
+    /// Microseconds in [`Output::apart`].
+    apart: Arc<AtomicU64>,
 }
 
 impl Output {
@@ -39,7 +39,7 @@ impl Output {
             terminal: io::stderr().is_terminal(),
             progress: false,
             invocation: Arc::default(),
-            answering: Arc::default(),
+            apart: Arc::default(),
         }
     }
 
@@ -159,16 +159,22 @@ impl Output {
             return Ok(None);
         }
         self.note(&format!("{question} [y/N]"));
-        let (asked, mut answer) = (Instant::now(), String::new());
-        io::stdin().read_line(&mut answer)?;
-        let micros = u64::try_from(asked.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.answering.fetch_add(micros, Ordering::Relaxed);
+        let mut answer = String::new();
+        self.apart(|| io::stdin().read_line(&mut answer))?;
         Ok(Some(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")))
     }
 
-    /// How long the user has taken to answer all questions so far.
-    pub(crate) fn answering_time(&self) -> Duration {
-        Duration::from_micros(self.answering.load(Ordering::Relaxed))
+    /// Runs a wait for the user or for a fixed time, which a join does not count as reading.
+    pub(crate) fn apart<T>(&self, wait: impl FnOnce() -> T) -> T {
+        let (began, result) = (Instant::now(), wait());
+        let micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.apart.fetch_add(micros, Ordering::Relaxed);
+        result
+    }
+
+    /// The total time of those waits.
+    pub(crate) fn time_apart(&self) -> Duration {
+        Duration::from_micros(self.apart.load(Ordering::Relaxed))
     }
 
     /// Why it failed, with the causes behind it.

@@ -92,7 +92,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: several aggregators are each trusted by themselves"
+          summary: "{{ $labels.instance }}: an aggregator is trusted by itself"
       - alert: FieldmarkRestrictedExposed
         expr: fieldmark_node_condition{condition="restricted-exposed"} == 1
         for: 1m

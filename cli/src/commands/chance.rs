@@ -34,6 +34,10 @@ pub(super) fn check(
     let Some(data) = found.data.as_deref().filter(|_| is_usable) else {
         return;
     };
+    if check.before_download(data).is_some() && check.mode == Mode::Isolated {
+        let cause = "a join decodes no image or recording after its download; --dry-run checks that";
+        return found.notes.push(chance::unchecked("a model", cause));
+    }
     match run(global, runner, check, data, out) {
         Ok(scores) => found.extend(scores),
         Err(error) => found.notes.push(chance::unchecked("a model", &causes(&error))),
@@ -66,7 +70,7 @@ fn run(
             let servable = Box::pin(models.servable(at)).await;
             servable.map_err(|error| CommandError::new("runner", causes(&error)))
         };
-        fieldmark_pipeline::block_on(Box::pin(check.run(allowance, prepare)))
+        out.apart(|| fieldmark_pipeline::block_on(Box::pin(check.run(allowance, prepare))))
     });
     spinner.finish_and_clear();
     scores

@@ -213,10 +213,11 @@ impl<'a> Check<'a> {
         self
     }
 
-    /// False for a series that takes only served requests.
-    pub(super) fn takes_dataset(&self) -> bool {
-        self.task.recurrence.is_none()
-            || !self.task.reports_ratings() && self.task.statistics.extra.external.is_empty()
+    /// What was found of a dataset's images or recordings, if those have been read before the download.
+    pub(super) fn before_download(&self, data: &Dataset) -> Option<&Findings> {
+        self.earlier
+            .as_ref()
+            .filter(|_| has_media(data.path.as_ref(), &datasets::reading(data)))
     }
 
     /// What the task's models take and return, as far as they were found.
@@ -236,11 +237,7 @@ impl<'a> Check<'a> {
 
     /// Of a dataset that is registered in the data directory `home`, with the label map of its join.
     pub(super) fn dataset(&self, home: &Path, data: &Dataset) -> Findings {
-        if let Some(earlier) = self
-            .earlier
-            .as_ref()
-            .filter(|_| has_media(data.path.as_ref(), &datasets::reading(data)))
-        {
+        if let Some(earlier) = self.before_download(data) {
             let mut found = self.with_terms(|terms| earlier.with_models(terms, data));
             found.warnings.extend(self.skipped.clone());
             return found;

@@ -146,6 +146,8 @@ fn add(global: &Global, home: &mut Home, args: &TrustAdd, out: &Output) -> anyho
             note = Some("These aggregators are no longer trusted by themselves, only together.".to_owned());
         }
         List::Aggregators => {
+            // An earlier version stored these from an invite or from advice, so the owner never chose one by itself.
+            policy.only_in_sets.extend(&keys);
             let alone =
                 Vec::from_iter((&keys & &policy.singles()).iter().map(PublicKey::fingerprint)).join(", ");
             note = (!alone.is_empty()).then(|| {

@@ -54,16 +54,33 @@ pub(super) struct Session<'a> {
     out: &'a Output,
     /// Whether a user at a terminal is asked.
     pub(super) asks: bool,
-    /// Since the download.
+    /// Since the last event that others can see.
     reading: Cell<Option<Reading>>,
 }
 
+/// Measures how long data has been read.
 #[derive(Clone, Copy)]
 struct Reading {
     started: Instant,
-    /// [`Output::answering_time`] at that moment.
-    answering: Duration,
+    /// [`Output::time_apart`] at that moment.
+    apart: Duration,
     registers: bool,
+}
+
+impl Reading {
+    fn start(registers: bool, out: &Output) -> Self {
+        Self {
+            started: Instant::now(),
+            apart: out.time_apart(),
+            registers,
+        }
+    }
+
+    fn elapsed(self, out: &Output) -> Duration {
+        self.started
+            .elapsed()
+            .saturating_sub(out.time_apart().saturating_sub(self.apart))
+    }
 }
 
 /// A join that only remains to be posted.
@@ -113,15 +130,13 @@ impl<'a> Session<'a> {
 
     /// How far this join has come, for each request to the node.
     pub(super) fn step(&self) -> JoinStep {
-        self.reading.get().map_or_else(JoinStep::default, |reading| {
-            let answering = self.out.answering_time().saturating_sub(reading.answering);
-            let read = reading.started.elapsed().saturating_sub(answering);
-            JoinStep {
+        self.reading
+            .get()
+            .map_or_else(JoinStep::default, |reading| JoinStep {
                 terms_only: false,
-                read_ms: Some(u64::try_from(read.as_millis()).unwrap_or(u64::MAX)),
+                read_ms: Some(u64::try_from(reading.elapsed(self.out).as_millis()).unwrap_or(u64::MAX)),
                 registered: reading.registers,
-            }
-        })
+            })
     }
 
     /// Shows the terms and asks, fetches the models, and checks and registers the data.
@@ -136,8 +151,7 @@ impl<'a> Session<'a> {
         if named.as_ref().is_some_and(|named| named.is_parsed(&choice)) {
             waiting::until_free(self.client.home(), self.out);
         }
-        let has_media =
-            |named: &Named| plain.mode == Mode::Isolated && plain.takes_dataset() && named.has_media(&choice);
+        let has_media = |named: &Named| plain.mode == Mode::Isolated && named.has_media(&choice);
         let signs = route.signs_to_download()?;
         if let Some(first) = named.as_ref().filter(|named| signs || has_media(named)) {
             let was_seen = terms
@@ -159,11 +173,7 @@ impl<'a> Session<'a> {
         check.earlier = earlier;
         if let Some(named) = &named {
             let registers = named.is_parsed(&route.data(&check));
-            self.reading.set(Some(Reading {
-                started: Instant::now(),
-                answering: self.out.answering_time(),
-                registers,
-            }));
+            self.reading.set(Some(Reading::start(registers, self.out)));
             (prepared.dataset, prepared.found) = self.read(route, (named, &check))?;
             let padded = prepared.dataset.as_ref().filter(|_| check.mode == Mode::Isolated);
             prepared.planned = padded.map(|data| timing::joining(&data.declaration(), registers));
@@ -228,13 +238,14 @@ impl<'a> Session<'a> {
         (named, check): (&Named, &Check<'_>),
         was_seen: bool,
     ) -> anyhow::Result<(Option<Dataset>, Findings)> {
-        let (started, answering) = (Instant::now(), self.out.answering_time());
-        let is_padded = was_seen || named.is_parsed(&route.data(check));
+        let reading = Reading::start(named.is_parsed(&route.data(check)), self.out);
+        // While the join reads, the node contacts nobody for the terms. It refuses what it can, and opens a registered dataset.
+        self.reading.set(Some(reading));
+        route.terms(Some(named), self.terms_step())?;
         let (dataset, found) = self.read(route, (named, check))?;
-        if let Some(data) = dataset.as_ref().filter(|_| is_padded) {
-            let read = started
-                .elapsed()
-                .saturating_sub(self.out.answering_time().saturating_sub(answering));
+        self.reading.set(None);
+        if let Some(data) = dataset.as_ref().filter(|_| was_seen || reading.registers) {
+            let read = reading.elapsed(self.out);
             let planned = timing::refresh(&data.declaration());
             let left = match was_seen {
                 true => timing::remaining(read, planned),

@@ -186,7 +186,7 @@ impl Terms<'_> {
             2 => "if only one other company reports, it can estimate your totals",
             _ => "the other companies together can estimate your totals",
         });
-        facts.push("anyone can do so by subtracting a result without your report from one with it");
+        facts.push("anyone can estimate your totals by subtracting a result without your report");
         facts.extend(
             found
                 .noisy_send_time

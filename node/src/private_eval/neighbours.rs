@@ -1,6 +1,8 @@
 //! A property test of the default path of a feedback series, from the join to the upload: for neighbouring datasets and logs of one
 //! declared size, whether and when a report leaves is the same, and its sums differ by at most the sensitivity. If the task plans by size,
 //! the time follows from the noise and a workload that differs by at most its own sensitivity.
+//!
+//! It has the cases that need a virtual clock, an injected fault or hostile terms. `tests/tests/nodes/neighbours.rs` has the others.
 
 mod company;
 
@@ -259,11 +261,11 @@ const FIELD: (&[&str], f64) = (&["field", "rare"], 1.0);
 const RARE: (&[&str], f64) = (&["rare"], 1.0);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs a model on a dozen nodes"]
-async fn one_row_of_a_dataset_changes_only_its_own_term() {
-    let units = [Unit::RareSlice, Unit::OddLastRow, Unit::Fault, Unit::First];
-    Box::pin(check(Route::Rows, FIELD, &[12], &units)).await;
-    Box::pin(check(Route::Rows, FIELD, &[40, 40, 40], &[Unit::First])).await;
+#[ignore = "slow: runs a model on eight nodes"]
+async fn a_fault_or_a_rare_slice_of_a_dataset_changes_only_its_own_term() {
+    for route in [Route::Rows, Route::Persons] {
+        Box::pin(check(route, FIELD, &[12], &[Unit::RareSlice, Unit::Fault])).await;
+    }
     Box::pin(check(Route::Rows, RARE, &[12], &[Unit::RareSlice])).await;
 }
 
@@ -278,13 +280,6 @@ async fn one_unit_moves_the_workload_behind_a_noisy_send_time_by_at_most_its_sen
         let company = Box::pin(Company::new(FIELD.0, FIELD.1, true)).await;
         Box::pin(compare(company, route, &[6], &[unit, Unit::Fault])).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs a model on ten nodes"]
-async fn one_person_of_a_dataset_changes_only_their_own_term() {
-    let units = [Unit::RareSlice, Unit::OddLastRow, Unit::Fault, Unit::HeavyPerson];
-    Box::pin(check(Route::Persons, FIELD, &[10, 40], &units)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -210,9 +210,12 @@ impl Authored {
             }
         }
         if let Some(contract) = &extra.contract {
+            found.texts.insert(contract.label_description.clone());
             for column in &contract.columns {
                 found.add_categories(&column.name, &column.categories);
-                found.texts.insert(column.description.clone());
+                found
+                    .texts
+                    .extend([column.description.clone(), column.unit.clone()]);
             }
             found
                 .texts

@@ -41,7 +41,7 @@ pub(crate) fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Re
     })
 }
 
-/// This identity's restricted models whose newest release serves its categories or its sample to anyone, as those of versions before
+/// This identity's restricted releases whose categories or sample this node serves to anyone, as those of versions before
 /// 0.6.0 do. Each comes with a warning.
 pub(crate) fn exposed(
     store: &dyn Read,
@@ -51,7 +51,7 @@ pub(crate) fn exposed(
     let mut found = Vec::new();
     for view in catalogue::by_author(store, me)? {
         let release = &view.release;
-        let Some(terms) = release.restriction.as_ref().filter(|_| view.withdrawn.is_none()) else {
+        let Some(terms) = &release.restriction else {
             continue;
         };
         let has_categories = || {
@@ -74,7 +74,7 @@ pub(crate) fn exposed(
             (false, Some(_)) => "its sample input",
             (false, None) => continue,
         };
-        if catalogue::current(store, &view.model())?.is_none_or(|newest| newest.id == view.id) {
+        if is_complete(store, &view.id)? {
             let warning = format!("{} is restricted, but anyone can download {what}", view.label());
             found.push((view, warning));
         }

@@ -152,6 +152,18 @@ impl Harness {
     }
 }
 
+/// Replaces the line of a TOML file that sets the same key.
+fn set_key(path: &std::path::Path, setting: &str) -> Result<()> {
+    let (text, key) = (
+        fs::read_to_string(path)?,
+        setting.split('=').next().unwrap_or_default(),
+    );
+    let lines = text
+        .lines()
+        .map(|line| if line.starts_with(key) { setting } else { line });
+    Ok(fs::write(path, Vec::from_iter(lines).join("\n"))?)
+}
+
 /// A GET request's body; empty unless it succeeds.
 fn get(url: &str, token: Option<&str>) -> Result<String> {
     let config = ureq::Agent::config_builder()

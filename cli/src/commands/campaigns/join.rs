@@ -174,11 +174,14 @@ impl Route for Joining<'_> {
 
     fn terms(&self, named: Option<&Named>, step: JoinStep) -> anyhow::Result<Terms<'_>> {
         let (args, summary, check) = (self.args, &self.campaign.summary, self.check()?);
-        let mut found = self.preview(named.map_or("", Named::name), step)?;
+        let data = self.data(&check);
+        // A registered dataset's terms would be those without its new bound.
+        let known = named.filter(|named| !named.is_pending(&data));
+        let mut found = self.preview(known.map_or("", Named::name), step)?;
+        found.per_person |= matches!(named, Some(Named::Registered(data)) if data.persons.is_some());
         found.vendor_trust = self.mode == Mode::Trusted && !args.trust_models && self.campaign.own.is_none();
-        let (unit, data) = (terms::unit(&found, &args.registration), self.data(&check));
-        let caveat =
-            oversize::caveat(&self.campaign).filter(|_| named.is_some_and(|named| named.is_pending(&data)));
+        let unit = terms::unit(&found, &args.registration);
+        let caveat = oversize::caveat(&self.campaign).filter(|_| known.is_none());
         Ok(Terms {
             kind: JoinKind::Campaign,
             task: &self.task,

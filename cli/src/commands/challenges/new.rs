@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::contract::ColumnSpec;
+use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_fl::registry::{Definition, KindInfo, MAE};
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::{draft_shares, kind_of};
@@ -13,6 +14,7 @@ use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::{Spec as _, SpecFile};
 use fieldmark_node_data::boolean;
 use fieldmark_prediction::{Decoder, Signature, binary_names};
+use fieldmark_protocol::release::Access;
 use fieldmark_protocol::task::CLASSES_MAX;
 use serde_json::json;
 use toml::Value;
@@ -20,7 +22,7 @@ use toml::Value;
 use super::create;
 use crate::args::Global;
 use crate::args::challenges::New;
-use crate::client::data_dir;
+use crate::client::{Client, data_dir, encoded};
 use crate::commands::network::{FIND_AGGREGATORS, TaskDefaults};
 use crate::commands::{access, contract};
 use crate::failure::Failure;
@@ -67,7 +69,7 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
     // A structured kind fixes its inputs and targets, so its models add nothing to a contract.
     let models = if kind.is_some() { Vec::new() } else { models };
     let mut notes = Vec::new();
-    let columns = columns(&models, &mut notes);
+    let columns = columns(&models, has_restricted_model(global, &args.models)?, &mut notes);
     if columns.is_empty() && kind.is_none() {
         notes.push(
             "the models name no columns; for a table, add a [[column]] for each, in the order of their input"
@@ -138,9 +140,24 @@ fn with_regression_defaults(global: &Global, args: &New, models: &[Signature], o
     args
 }
 
-/// The columns that the models read.
-fn columns(models: &[Signature], notes: &mut Vec<String>) -> Vec<ColumnSpec> {
+fn has_restricted_model(global: &Global, names: &[String]) -> anyhow::Result<bool> {
+    let client = Client::connect(global)?;
+    names.iter().try_fold(false, |found, name| {
+        let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))?;
+        Ok(found || release.row.access != Access::Public)
+    })
+}
+
+/// The columns that the models read. The contract is public, so it lists no categories if a model `is_restricted`.
+fn columns(models: &[Signature], is_restricted: bool, notes: &mut Vec<String>) -> Vec<ColumnSpec> {
     let mut columns = fieldmark_node::datasets::model_inputs::columns_of(models);
+    if is_restricted && columns.iter().any(|column| !column.categories.is_empty()) {
+        columns.iter_mut().for_each(|column| column.categories.clear());
+        notes.push(
+            "a model is restricted, so the contract lists no categories; add those that may be public"
+                .to_owned(),
+        );
+    }
     for column in columns
         .iter_mut()
         .filter(|column| column.categories.len() > CATEGORIES_MAX)

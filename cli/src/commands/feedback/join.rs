@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, JoinStep, Mode, Stage};
+use fieldmark_api::datasets::Dataset;
 use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::private_eval::conformance::Findings;
@@ -53,7 +54,10 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
     if args.dry_run {
         return joining.preview(named.as_ref());
     }
-    let prepared = joining.session.prepare(&joining, named)?;
+    let mut prepared = joining.session.prepare(&joining, named)?;
+    if let Some(data) = prepared.dataset.as_ref().filter(|_| joining.session.asks) {
+        prepared.shown.extend(joining.confirm_sample(data)?);
+    }
     let named = prepared
         .dataset
         .clone()
@@ -211,6 +215,31 @@ impl<'a> Joining<'a> {
         let path = format!("challenges/{}/enrol?{}", encoded(&args.reference), query(step));
         let post = || self.session.client.post_text(&path, &body);
         self.out.during("checking the series and timing its models", post)
+    }
+
+    /// Asks if the budgets leave persons out of the report. Returns that warning.
+    fn confirm_sample(&self, data: &Dataset) -> anyhow::Result<Option<String>> {
+        let path = format!("challenges/{}", encoded(&self.args.reference));
+        let fetch = || {
+            preview::fetch(
+                &self.session.client,
+                &path,
+                (&data.name, Mode::Isolated),
+                self.session.step(),
+            )
+        };
+        let counts = data
+            .persons
+            .map(|_| fetch())
+            .transpose()?
+            .and_then(|found| found.sample);
+        let is_new = self.challenge.contribution.is_none();
+        let warning = counts
+            .filter(|counts| is_new && counts.left_out > 0)
+            .map(|counts| format!("only {}", counts.describe(true)));
+        warning.iter().for_each(|warning| self.out.warning(warning));
+        contract::ask("Join anyway?", warning.is_none(), self.out)?;
+        Ok(warning)
     }
 
     /// `--dry-run`

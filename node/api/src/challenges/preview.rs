@@ -24,11 +24,11 @@ pub struct PreviewWith {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct JoinStep {
-    /// Return only the terms: read no record, and run no model.
+    /// Return only the terms: check no record, and run no model.
     #[serde(default)]
     pub terms_only: bool,
     /// The milliseconds that the client has spent reading the dataset since the last event that others can see, such as a download.
-    /// The node pads them and its own reading to a time that follows from the dataset's declared size.
+    /// The node pads them and its own reading to a time that follows from the dataset's declared size, and contacts nobody for the terms.
     pub read_ms: Option<u64>,
     /// Whether that included registering the dataset.
     #[serde(default)]

@@ -114,7 +114,7 @@ section! {
         /// Python model takes text. For entities and retrieval the default is 2048, and both modes leave longer records out.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub text_bytes_max: Option<u32>,
-        /// In isolated mode, larger images are scaled down to this many pixels. Default: 2073600 (1920 × 1080).
+        /// In isolated mode, larger images are scaled down to this many pixels. Default: 2073600 (1920 × 1080), or less if the window is too short.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub pixels_max: Option<u32>,
         /// Whether isolated mode sends a report after a noisy time that follows the sizes of its records, instead of the worst case.

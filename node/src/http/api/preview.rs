@@ -30,6 +30,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::extract::{Json, JsonResult, Path, Query};
 use super::joining::{self, Offer, Signed};
+use crate::datasets;
 use crate::home::read_policy;
 use crate::private_eval::{self, conformance::Findings};
 use crate::services::failure::Failure;
@@ -58,7 +59,6 @@ pub(crate) async fn preview(
     let offer = Offer::find(&handle, JoinKind::Challenge, reference).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
-    check_operator(&handle, &offer, step).await?;
     let (shown, found) = with_dataset(&handle, offer, (dataset, BTreeMap::new()), mode, step).await?;
     let warnings = found.lines();
     Ok(Json(JoinPreview { warnings, ..shown }))
@@ -75,7 +75,6 @@ pub(crate) async fn campaign(
     Query(step): Query<JoinStep>,
 ) -> JsonResult<JoinPreview> {
     let offer = Offer::find(&handle, JoinKind::Campaign, reference).await?;
-    check_operator(&handle, &offer, step).await?;
     Ok(Json(
         for_join(&handle, &offer, (&dataset, &BTreeMap::new()), mode, step).await?,
     ))
@@ -88,17 +87,20 @@ pub(crate) async fn check_operator(
     offer: &Offer,
     step: JoinStep,
 ) -> Result<(), Failure> {
-    if step.read_ms.is_none() {
-        published::forget_old(handle);
-    }
     let id = offer.id();
-    super::read_with(handle, move |node, store| {
-        let operator = log::record(store, &id)?.map(|record| record.header().author);
-        operator
-            .map_or(Ok(None), |key| published::of(node, &key))
-            .map(drop)
-    })
-    .await
+    match step.read_ms {
+        None => super::read_with(handle, move |node, _| fetch_proof(node, id)).await,
+        Some(_) => Ok(()),
+    }
+}
+
+/// The same for the author of a Task or Campaign record. It blocks.
+pub(crate) fn fetch_proof(node: &NodeHandle, id: RecordId) -> Result<(), Failure> {
+    published::forget_old(node);
+    let operator = log::record(&node.store, &id)?.map(|record| record.header().author);
+    operator
+        .map_or(Ok(None), |key| published::of(node, &key))
+        .map(drop)
 }
 
 /// The preview of joining with a dataset and a stated label map. Its warnings have no prefix.
@@ -123,6 +125,7 @@ async fn with_dataset(
     mode: Mode,
     step: JoinStep,
 ) -> Result<(JoinPreview, Findings), Failure> {
+    check_operator(handle, &offer, step).await?;
     let checked = match (&offer.signed, offer.key_error.clone()) {
         (Signed::Campaign(_), Some(error)) => return Err(error.into()),
         (Signed::Campaign(_), None) => None,
@@ -252,6 +255,9 @@ fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Datase
     preview.sampled = costs_more && data.declaration().exceeds(task.statistics.records_max);
     if !step.terms_only {
         preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
+    } else if step.read_ms.is_some() && datasets::has_media(data.path.as_ref(), &datasets::reading(data)) {
+        // The node then need not decode its files after the download. The join itself reports an error.
+        drop(node.checked.open(&data.path, &datasets::reading(data)));
     }
     preview.registration = registration(data);
 }
@@ -295,7 +301,7 @@ pub(crate) fn terms(
     let noisy_send_time = mode == Mode::Isolated && has_noisy_send_time(node, task);
     shows.extend(noisy_send_time.then(|| SEND_TIME.to_owned()));
     shows.extend(protection(&task.statistics.extra).map(str::to_owned));
-    let operator_domain = operator.map_or(Ok(None), |key| published::of(node, &key))?;
+    let operator_domain = operator.and_then(|key| published::known(node, &key));
     shows.extend(operator_domain.as_ref().map(|_| DOMAIN_CHECKED.to_owned()));
     shows.extend(data_read(&task.statistics.extra));
     shows.extend(task.statistics.extra.default_label.iter().map(|label| {

@@ -215,6 +215,7 @@ async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentF
         kind => {
             read_with(handle, move |node, store| {
                 let offer = Offer::read(store, kind, &id)?;
+                api::preview::fetch_proof(node, offer.id())?;
                 let preview = api::preview::terms(node, offer.id(), offer.task(), mode)?;
                 Ok((Arc::new(offer), preview, "The ε shown is for one window."))
             })

@@ -73,14 +73,19 @@ pub(super) fn backup(last_ms: Option<u64>, now: u64) -> Option<HealthProblem> {
 
 /// The problem of a contributor whose trust policy may assume more than its owner meant. An unreadable policy is reported elsewhere.
 pub(super) fn single_keys(home: &Home) -> Option<HealthProblem> {
-    let keys = home.trust_now().ok()?.unconfirmed();
-    (keys.len() > 1 && home.config.roles.contains(&Role::Contributor)).then(|| {
-        SINGLE_KEYS.problem(format!(
-            "any one of {} aggregators could read your reports, in a committee with a second identity of its own; if they are one committee, run `{}`",
-            keys.len(),
+    let trust = home.trust_now().ok()?;
+    let keys = trust.unconfirmed();
+    let first = keys
+        .first()
+        .filter(|_| trust.aggregators.len() > 1 && home.config.roles.contains(&Role::Contributor))?;
+    let risk = "could read your reports, in a committee with a second identity of its own";
+    Some(SINGLE_KEYS.problem(match keys.len() {
+        1 => format!("aggregator {first} {risk}"),
+        count => format!(
+            "any one of {count} aggregators {risk}; if they are one committee, run `{}`",
             trust_command(keys.iter().copied())
-        ))
-    })
+        ),
+    }))
 }
 
 /// Checks the budgets other than populations, and the requests for approval.

@@ -101,14 +101,15 @@ pub(super) const AGGREGATOR: Condition = Condition {
 };
 pub(super) const SINGLE_KEYS: Condition = Condition {
     name: "trusted-alone",
-    summary: "several aggregators are each trusted by themselves, as an earlier version or an editor stored them",
+    summary: "an aggregator is trusted by itself, as an earlier version or an editor stored it",
     remedy: "for each committee, run `fieldmark trust add --together FIRST SECOND`; to keep trusting one by itself, confirm it with \
              `fieldmark trust add IDENTITY`",
 };
 pub(super) const EXPOSED: Condition = Condition {
     name: "restricted-exposed",
     summary: "a restricted release of an earlier version serves its categories or its sample to anyone",
-    remedy: "publish the package again with a higher version, which restricts them; what was public may have been copied",
+    remedy: "publish the package again with a higher version, and remove the old release here and at its mirrors with `fieldmark model rm`; \
+             what was public may have been copied",
 };
 pub(super) const UNCHECKED: Condition = Condition {
     name: "check-failed",

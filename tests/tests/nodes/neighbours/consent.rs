@@ -75,7 +75,7 @@ fn limit(harness: &Harness, join: &str) -> Result<Value> {
     let mut consents = listed["consents"].as_array().into_iter().flatten();
     Ok(consents
         .find(|row| row["name"] == name)
-        .map(|row| row["epsilon_max"].clone())
+        .map(|row| row["budget"].clone())
         .unwrap_or_default())
 }
 

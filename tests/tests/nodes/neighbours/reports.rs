@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
@@ -23,8 +24,8 @@ use super::{COMMITTEE, Harness, LIMIT, stranger};
 
 /// The company that has the further unit.
 const LARGER: &str = COMPANIES[0];
-const CENSUS: &str = "kind = 'statistics'\nepsilon = 1.0\ndelta = 1e-6\ncompanies = 2\nrecords = 3000\n\
-    class = [{ name = 'no' }, { name = 'yes' }]\n\
+const CENSUS: &str = "kind = 'statistics'\nepsilon = 1.0\ndelta = 1e-6\ncompanies = 2\nrecords = 3000";
+const CONTRACT: &str = "class = [{ name = 'no' }, { name = 'yes' }]\n\
     column = [{ name = 'x0', type = 'number', min = -2, max = 2 }, { name = 'x1', type = 'number', min = -2, max = 2 }]";
 
 /// What must be the same at both companies.
@@ -46,6 +47,8 @@ struct Sent {
     seen: Seen,
     task: Task,
     own: Contribution,
+    /// Whether the data was registered before a model was downloaded; `None` unless the commands did both.
+    registered_first: Option<bool>,
     sums: Vec<i128>,
 }
 
@@ -85,7 +88,7 @@ fn open(harness: &Harness, task: &Task, report: &Report) -> Result<Vec<i128>> {
 
 /// Runs a company's commands, and waits for the first report after them.
 fn send(harness: &Harness, company: &str, lines: &[String]) -> Result<Sent> {
-    let (one, started_ms) = (harness.person(company)?, now_ms()?);
+    let (one, started_ms) = (harness.person(company)?, millis(SystemTime::now())?);
     let logged = audit_log(one)?.len();
     let outputs = lines
         .iter()
@@ -116,7 +119,16 @@ fn send(harness: &Harness, company: &str, lines: &[String]) -> Result<Sent> {
         .context("no report")?;
     let report = Report::stored(wire::Report::decode(stored.as_slice())?)?;
     let entries = audit_log(one)?.split_off(logged);
-    check_order(&entries, (started_ms, reading_ms), &own)?;
+    let downloaded_ms = stored_since(&one.data.join("blobs/blobs"), started_ms)?;
+    let read_from_ms = downloaded_ms.unwrap_or(started_ms);
+    ensure!(
+        own.schedule.from_ms >= read_from_ms + reading_ms,
+        "{reading_ms} ms were planned from {read_from_ms}: {own:?}"
+    );
+    let registered_ms = entries
+        .iter()
+        .find(|entry| entry["action"] == "budget")
+        .and_then(|entry| entry["at_ms"].as_u64());
     let mut records = stranger::records(one)?;
     records.retain(|record| {
         record.header().author.to_string() == one.identity && record.header().kind.name() != "profile"
@@ -138,25 +150,23 @@ fn send(harness: &Harness, company: &str, lines: &[String]) -> Result<Sent> {
     Ok(Sent {
         sums: open(harness, &view.task, &report)?,
         task: view.task,
+        registered_first: registered_ms
+            .zip(downloaded_ms)
+            .map(|(registered, downloaded)| registered < downloaded),
         seen,
         own,
     })
 }
 
-/// The charge follows the download, or else the start, by at least the planned reading.
-fn check_order(entries: &[Value], (started_ms, reading_ms): (u64, u64), own: &Contribution) -> Result<()> {
-    let time_of = |action: &str| {
-        entries
-            .iter()
-            .find(|entry| entry["action"] == action)
-            .and_then(|entry| entry["at_ms"].as_u64())
-    };
-    let seen_ms = time_of("pull").unwrap_or(started_ms);
-    ensure!(
-        own.schedule.from_ms >= seen_ms + reading_ms,
-        "{reading_ms} ms were planned from {seen_ms}: {own:?}"
-    );
-    Ok(())
+/// When the first blob was stored from this time on, which for a series or a challenge is the download of its model.
+fn stored_since(blobs: &Path, since_ms: u64) -> Result<Option<u64>> {
+    let mut times = Vec::new();
+    for folder in fs::read_dir(blobs)? {
+        for file in fs::read_dir(folder?.path())? {
+            times.push(millis(file?.metadata()?.modified()?)?);
+        }
+    }
+    Ok(times.into_iter().filter(|at_ms| *at_ms >= since_ms).min())
 }
 
 /// Has both companies report, and compares them. Returns the larger one's report.
@@ -224,6 +234,12 @@ fn join(harness: &Harness, command: &str, task: &str, data: Data<'_>) -> Result<
 
 /// A series and a challenge for each unit. The first of them downloads the model and registers the file.
 fn series_and_challenges(harness: &Harness, kind: Kind) -> Result<()> {
+    // A report waits for the worst case, which for images follows from their number and size.
+    let (sample, more) = match kind {
+        Kind::Table => (40, CONTRACT),
+        Kind::Texts => (40, ""),
+        Kind::Images => (4, "pixels_max = 4096"),
+    };
     for (unit, name, commands) in [
         (Unit::Record, "rows", ["feedback", "challenge"]),
         (Unit::Person, "people", ["challenge", "feedback"]),
@@ -232,11 +248,11 @@ fn series_and_challenges(harness: &Harness, kind: Kind) -> Result<()> {
         harness.ask(
             OPERATOR,
             &format!(
-                "feedback create {name} --name {name}-feedback {} --records-max 40",
+                "feedback create {name} --name {name}-feedback {} --records-max {sample}",
                 harness.parties
             ),
         )?;
-        let keys = format!("models = ['{name}']\nrecords_max = {UNITS}\nwindow_seconds = 3600");
+        let keys = format!("models = ['{name}']\nrecords_max = {UNITS}\nwindow_seconds = 3600\n{more}");
         harness.network.create(&format!("{name}-challenge"), &keys)?;
         for command in commands {
             let data = Data {
@@ -247,6 +263,13 @@ fn series_and_challenges(harness: &Harness, kind: Kind) -> Result<()> {
             };
             let sent = join(harness, command, &format!("{name}-{command}"), data)?;
             ensure!(sent.seen.reading_ms > 0, "no reading was planned");
+            // No padding can hide a large image, but a model decides how a table is read.
+            let expected = (commands.first() == Some(&command)).then_some(kind == Kind::Images);
+            ensure!(
+                sent.registered_first == expected,
+                "{command} join with {data:?}: {:?}",
+                sent.registered_first
+            );
             ensure!(
                 kind != Kind::Images || sent.task.statistics.extra.pixels_max > 0,
                 "the task states no image size"
@@ -263,7 +286,9 @@ fn one_row_or_person_of_a_table_changes_only_bounded_sums() -> Result<()> {
     series_and_challenges(&harness, Kind::Table)?;
     let (committee, eligible) = harness.network.identities()?;
     for (unit, name) in [(Unit::Record, "census"), (Unit::Person, "survey")] {
-        let text = format!("name = '{name}'\n{CENSUS}\ncommittee = {committee:?}\neligible = {eligible:?}\n");
+        let text = format!(
+            "name = '{name}'\n{CENSUS}\n{CONTRACT}\ncommittee = {committee:?}\neligible = {eligible:?}\n"
+        );
         fs::write(harness.network.path("campaign.toml"), text)?;
         harness.ask(OPERATOR, "campaign create campaign.toml")?;
         join(
@@ -347,14 +372,6 @@ fn one_text_or_its_person_changes_only_bounded_sums() -> Result<()> {
 fn one_image_or_its_person_changes_only_bounded_sums() -> Result<()> {
     let harness = Harness::start()?;
     series_and_challenges(&harness, Kind::Images)?;
-    // No padding can hide a large image, so each folder is registered before its model is downloaded.
-    let entries = audit_log(harness.person(LARGER)?)?;
-    let actions = entries.iter().filter_map(|entry| entry["action"].as_str());
-    let order = Vec::from_iter(actions.filter(|action| ["dataset-add", "pull"].contains(action)));
-    ensure!(
-        order == ["dataset-add", "pull", "dataset-add", "pull"],
-        "{order:?}"
-    );
     stranger::search(&harness)
 }
 
@@ -367,8 +384,8 @@ fn a_version_window_without_one_company_is_not_released() -> Result<()> {
     let options = format!("{} --reports-expected 3 --records-max 200", harness.parties);
     let plan = harness.ask(OPERATOR, &format!("feedback plan sign {options}"))?;
     let file = harness.network.path("series.toml");
-    fs::write(&file, plan["toml"].as_str().context("no file")?)?;
-    fieldmark_tests::set_keys(&file, &["window_seconds = 90"])?;
+    fs::write(&file, plan["file"].as_str().context("no file")?)?;
+    super::set_key(&file, "window_seconds = 60")?;
     harness.known(OPERATOR, &format!("challenge create {}", file.display()))?;
     together(&THREE, |company| {
         let data = Data {
@@ -393,10 +410,10 @@ fn a_version_window_without_one_company_is_not_released() -> Result<()> {
     )?;
     harness.ask(OPERATOR, "publish packages/sign")?;
     harness.known(OPERATOR, "challenge show sign-in-use-v1")?;
-    let result = harness.run(OPERATOR, "leaderboard sign-in-use-v1 --wait 200")?;
+    let board = harness.ask(OPERATOR, "leaderboard sign-in-use-v1 --wait 200")?;
     ensure!(
-        result.code != Some(0) && result.stderr.contains("subtracting the results"),
-        "{result:?}"
+        board["phase"] == "aborted" && board["abort"].to_string().contains("subtracting the results"),
+        "{board}"
     );
     Ok(())
 }

@@ -138,9 +138,9 @@ fn every_join_is_refused(harness: &Harness, captured: &[String]) -> Result<()> {
         "challenge",
         "models = ['sign']\nrecords_max = 200\nwindow_seconds = 3600",
     )?;
-    fieldmark_tests::set_keys(
+    super::set_key(
         &harness.network.path("challenge.toml"),
-        &[&format!("committee = {captured:?}")],
+        &format!("committee = {captured:?}"),
     )?;
     harness.ask(OPERATOR, "challenge create challenge.toml")?;
     let data = Data {

@@ -113,6 +113,16 @@ pub(crate) fn forget_old(node: &NodeHandle) {
     lock(&node.proofs.0).retain(|one| one.at.elapsed() < REUSED_FOR);
 }
 
+/// The result of an earlier check of an identity's domain.
+pub(crate) fn known(node: &NodeHandle, key: &PublicKey) -> Option<DomainProof> {
+    let recent = lock(&node.proofs.0);
+    recent
+        .iter()
+        .rev()
+        .find(|one| one.identity == *key)
+        .map(|one| one.proof.clone())
+}
+
 /// Checks the domain in an identity's profile, unless it has been; `None` if it has none. Blocks for up to the time limit of a fetch.
 pub(crate) fn of(node: &NodeHandle, key: &PublicKey) -> Result<Option<DomainProof>, Failure> {
     let Some(claimed) = identity::profile(&node.store, key)?.and_then(|profile| profile.domain) else {
