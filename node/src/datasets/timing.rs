@@ -15,6 +15,11 @@ const JOIN_SLOWDOWN: u32 = if fieldmark_prediction::IS_OPTIMISED { 1 } else { 2 
 /// How many times as long a join takes if it parses the file too.
 const REGISTERING_PASSES: u32 = 4;
 
+/// A table with more columns is planned for at least so many cells, and for so many rows of each person.
+const WIDE_COLUMNS: u64 = 64;
+const WIDE_CELLS: u64 = 1 << 20;
+const PERSON_ROWS: u64 = 4;
+
 /// Nanoseconds that are planned in a release.
 mod nanos {
     /// For reading a row of a snapshot, and for each of its numbers and strings.
@@ -32,10 +37,10 @@ mod nanos {
     /// For comparing a distinct label with a class.
     pub(super) const CLASS: u64 = 3_000;
     /// For the requests of a join, and for comparing a registered row, cell, text or file with its task.
-    pub(super) const JOIN: u64 = 150_000_000;
-    pub(super) const JOINED_ROW: u64 = 8_000;
+    pub(super) const JOIN: u64 = 100_000_000;
+    pub(super) const JOINED_ROW: u64 = 12_000;
     pub(super) const JOINED_CELL: u64 = 700;
-    pub(super) const JOINED_TEXT: u64 = 25_000;
+    pub(super) const JOINED_TEXT: u64 = 40_000;
     pub(super) const JOINED_FILE: u64 = 500_000;
 }
 
@@ -87,13 +92,28 @@ pub fn joining(data: &Declaration, registers: bool) -> Duration {
         Some(DataKind::Pictures | DataKind::Audio) => nanos::JOINED_FILE,
         _ => nanos::JOINED_TEXT,
     };
-    let checking = nanos::JOIN.saturating_add(row.saturating_mul(data.rows_max));
+    let checking = nanos::JOIN.saturating_add(row.saturating_mul(joined_rows(data, columns)));
     let passes = if registers || !data.has_snapshot {
         REGISTERING_PASSES
     } else {
         1
     };
     Duration::from_nanos(checking) * passes * JOIN_SLOWDOWN
+}
+
+/// The rows that a join plans for. The default bound would take minutes for a small table with thousands of columns, so such a table gets
+/// a lower one, in equally coarse steps.
+fn joined_rows(data: &Declaration, columns: u64) -> u64 {
+    if columns <= WIDE_COLUMNS
+        || data.stated_max.is_some()
+        || DataKind::named(&data.kind) != Some(DataKind::Table)
+    {
+        return data.rows_max;
+    }
+    let each = data.slices.len().max(1) as u64 * if data.has_persons { PERSON_ROWS } else { 1 };
+    let mut steps = std::iter::successors(Some((WIDE_CELLS / columns).max(1)), |rows| rows.checked_mul(4));
+    let rows = steps.find(|rows| *rows >= data.units_max.saturating_mul(each));
+    rows.unwrap_or(u64::MAX).min(data.rows_max)
 }
 
 /// Registering a new version of about the same size.
@@ -129,4 +149,27 @@ fn row_nanos(data: &Declaration) -> Option<u64> {
 
 fn planned(nanoseconds: u64) -> Duration {
     Duration::from_nanos(nanoseconds) * SLOWDOWN
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_wide_table_is_planned_for_fewer_rows_in_coarse_steps() {
+        let rows = |columns, units_max| {
+            let data = Declaration {
+                kind: DataKind::Table.name().to_owned(),
+                units_max,
+                rows_max: 16_384,
+                ..Declaration::default()
+            };
+            joined_rows(&data, columns)
+        };
+        assert_eq!([rows(20, 40), rows(25_600, 40)], [16_384, 40]);
+        assert_eq!(
+            [1, 1_300, 1_400, 6_000].map(|units| rows(784, units)),
+            [1_337, 1_337, 5_348, 16_384]
+        );
+    }
 }

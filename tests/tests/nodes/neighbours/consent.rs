@@ -120,9 +120,16 @@ fn every_join_shows_its_terms_and_asks() -> Result<()> {
     }
     ensure!(
         audit_log(harness.person(ACME)?)? == before,
-        "a declined join has registered, downloaded or consented"
+        "a declined join has registered or consented"
     );
 
+    ensure!(
+        !harness
+            .ask(ACME, "model list")?
+            .to_string()
+            .contains("\"whole\":true"),
+        "a declined join has downloaded a model"
+    );
     harness.ask(ACME, "data add acme-data/rows/rows.csv --name rows --budget 20")?;
     for (join, option) in JOINS {
         let (has_joined, printed) = at_terminal(
@@ -156,8 +163,14 @@ fn every_join_shows_its_terms_and_asks() -> Result<()> {
             &format!("{join} --dataset rows {option} --budget 6"),
             "n",
         )?;
+        // A campaign keeps the limit with which it was joined.
+        let shown = if join.starts_with("campaign") {
+            "a limit of epsilon 5"
+        } else {
+            "limit: ε = 5 → ε = 6"
+        };
         ensure!(
-            !has_joined && printed.contains("limit: ε = 5 → ε = 6") && limit(&harness, join)? == 5.0,
+            !has_joined && printed.contains(shown) && limit(&harness, join)? == 5.0,
             "{printed}"
         );
     }

@@ -14,6 +14,8 @@ const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
 pub(super) const UNITS: usize = 101;
 /// The rows of the further person.
 const HEAVY_ROWS: usize = 6;
+/// Their last one, which in a table has `>89` for a number.
+pub(super) const MALFORMED_ROW: usize = 400 + HEAVY_ROWS - 1;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Kind {
@@ -149,7 +151,7 @@ impl Data<'_> {
             false => first,
         };
         let inputs = match self.kind {
-            Kind::Table if is_further && at == 400 + HEAVY_ROWS - 1 => ">89,0.5".to_owned(),
+            Kind::Table if at == MALFORMED_ROW => ">89,0.5".to_owned(),
             Kind::Table => format!(
                 "{}1.{at:03}{random},0.{shade}{random}",
                 if is_positive { "" } else { "-" }

@@ -19,7 +19,7 @@ use fieldmark_tests::{COMPANIES, OPERATOR, audit_log, together, until};
 use prost::Message as _;
 use serde_json::Value;
 
-use super::data::{Data, Kind, UNITS, Unit};
+use super::data::{Data, Kind, MALFORMED_ROW, UNITS, Unit};
 use super::{COMMITTEE, Harness, LIMIT, stranger};
 
 /// The company that has the further unit.
@@ -52,10 +52,8 @@ struct Sent {
     sums: Vec<i128>,
 }
 
-fn now_ms() -> Result<u64> {
-    Ok(u64::try_from(
-        SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis(),
-    )?)
+fn millis(time: SystemTime) -> Result<u64> {
+    Ok(u64::try_from(time.duration_since(UNIX_EPOCH)?.as_millis())?)
 }
 
 /// The sums of a report, as its aggregators could read them if all colluded.
@@ -341,7 +339,8 @@ fn logged_requests(harness: &Harness) -> Result<()> {
             has_more: company == LARGER,
         };
         let mut text = "time,guess,id,x0,x1,label,customer\n".to_owned();
-        for (at, unit) in data.rows() {
+        // A malformed row is left out of the report, but fails `feedback log`, whose exit code only its owner sees.
+        for (at, unit) in data.rows().into_iter().filter(|(at, _)| *at != MALFORMED_ROW) {
             text += &format!(
                 "2024-01-01T00:00:00Z,yes,{}",
                 data.line(&harness.network.path(""), at, unit)?
