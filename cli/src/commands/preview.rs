@@ -357,7 +357,7 @@ mod tests {
             "Who may take part: acme (eeee",
             "ε = 2.00 for one window",
             "company as a whole\n  The aggregators see",
-            "As long as one aggregator you trust",
+            "As long as one of the trusted aggregators",
             "88.1% accuracy",
             "Method: the general bound",
             "at most 7.39,",

@@ -102,7 +102,7 @@ fn a_head_campaign_gets_its_defaults() {
     assert_eq!((plan.scale_micro, plan.prior_micro), (20_000_000, 0));
     assert_eq!((campaign.records, plan.rounds[2].norm_max), (8_000, 983_040));
     let extra = &task.statistics.extra;
-    assert_eq!((extra.text_bytes_max, extra.pixels_max), (4_096, 0));
+    assert_eq!((extra.text_bytes_max, extra.pixels_max), (4_096, 512 * 512));
     // A task lists at most 64 classes, and accuracy needs none.
     assert!(extra.classes.is_empty());
     assert_eq!(task.eligibility, Eligibility::Open);

@@ -49,10 +49,13 @@ pub(super) fn guardians(ctx: &Context<'_>, contribution: &Contribution) -> Resul
     let trust = &ctx.shared.policy.trust;
     let endings = ledger_batch::endings(&ctx.view, contribution.batch())?;
     let relied_on = trust.relied_on(&endings.iter().map(|(seat, _)| seat.identity).collect());
+    // A removal withdraws the set that the report rested on, but not the trust in its other members.
+    let has_lost_member = !contribution.trusted.is_subset(&trust.aggregators);
     let mut guardians = Vec::new();
     for (seat, (aggregator, ending)) in endings.into_iter().enumerate() {
         let identity = aggregator.identity;
-        let trusted = trust.aggregators.contains(&identity);
+        let trusted =
+            relied_on.contains(&identity) || has_lost_member && trust.aggregators.contains(&identity);
         if relied_on.contains(&identity) || contribution.trusted.contains(&identity) {
             guardians.push(Guardian {
                 seat,

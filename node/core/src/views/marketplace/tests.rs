@@ -81,11 +81,14 @@ fn a_committee_counts_only_if_every_aggregator_is_trusted() {
     assert!(evidence.of(&mut directory, &a).unwrap().is_empty());
     let left_out = evidence.untrusted(&mut directory, &[other, a]).unwrap();
     assert_eq!((left_out.count, left_out.aggregators[0].identity), (1, stranger));
+    let note = left_out.note().unwrap();
+    let command = note.split_once("`fieldmark trust add --together ").unwrap().1;
     assert!(
-        left_out
-            .note()
-            .unwrap()
-            .contains(&format!("`fieldmark trust add {stranger}`"))
+        field
+            .policy()
+            .aggregators
+            .iter()
+            .all(|key| command.contains(&key.to_string()))
     );
     assert_eq!(evidence.untrusted(&mut directory, &[other]).unwrap().count, 0);
 }
