@@ -151,7 +151,7 @@ fn add(global: &Global, home: &mut Home, args: &TrustAdd, out: &Output) -> anyho
             let alone =
                 Vec::from_iter((&keys & &policy.singles()).iter().map(PublicKey::fingerprint)).join(", ");
             note = (!alone.is_empty()).then(|| {
-                format!("Still trusted by itself: {alone}. To end that, run `fieldmark trust remove` on it, and repeat this command.")
+                format!("Still trusted by itself: {alone}. To end that, run `fieldmark trust remove IDENTITY`, and repeat this command.")
             });
             policy.add_set(keys);
         }

@@ -9,10 +9,11 @@ use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::datasets::AddDataset;
 use fieldmark_api::feedback::EnrolRelease;
 use fieldmark_api::releases::Publish;
-use fieldmark_node_core::io::{Dataset, Input, Output};
+use fieldmark_node_core::io::{Dataset, Input, Output, RegistryCommand};
 use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_node_data::DatasetFile;
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::release::Release;
 use tokio::sync::mpsc;
 
 use super::extract::{Json, Path as Named};
@@ -20,6 +21,7 @@ use crate::RunOptions;
 use crate::daemon::{core_thread, run};
 use crate::home::Home;
 use crate::services::failure::Failure;
+use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
 
 /// Joins a core thread when the test's thread ends, because RocksDB aborts if it is closed while the process exits.
@@ -91,6 +93,14 @@ pub(crate) async fn add_dataset(node: &NodeHandle, request: AddDataset) -> Resul
         .await?
         .0
         .dataset)
+}
+
+/// Signs a release that has no package to search.
+pub(crate) async fn sign_release(node: &NodeHandle, release: Release) -> RecordId {
+    let cleared = gate::clear(node, RegistryCommand::Publish(release), Search::unless(true));
+    super::api::models::sign_cleared(node, cleared.await.unwrap())
+        .await
+        .unwrap()
 }
 
 /// Joins a feedback series.

@@ -91,8 +91,7 @@ impl Fixture {
             parent,
             ..Release::example().with_name("m", version)
         };
-        let signed = crate::http::api::models::sign(&self.node, RegistryCommand::Publish(release));
-        signed.await.unwrap()
+        crate::http::testing::sign_release(&self.node, release).await
     }
 
     async fn publish(&self, version: &str, files: &[(&str, &[u8])]) -> RecordId {
@@ -149,8 +148,7 @@ async fn a_release_with_a_head_is_refused_with_the_way_to_run_it() {
         .push(artifact(fieldmark_protocol::manifest::HEAD_FILE, b"head"));
     release.artifacts.sort_by(|a, b| a.path.cmp(&b.path));
     release.measured_from = fieldmark_protocol::task::HEAD_VERSION;
-    let signed = crate::http::api::models::sign(&hub.node, RegistryCommand::Publish(release));
-    signed.await.unwrap();
+    crate::http::testing::sign_release(&hub.node, release).await;
     for path in ["/api/models/AUTHOR/m", "/AUTHOR/m/resolve/main/config.json"] {
         let reply = hub.get(path).await;
         assert_eq!((reply.status, reply.header("x-error-code")), (403, "GatedRepo"));
@@ -288,7 +286,7 @@ async fn names_and_revisions_resolve_as_in_pull() {
     }
     let reason = "wrong\nlabels é".to_owned();
     hub.node
-        .command(RegistryCommand::Withdraw {
+        .clear_and_publish(RegistryCommand::Withdraw {
             release: second,
             reason,
         })

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
-use fieldmark_node_core::io::RegistryCommand;
 use fieldmark_protocol::release::Release;
 use tower::ServiceExt as _;
 
@@ -22,8 +21,7 @@ async fn start(private: bool) -> (tempfile::TempDir, NodeHandle, String) {
     let node = testing::start(&Arc::new(
         Home::create(&folder.path().join("home"), options).unwrap(),
     ));
-    let publish = RegistryCommand::Publish(Release::example().with_name("m", "1.0.0"));
-    let id = api::models::sign(&node, publish).await.unwrap();
+    let id = testing::sign_release(&node, Release::example().with_name("m", "1.0.0")).await;
     (folder, node, id.to_string())
 }
 
