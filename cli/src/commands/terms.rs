@@ -163,11 +163,30 @@ impl Terms<'_> {
     }
 
     fn cost(&self) -> String {
-        let kept = self
-            .found
-            .noisy_send_time
-            .then_some(". A tenth of each charge pays for the send time, and is never refunded");
-        format!("{}{}", self.cost, kept.unwrap_or_default())
+        let (found, mut sentences) = (&self.found, vec![self.cost.clone()]);
+        sentences.extend(
+            found
+                .sampled
+                .then(|| "That includes the higher cost of sampling a dataset of this size".to_owned()),
+        );
+        let limit = self
+            .choice
+            .as_ref()
+            .and_then(|choice| choice.budget)
+            .unwrap_or(0.0);
+        let budget = found
+            .costs
+            .as_ref()
+            .map(|price| price.epsilon_limit)
+            .filter(|budget| *budget < limit);
+        sentences
+            .extend(budget.map(|budget| format!("The data's own budget of ε = {budget} ends it sooner")));
+        sentences.extend(
+            found
+                .noisy_send_time
+                .then(|| "A tenth of each charge pays for the send time, and is never refunded".to_owned()),
+        );
+        sentences.join(". ")
     }
 
     fn unprotected(&self) -> String {

@@ -414,7 +414,7 @@ fn a_gated_or_restricted_model_never_becomes_public_by_default() -> Result<()> {
     let preview = one.ask(&[&words[..], &["--dry-run"]].concat())?;
     assert_eq!(
         preview["public_files"],
-        json!(["LICENSE", "README.md", "fieldmark.toml", "sample.json"])
+        json!(["LICENSE", "README.md", "fieldmark.toml"])
     );
     assert_eq!(one.ask(&["search"])?["releases"], json!([]));
     assert_eq!(one.ask(&words)?["access"], "request");

@@ -81,7 +81,7 @@ fn versions(task: &Task, found: &JoinPreview, choice: &JoinChoice) -> Vec<Row> {
         (
             "new versions",
             format!(
-                "up to {count} scored at once beside the parent (--version-windows); others in the next window"
+                "up to {count} scored at once beside the parent (--version-windows), within that total; others in the next window"
             ),
         ),
         (

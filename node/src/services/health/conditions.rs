@@ -108,8 +108,8 @@ pub(super) const SINGLE_KEYS: Condition = Condition {
 pub(super) const EXPOSED: Condition = Condition {
     name: "restricted-exposed",
     summary: "a restricted release of an earlier version serves its categories or its sample to anyone",
-    remedy: "publish the package again with a higher version, and remove the old release here and at its mirrors with `fieldmark model rm`; \
-             what was public may have been copied",
+    remedy: "publish the package again with a higher version, and remove the old release here and at its mirrors with `fieldmark model rm MODEL`. While \
+             a window measures it, that needs --force, and new companies then cannot fetch it. What was public may have been copied",
 };
 pub(super) const UNCHECKED: Condition = Condition {
     name: "check-failed",
