@@ -147,6 +147,13 @@ fn add(global: &Global, home: &mut Home, args: &TrustAdd, out: &Output) -> anyho
         }
         List::Aggregators => {
             // An earlier version stored these from an invite or from advice, so the owner never chose one by itself.
+            let earlier = Vec::from_iter((&keys & &policy.unconfirmed()).iter().map(PublicKey::fingerprint));
+            if !earlier.is_empty() {
+                out.note(&format!(
+                    "No longer trusted by itself, only in this set: {}.",
+                    earlier.join(", ")
+                ));
+            }
             policy.only_in_sets.extend(&keys);
             let alone =
                 Vec::from_iter((&keys & &policy.singles()).iter().map(PublicKey::fingerprint)).join(", ");

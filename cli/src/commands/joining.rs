@@ -246,7 +246,10 @@ impl<'a> Session<'a> {
         self.reading.set(None);
         if let Some(data) = dataset.as_ref().filter(|_| was_seen || reading.registers) {
             let read = reading.elapsed(self.out);
-            let planned = timing::refresh(&data.declaration());
+            let planned = match named.has_media(&route.data(check)) {
+                true => timing::refresh(&data.declaration()),
+                false => timing::joining(&data.declaration(), reading.registers),
+            };
             let left = match was_seen {
                 true => timing::remaining(read, planned),
                 false => planned.saturating_sub(read),

@@ -179,8 +179,9 @@ impl Terms<'_> {
             .as_ref()
             .map(|price| price.epsilon_limit)
             .filter(|budget| *budget < limit);
-        sentences
-            .extend(budget.map(|budget| format!("The data's own budget of ε = {budget} ends it sooner")));
+        sentences.extend(
+            budget.map(|budget| format!("The data's own budget of ε = {budget} is lower, and applies too")),
+        );
         sentences.extend(
             found
                 .noisy_send_time

@@ -178,7 +178,7 @@ impl Route for Joining<'_> {
         // A registered dataset's terms would be those without its new bound.
         let known = named.filter(|named| !named.is_pending(&data));
         let mut found = self.preview(known.map_or("", Named::name), step)?;
-        found.per_person |= matches!(named, Some(Named::Registered(data)) if data.persons.is_some());
+        found.per_person |= matches!(named, Some(Named::Registered(data) | Named::Remapped(data, _)) if data.persons.is_some());
         found.vendor_trust = self.mode == Mode::Trusted && !args.trust_models && self.campaign.own.is_none();
         let unit = terms::unit(&found, &args.registration);
         let caveat = oversize::caveat(&self.campaign).filter(|_| known.is_none());

@@ -233,7 +233,12 @@ impl<'a> Joining<'a> {
             .map(|_| fetch())
             .transpose()?
             .and_then(|found| found.sample);
-        let is_new = self.challenge.contribution.is_none();
+        let is_new = self.args.new_records
+            || self
+                .challenge
+                .contribution
+                .iter()
+                .all(|own| own.state == "failed");
         let warning = counts
             .filter(|counts| is_new && counts.left_out > 0)
             .map(|counts| format!("only {}", counts.describe(true)));

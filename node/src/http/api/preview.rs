@@ -96,7 +96,6 @@ pub(crate) async fn check_operator(
 
 /// The same for the author of a Task or Campaign record. It blocks.
 pub(crate) fn fetch_proof(node: &NodeHandle, id: RecordId) -> Result<(), Failure> {
-    published::forget_old(node);
     let operator = log::record(&node.store, &id)?.map(|record| record.header().author);
     operator
         .map_or(Ok(None), |key| published::of(node, &key))

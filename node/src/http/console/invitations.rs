@@ -204,7 +204,6 @@ async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failur
 /// The form as far as it depends on no data.
 async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentForm, Failure> {
     let (handle, id, mode) = (&visit.handle, invitation.record.to_string(), visit.fields.mode);
-    crate::services::webhook::domain_proof::published::forget_old(handle);
     let (offer, mut preview, scope) = match invitation.terms.kind {
         JoinKind::Campaign => {
             let offer = Offer::find(handle, JoinKind::Campaign, id).await?;

@@ -246,13 +246,13 @@ impl JoinPlan {
                 let own_level = scored.map(|scored| scored.isolation).or(remote_level);
                 let mode = own_level.map_or(Mode::Isolated, |_| Mode::Trusted);
                 let data = (request.dataset.as_str(), &request.label_map);
-                shown = preview::for_join(handle, &self.offer, data, mode, JoinStep::default()).await?;
+                shown = preview::for_join(handle, &self.offer, data, mode, self.reading.step()).await?;
                 shown.isolation = own_level.unwrap_or(shown.isolation);
                 shown.vendor_trust = scored.is_some_and(|scored| scored.vendor_trust);
             }
             Action::Campaign(wish) => {
                 let data = (wish.dataset.as_str(), &wish.label_map);
-                shown = preview::for_join(handle, &self.offer, data, wish.mode, JoinStep::default()).await?;
+                shown = preview::for_join(handle, &self.offer, data, wish.mode, self.reading.step()).await?;
                 shown.vendor_trust = wish.vendor_trust;
             }
             Action::Feedback(series) => {

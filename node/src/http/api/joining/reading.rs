@@ -29,6 +29,14 @@ impl Reading {
         }
     }
 
+    /// The step for a full preview of this join.
+    pub(super) const fn step(&self) -> JoinStep {
+        JoinStep {
+            terms_only: false,
+            ..self.step
+        }
+    }
+
     /// Runs work that reads no record, and does not count its time.
     pub(super) async fn apart<T>(&mut self, work: impl Future<Output = T>) -> T {
         let began = Instant::now();

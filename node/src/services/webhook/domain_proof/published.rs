@@ -108,11 +108,6 @@ pub fn of_committee(
     }))
 }
 
-/// Makes [`of`] repeat the checks that are no longer recent.
-pub(crate) fn forget_old(node: &NodeHandle) {
-    lock(&node.proofs.0).retain(|one| one.at.elapsed() < REUSED_FOR);
-}
-
 /// The result of an earlier check of an identity's domain.
 pub(crate) fn known(node: &NodeHandle, key: &PublicKey) -> Option<DomainProof> {
     let recent = lock(&node.proofs.0);
@@ -123,12 +118,13 @@ pub(crate) fn known(node: &NodeHandle, key: &PublicKey) -> Option<DomainProof> {
         .map(|one| one.proof.clone())
 }
 
-/// Checks the domain in an identity's profile, unless it has been; `None` if it has none. Blocks for up to the time limit of a fetch.
+/// Checks the domain in an identity's profile, unless it has been recently; `None` if it has none. Blocks for up to the time limit of a fetch.
 pub(crate) fn of(node: &NodeHandle, key: &PublicKey) -> Result<Option<DomainProof>, Failure> {
     let Some(claimed) = identity::profile(&node.store, key)?.and_then(|profile| profile.domain) else {
         return Ok(None);
     };
-    let is_same = |one: &&Recent| one.identity == *key && one.claimed == claimed;
+    let is_same =
+        |one: &&Recent| one.identity == *key && one.claimed == claimed && one.at.elapsed() < REUSED_FOR;
     let known = lock(&node.proofs.0)
         .iter()
         .find(is_same)
@@ -139,6 +135,7 @@ pub(crate) fn of(node: &NodeHandle, key: &PublicKey) -> Result<Option<DomainProo
     let is_loopback = node.home.defaults()?.is_some_and(|adopted| adopted.is_loopback());
     let proof = Verifier::of_node(node, is_loopback).check(key, &claimed);
     let mut recent = lock(&node.proofs.0);
+    recent.retain(|one| one.identity != *key);
     if recent.len() >= RECENT_MAX {
         recent.pop_front();
     }
