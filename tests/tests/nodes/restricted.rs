@@ -442,7 +442,7 @@ fn a_gated_or_restricted_model_never_becomes_public_by_default() -> Result<()> {
     for (name, is_public) in [
         ("LICENSE", true),
         ("README.md", true),
-        ("sample.json", true),
+        ("sample.json", false),
         ("model.onnx", false),
         (WEIGHTS_FILE, false),
     ] {
