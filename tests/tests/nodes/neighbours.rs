@@ -3,6 +3,8 @@
 //! `neighbours/commands.txt` classifies every command, and every route that changes something. A test fails unless it has run each
 //! command of its rule.
 
+#![expect(clippy::indexing_slicing, reason = "a missing field of JSON reads as null")]
+
 mod consent;
 mod data;
 mod publishing;

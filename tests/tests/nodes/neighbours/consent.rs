@@ -130,14 +130,20 @@ fn every_join_shows_its_terms_and_asks() -> Result<()> {
             .contains("\"whole\":true"),
         "a declined join has downloaded a model"
     );
+    joining_again_keeps_the_limit(&harness)?;
+    an_approver_sees_the_same_assumption(&harness)?;
+    harness.has_covered("consent")
+}
+
+fn joining_again_keeps_the_limit(harness: &Harness) -> Result<()> {
     harness.ask(ACME, "data add acme-data/rows/rows.csv --name rows --budget 20")?;
     for (join, option) in JOINS {
         let (has_joined, printed) = at_terminal(
-            &harness,
+            harness,
             &format!("{join} --dataset rows {option} --budget 5"),
             "y",
         )?;
-        ensure!(has_joined && limit(&harness, join)? == 5.0, "{printed}");
+        ensure!(has_joined && limit(harness, join)? == 5.0, "{printed}");
     }
     for line in [
         "feedback join sign-in-use --dataset rows --force --version-windows 2",
@@ -153,13 +159,13 @@ fn every_join_shows_its_terms_and_asks() -> Result<()> {
                 .then_some("version windows: 1 → 2"),
         );
         ensure!(
-            limit(&harness, join)? == 5.0 && joined["changes"] == json!(expected),
+            limit(harness, join)? == 5.0 && joined["changes"] == json!(expected),
             "`{line}`: {joined}"
         );
     }
     for (join, option) in JOINS {
         let (has_joined, printed) = at_terminal(
-            &harness,
+            harness,
             &format!("{join} --dataset rows {option} --budget 6"),
             "n",
         )?;
@@ -170,12 +176,11 @@ fn every_join_shows_its_terms_and_asks() -> Result<()> {
             "limit: ε = 5 → ε = 6"
         };
         ensure!(
-            !has_joined && printed.contains(shown) && limit(&harness, join)? == 5.0,
+            !has_joined && printed.contains(shown) && limit(harness, join)? == 5.0,
             "{printed}"
         );
     }
-    an_approver_sees_the_same_assumption(&harness)?;
-    harness.has_covered("consent")
+    Ok(())
 }
 
 fn an_approver_sees_the_same_assumption(harness: &Harness) -> Result<()> {

@@ -11,6 +11,9 @@ use fieldmark_tests::{Node, NodeOptions, OPERATOR, Participant};
 use super::data::{Data, Kind, Unit};
 use super::{COMMITTEE, Harness, get};
 
+/// Only the offered committee is covered.
+const WHOLE: [bool; 2] = [true, false];
+
 /// The committee that was offered, and one of the operator with a second identity of its own.
 struct Committees {
     offered: BTreeSet<PublicKey>,
@@ -32,7 +35,6 @@ impl Committees {
 #[test]
 #[ignore = "slow: waits for nodes"]
 fn a_committee_is_trusted_only_as_a_whole() -> Result<()> {
-    const WHOLE: [bool; 2] = [true, false];
     let harness = Harness::start()?;
     let (lab, ready) = (harness.person(OPERATOR)?, &harness.network.nodes.of(OPERATOR)?.1);
     let second = Participant::init(
@@ -97,7 +99,16 @@ fn a_committee_is_trusted_only_as_a_whole() -> Result<()> {
     )?;
     after("by-page", "network forget", [false; 2])?;
 
-    // The released forms trust each by itself, and the advice that they print undoes that.
+    by_hand(&harness, &committees, &keys)?;
+    every_join_is_refused(&harness, &captured)?;
+    harness.has_covered("trust")
+}
+
+/// The released forms trust each aggregator by itself, and the advice that they print undoes that.
+fn by_hand(harness: &Harness, committees: &Committees, keys: &[String]) -> Result<()> {
+    let after = |name: &str, line: &str, expected| {
+        committees.after(harness, &harness.newcomer(name)?, line, expected)
+    };
     after(
         "by-hand",
         &format!("init --trust {}", keys.join(" --trust ")),
@@ -121,9 +132,7 @@ fn a_committee_is_trusted_only_as_a_whole() -> Result<()> {
         [false; 2],
     )?;
     after("by-hand", &format!("trust add {}", keys.join(" ")), [true; 2])?;
-
-    every_join_is_refused(&harness, &captured)?;
-    harness.has_covered("trust")
+    Ok(())
 }
 
 /// A company that trusts the offered committee joins no task of the captured one.
