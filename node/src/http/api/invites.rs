@@ -182,7 +182,8 @@ pub(crate) fn line(handle: &NodeHandle) -> Option<String> {
 pub(crate) fn network_url(handle: &NodeHandle) -> Option<String> {
     let url = handle.home.defaults().ok()??.url?;
     let base = url.strip_suffix(fieldmark_protocol::defaults::PATH)?;
-    base.starts_with("https://").then(|| crate::support::shell_quoted(base))
+    base.starts_with("https://")
+        .then(|| crate::support::shell_quoted(base))
 }
 
 fn to_network(handle: &NodeHandle, addresses: Vec<String>) -> Invite {
