@@ -1,6 +1,9 @@
 //! Changes to the trust policy and the policy file, found by comparing them with what was logged last: `audit/trust` → the
 //! trust policy as JSON, `audit/policy` → the SHA-256 of the policy file, or nothing if there is none.
 
+use std::collections::BTreeSet;
+
+use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 
@@ -8,6 +11,8 @@ use super::chain::{Appender, sha256};
 use super::entry::{Action, Cause, Entry};
 
 const TRUST: &[u8] = b"audit/trust";
+/// In a log of version 0.5.0, the aggregators that are trusted only with their whole default committee, as JSON.
+const GRANTED: &[u8] = b"audit/granted";
 const POLICY: &[u8] = b"audit/policy";
 /// How entries name the trust policy's `models_by`. Logs of earlier releases are searched for it.
 pub(crate) const MODELS_BY: &str = "authors whose releases run in trusted mode";
@@ -46,9 +51,13 @@ fn policy_hash(policy: Option<&[u8]>) -> String {
 }
 
 pub(crate) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause) -> Result<(), StoreError> {
-    let before = logged_trust(log.get(TRUST)?);
+    let mut before = logged_trust(log.get(TRUST)?);
     if before == *now {
         return Ok(());
+    }
+    if let Ok(granted) = serde_json::from_slice(&log.get(GRANTED)?.unwrap_or_default()) {
+        add_default_sets(&mut before, &granted, now);
+        log.set(GRANTED, Vec::new());
     }
     let lists = [
         ("trusted aggregators", &before.aggregators, &now.aggregators),
@@ -70,10 +79,17 @@ pub(crate) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause
     Ok(())
 }
 
+/// States a policy of version 0.5.0 with the sets that its `granted` aggregators stood for, so that the migration logs no change.
+fn add_default_sets(logged: &mut TrustPolicy, granted: &BTreeSet<PublicKey>, now: &TrustPolicy) {
+    logged.only_in_sets.extend(granted & &logged.aggregators);
+    let is_default = |set: &&BTreeSet<PublicKey>| set.len() > 1 && !set.is_disjoint(granted);
+    logged.sets.extend(now.sets.iter().filter(is_default).cloned());
+}
+
 /// Logs the assumptions that changed, unless adding or removing an aggregator has said so.
 fn log_sets(log: &mut Appender<'_>, before: &TrustPolicy, now: &TrustPolicy, cause: &Cause) {
     let (old, new) = (before.assumptions(), now.assumptions());
-    let mut append = |what: &str, set: &std::collections::BTreeSet<_>| {
+    let mut append = |what: &str, set: &BTreeSet<_>| {
         log.append(
             Entry::new(Action::Trust, what.to_owned())
                 .to(set.clone())
