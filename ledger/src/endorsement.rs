@@ -56,6 +56,14 @@ pub fn authors(store: &dyn Read, subject: &PublicKey, limit: usize) -> Result<Ve
     index::groups(store, Index::Endorsements, &[subject.as_bytes()], &[], limit)
 }
 
+/// The subjects of all endorsements, current or not, by key; at most `limit`.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn subjects(store: &dyn Read, limit: usize) -> Result<Vec<PublicKey>, StoreError> {
+    index::groups(store, Index::Endorsements, &[], &[], limit)
+}
+
 /// One author's latest endorsement of `subject` in each role.
 ///
 /// # Errors

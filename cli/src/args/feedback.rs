@@ -311,7 +311,7 @@ pub(crate) struct RequestSeries {
     /// The default is the companies that the network's endorsers have admitted. Without endorsers, anyone may contribute.
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) eligible: Vec<String>,
-    /// Number of reports at which the first window closes [default: 3 for endorsed companies, otherwise none]
+    /// Number of reports at which the first window closes [default: 3 for endorsed companies, or all listed ones]
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) reports_expected: Option<u32>,
     /// Let anyone contribute, also without an endorsement

@@ -17,6 +17,7 @@ use fieldmark_api::challenges::{
 use fieldmark_api::per_person;
 use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::task::{Eligibility, Task};
 
 use super::invite::data_option;
 use super::leaderboard::trend::trend_text;
@@ -233,7 +234,14 @@ pub(super) fn waiting_for(challenge: &ChallengeDetail) -> Option<String> {
             _ => format!("{missing} more companies"),
         }
     };
-    let (expected, closes) = (u64::from(row.reports_expected), text::when(row.closes_at_ms));
+    let mut expected = u64::from(row.reports_expected);
+    let mut closes = text::when(row.closes_at_ms);
+    let complete = task_of(challenge).filter(|task| expected == 0 && task.closes_when_complete());
+    match complete.map(|task| task.eligibility) {
+        Some(Eligibility::List(listed)) => expected = listed.len() as u64,
+        Some(_) => closes += ", unless all eligible companies report sooner",
+        None => {}
+    }
     let has_least = challenge.reports_received.is_some_and(|count| count >= least);
     Some(match (expected > 0, has_least) {
         (true, false) if expected > least => format!(
@@ -261,9 +269,13 @@ pub(super) fn progress_text(progress: &WindowProgress) -> String {
     ])
 }
 
+fn task_of(challenge: &ChallengeDetail) -> Option<Task> {
+    Task::decode(&hex::decode(&challenge.task_payload).ok()?).ok()
+}
+
 /// Which requests the scores of a series hold for.
 fn scored_requests(challenge: &ChallengeDetail) -> Option<String> {
-    let task = fieldmark_protocol::task::Task::decode(&hex::decode(&challenge.task_payload).ok()?).ok()?;
+    let task = task_of(challenge)?;
     let logs = if task.statistics.extra.scores_logs() {
         ", and may come from logged predictions"
     } else {

@@ -1,7 +1,9 @@
 //! Recurring windows: a feedback window repeats a task with the same name, author and parameters, each time
 //! as a task record of its own with the next number.
 
-use super::{IMPROVEMENT_VERSION, SCORER_VERSION, Statistics, Task, TaskError, range};
+use super::{
+    Eligibility, IMPROVEMENT_VERSION, LABEL_VERSION, SCORER_VERSION, Statistics, Task, TaskError, range,
+};
 use crate::wire;
 
 /// Shortest and longest time from the opening of one window to that of the next: a second to a year.
@@ -76,6 +78,19 @@ impl Task {
             && self.recurrence.is_some_and(|series| series.follows_releases)
             && self.statistics.extra.external.is_empty()
             && !self.reports_ratings()
+    }
+
+    /// Whether it is a feedback window that closes once every eligible company has reported. That needs a known set of companies, and a
+    /// first window with history is open while its companies are still being admitted or invited.
+    #[must_use]
+    pub const fn closes_when_complete(&self) -> bool {
+        self.version >= LABEL_VERSION
+            && self.recurrence.is_some()
+            && match self.eligibility {
+                Eligibility::List(_) => true,
+                Eligibility::EndorsedBy(_) | Eligibility::Invited(_) => !self.takes_history(),
+                Eligibility::Open | Eligibility::Members => false,
+            }
     }
 
     /// The name of its challenge as a window of a series.

@@ -404,12 +404,15 @@ fn conclude(
             invalid("the batch was already concluded with a different result")
         };
     }
-    let expected = usize::try_from(task.reports_expected).unwrap_or(usize::MAX);
-    let enough = expected != 0 && concluded.accepted.len() >= expected;
-    if ctx.now + SKEW_MS < task.closes_at_ms && !enough {
+    let accepted = concluded.accepted.len() as u64;
+    let has_expected = task.reports_expected != 0 && accepted >= u64::from(task.reports_expected);
+    if ctx.now + SKEW_MS < task.closes_at_ms
+        && !has_expected
+        && member::complete_at(&ctx.view, (&batch.task, &task))?.is_none_or(|count| accepted < count)
+    {
         return invalid("the window is still open");
     }
-    if task.is_per_site() && concluded.accepted.len() as u64 > task.reports_max() {
+    if task.is_per_site() && accepted > task.reports_max() {
         return invalid("the conclusion accepts more reports than the task has sites");
     }
     for id in &concluded.accepted {

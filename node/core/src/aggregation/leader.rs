@@ -92,8 +92,9 @@ impl Machine for Leader {
                 Some(own) => led.draw_key(ctx, batch, own),
                 None => led.stage = Stage::Done,
             }
-        } else if view.task.reports_expected != 0 {
+        } else if view.task.reports_expected != 0 || view.task.closes_when_complete() {
             led.rejected = inbox::rejected(&ctx.view, batch, led.sizes.chunk())?;
+            led.recount(&ctx.view, batch)?;
         }
         self.batches.insert(batch, led);
         self.tick(ctx)
@@ -208,6 +209,7 @@ impl Leader {
         let receipt = Receipt::sign(&ctx.keys().node, batch, report.metadata.report_id, ctx.now);
         ctx.respond(inbound, rpc_response::Body::Receipt(receipt.to_wire()));
         member::notify(ctx, batch, "open", led.reports);
+        led.recount(&ctx.view, batch)?;
         self.tick(ctx)
     }
 

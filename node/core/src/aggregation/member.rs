@@ -30,7 +30,7 @@ use prost::Message;
 use crate::kernel::context::Context;
 use crate::kernel::output::Event;
 
-pub(crate) use crate::registry::participation::eligible;
+pub(crate) use crate::registry::participation::{complete_at, eligible};
 
 pub(crate) const CLOSED: u8 = b'C';
 pub(crate) const KEY_SHARE: u8 = b'K';

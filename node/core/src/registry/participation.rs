@@ -1,5 +1,7 @@
 //! Who may contribute to a task, and the proof that a report was counted.
 
+use std::collections::BTreeSet;
+
 use fieldmark_api::challenges::Included;
 use fieldmark_ledger::batch::BatchView;
 use fieldmark_ledger::endorsement::{self, Standing};
@@ -16,6 +18,8 @@ use prost::Message;
 pub(crate) const RECEIPT: u8 = b'r';
 pub(crate) const INCLUSION: u8 = b'i';
 pub(crate) const OPENING: u8 = b'n';
+/// Most endorsed identities that are searched for eligible ones. With more, a window waits for its deadline.
+const SUBJECTS_MAX: usize = 4_096;
 
 /// Whether an identity may contribute to a task; `None` when an endorsement or its admission could still arrive.
 /// `record` is the Task record, or any other record of its series.
@@ -32,6 +36,32 @@ pub(crate) fn eligible(
         _ => return Ok(Some(false)),
     };
     endorsement::standing(store, endorsers, contributor, CONTRIBUTOR_ROLE, task.closes_at_ms).map(decided)
+}
+
+/// How many reports complete a feedback window: one from every identity that is eligible now, and never fewer than a result needs.
+/// `None` if the window does not [close that way](Task::closes_when_complete).
+pub(crate) fn complete_at(
+    store: &dyn Read,
+    (record, task): (&RecordId, &Task),
+) -> Result<Option<u64>, StoreError> {
+    if !task.closes_when_complete() {
+        return Ok(None);
+    }
+    let mut candidates = match &task.eligibility {
+        Eligibility::List(listed) => return Ok(Some(listed.len() as u64)),
+        Eligibility::Invited(listed) => listed.clone(),
+        _ => BTreeSet::new(),
+    };
+    let subjects = endorsement::subjects(store, SUBJECTS_MAX + 1)?;
+    if subjects.len() > SUBJECTS_MAX {
+        return Ok(None);
+    }
+    candidates.extend(subjects);
+    let mut count = 0;
+    for candidate in &candidates {
+        count += u64::from(eligible(store, (record, task), candidate)? == Some(true));
+    }
+    Ok(Some(task.reports_needed().max(count)))
 }
 
 /// Whether the operator has admitted an identity to the series of a record. Removal from a private network overrides that.

@@ -7,6 +7,7 @@
     reason = "helpers of tests fail by panicking"
 )]
 
+mod closing;
 mod operating;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -120,13 +121,16 @@ impl World {
     }
 
     fn operated_by(operator: &SecretKey, reports: usize) -> Self {
-        let task = task(reports);
+        Self::of(operator, task(reports), reports, MemoryStore::new())
+    }
+
+    /// A committee whose stores start as `store`, with a task and the certificates of so many contributors.
+    fn of(operator: &SecretKey, task: Task, reports: usize, mut store: MemoryStore) -> Self {
         let record = Record::sign(operator, operator.public(), None, Kind::Task, task.encode(), NOW);
         let batch = BatchId {
             task: record.id(),
             window: 0,
         };
-        let mut store = MemoryStore::new();
         take(&mut store, &record);
         for number in 0..reports {
             let (identity, node) = contributor(number);

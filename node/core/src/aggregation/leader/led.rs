@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_fl::seal;
 use fieldmark_ledger::batch as ledger_batch;
 use fieldmark_protocol::aggregation::{AbortReason, BatchId};
-use fieldmark_protocol::machine::{Batch, StoreError};
+use fieldmark_protocol::machine::{Batch, Read, StoreError};
 use fieldmark_protocol::report::Report;
 use fieldmark_protocol::task::{REPORTS_MAX, Task};
 use fieldmark_protocol::wire::rpc_request;
@@ -85,6 +85,8 @@ pub(super) struct Led {
     pub(super) reports: u64,
     /// Of them, rejected when the batch was verified before the deadline.
     pub(super) rejected: u64,
+    /// How many reports were one from every eligible company, at the last [`Self::recount`].
+    complete_at: Option<u64>,
     /// Contributors, for progress queries.
     pub(super) listed: Vec<PublicKey>,
     pub(super) sizes: Sizes,
@@ -100,6 +102,7 @@ impl Led {
             stage: Stage::Collecting,
             reports,
             rejected: 0,
+            complete_at: task.closes_when_complete().then(|| task.reports_needed()),
             listed: Vec::new(),
             sizes: Sizes::of(task)?,
             ask_at: BTreeMap::new(),
@@ -128,10 +131,27 @@ impl Led {
         )
     }
 
+    /// The reports that are not rejected so far.
+    const fn may_count(&self) -> u64 {
+        self.reports.saturating_sub(self.rejected)
+    }
+
+    /// How many reports close the window before its deadline.
+    fn closes_with(&self) -> Option<u64> {
+        let stated = (self.task.reports_expected != 0).then_some(u64::from(self.task.reports_expected));
+        stated.into_iter().chain(self.complete_at).min()
+    }
+
     pub(super) fn is_over(&self, now: u64) -> bool {
-        let expected = u64::from(self.task.reports_expected);
-        let may_count = self.reports.saturating_sub(self.rejected);
-        now >= self.task.closes_at_ms || (expected != 0 && may_count >= expected)
+        now >= self.task.closes_at_ms || self.closes_with().is_some_and(|count| self.may_count() >= count)
+    }
+
+    /// Counts the eligible companies again if the window seems complete, so that it also waits for those admitted meanwhile.
+    pub(super) fn recount(&mut self, store: &dyn Read, batch: BatchId) -> Result<(), StoreError> {
+        if self.complete_at.is_some_and(|count| self.may_count() >= count) {
+            self.complete_at = member::complete_at(store, (&batch.task, &self.task))?;
+        }
+        Ok(())
     }
 
     /// Why a report is not taken, if it is not.
@@ -424,7 +444,8 @@ impl Led {
         })?;
         concluded.accepted.sort_unstable();
         let accepted = u64::try_from(concluded.accepted.len()).unwrap_or(u64::MAX);
-        if ctx.now < self.task.closes_at_ms && accepted < u64::from(self.task.reports_expected) {
+        self.recount(&ctx.view, batch)?;
+        if ctx.now < self.task.closes_at_ms && self.closes_with().is_some_and(|count| accepted < count) {
             // Too few of them count: the window goes on until enough do, or until its deadline.
             self.rejected = self.reports.saturating_sub(accepted);
             self.stage = Stage::Collecting;
