@@ -265,9 +265,7 @@ pub(crate) fn batch_prefix(batch: BatchId, kind: Kind, log: &PublicKey) -> Vec<u
 
 /// What all scheduled tasks of a feedback series share: operator, name, and the opening time of window 0.
 pub(crate) fn schedule_key(author: &PublicKey, task: &Task) -> Option<Vec<u8>> {
-    let recurrence = task.recurrence.filter(|_| !task.is_version_window())?;
-    let elapsed_ms = recurrence.period_ms.saturating_mul(task.window);
-    let start = task.opens_at_ms.saturating_sub(elapsed_ms).to_be_bytes();
+    let start = task.schedule_starts_at_ms()?.to_be_bytes();
     Some([author.as_bytes().as_slice(), task.name.as_bytes(), &[0], &start].concat())
 }
 

@@ -71,7 +71,7 @@ pub fn last_signed(store: &dyn Read, view: &TaskView, limit: usize) -> Result<Ve
 /// [`StoreError`] when the store fails or is damaged.
 pub fn latest(store: &dyn Read, challenge: &RecordId) -> Result<Option<Window>, StoreError> {
     match window(store, challenge)? {
-        Some(own) if own.task.task.is_version_window() => {
+        Some(own) if own.task.task.is_unscheduled() => {
             let first = Series::of(store, challenge)?.map(|series| window(store, &series.id));
             let first = first.transpose()?.flatten();
             first.map_or(Ok(None), |first| Ok(last_signed(store, &first.task, 1)?.pop()))

@@ -50,7 +50,8 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
 pub const TASK_VERSION_MAX: u32 = 13;
-/// Version of tasks with [`Extra::counts_omissions`], in which no label is matched with a class by a guess.
+/// Version of tasks with [`Extra::counts_omissions`], in which no label is matched with a class by a guess. It also brings
+/// [`Task::is_early_window`] and [`Task::closes_when_complete`].
 pub const LABEL_VERSION: u32 = 13;
 /// Version of tasks with [`Extra::plans_by_size`].
 pub const SIZE_VERSION: u32 = 12;
@@ -483,7 +484,7 @@ impl Task {
         }
         self.check_purpose()?;
         self.check_labels()?;
-        self.check_version_window()?;
+        self.check_unscheduled()?;
         self.check_structure()?;
         if let Some(training) = &self.training {
             training.check(self)?;

@@ -12,6 +12,21 @@ use crate::text;
 pub(crate) use log::Log;
 
 #[derive(Debug, Args)]
+pub(crate) struct NextFeedback {
+    #[command(flatten)]
+    pub(crate) terms: Terms,
+    /// Open a window at once, for new companies' datasets and new records
+    ///
+    /// It measures the newest releases, and takes only datasets that are in no result of the series yet. The scheduled windows, which
+    /// take the traffic, stay as they are.
+    #[arg(long, conflicts_with_all = ["committee", "eligible", "endorsed_by", "records_max"])]
+    pub(crate) now: bool,
+    /// Number of reports at which that window closes [default: one from every eligible company]
+    #[arg(long, value_name = "N", requires = "now")]
+    pub(crate) reports_expected: Option<u32>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct Label {
     /// With --list, show only predictions of this model
     #[arg(value_name = "MODEL")]
@@ -106,9 +121,12 @@ pub(crate) enum FeedbackAction {
                             fieldmark feedback create triage rival --committee lab,university --slices en,de --label-delay 3d"
     )]
     Create(Box<RequestSeries>),
-    /// Change the terms of a series from its next window on
-    #[command(after_help = "Example:\n  fieldmark feedback next triage-in-use --records-max 2000")]
-    Next(Box<Terms>),
+    /// Change the terms of a series from its next window on, or open a window early
+    #[command(
+        after_help = "Examples:\n  fieldmark feedback next triage-in-use --records-max 2000\n  \
+                            fieldmark feedback next triage-in-use --now"
+    )]
+    Next(Box<NextFeedback>),
     /// Erase requests with their inputs, responses, labels and ratings
     #[command(after_help = "Example:\n  fieldmark feedback forget --id ticket-4711")]
     Forget(Forget),

@@ -46,7 +46,7 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::Leave(args) => series::leave(global, SeriesKind::Challenge, &args.reference, out),
         ChallengeAction::Stop(args) => series::stop(global, SeriesKind::Challenge, args, out),
         ChallengeAction::Receipt(args) => receipt(global, &args.reference, out),
-        ChallengeAction::Next(args) => next(global, &args.terms, Some(args), out),
+        ChallengeAction::Next(args) => next_with_models(global, args, out),
         ChallengeAction::Submit(args) => entering::submit(global, args, out),
         ChallengeAction::Submissions(args) => entering::list(global, &args.reference, out),
         ChallengeAction::Accept(args) => entering::decide(global, args, None, out),
@@ -441,21 +441,30 @@ fn receipt_text(found: &ShownReceipt) -> String {
     text::fields(&fields)
 }
 
-/// `challenge next`, and `feedback next`, which has only `terms`.
-pub(super) fn next(global: &Global, terms: &Terms, args: Option<&Next>, out: &Output) -> anyhow::Result<()> {
+/// `challenge next`
+fn next_with_models(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
+    let rows = args.public_rows.as_deref();
+    let more = NextWindow {
+        add: args.add.clone(),
+        withdraw: args.withdraw.clone(),
+        window_seconds: args.window_seconds,
+        public_rows: rows
+            .map(|path| super::spec_files::public_rows(path, out))
+            .transpose()?,
+        ..NextWindow::default()
+    };
+    next(global, &args.terms, more, out)
+}
+
+/// Registers the next window of a challenge or feedback series. `more` has the options that only one of them takes.
+pub(super) fn next(global: &Global, terms: &Terms, more: NextWindow, out: &Output) -> anyhow::Result<()> {
     let path = format!("challenges/{}/next", encoded(&terms.series.reference));
     let ask = NextWindow {
-        add: args.map(|args| args.add.clone()).unwrap_or_default(),
-        withdraw: args.map(|args| args.withdraw.clone()).unwrap_or_default(),
         committee: terms.committee.clone(),
         eligible: terms.eligible.clone(),
         endorsed_by: terms.endorsed_by.clone(),
         records_max: terms.records_max,
-        window_seconds: args.and_then(|args| args.window_seconds),
-        public_rows: args
-            .and_then(|args| args.public_rows.as_deref())
-            .map(|path| super::spec_files::public_rows(path, out))
-            .transpose()?,
+        ..more
     };
     let found = Client::connect(global)?.post::<RegisteredWindow>(&path, &ask)?;
     let models = |rows: &[SubmissionRow]| {

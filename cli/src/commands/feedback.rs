@@ -90,7 +90,7 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Windows => series::windows(global, out),
         FeedbackAction::Plan(args) => series::create(global, args, true, out),
         FeedbackAction::Create(args) => series::create(global, args, args.dry_run, out),
-        FeedbackAction::Next(args) => super::challenges::next(global, args, None, out),
+        FeedbackAction::Next(args) => series::next(global, args, out),
         FeedbackAction::Forget(Forget { days: Some(days), .. }) | FeedbackAction::Prune(Prune { days }) => {
             prune(global, *days, out)
         }

@@ -96,7 +96,7 @@ impl Series {
             return Ok(series.filter(|series| series.operator == task.author));
         }
         let (kind, start) = match task.task.recurrence {
-            Some(_) if task.task.is_version_window() => (SeriesKind::Feedback, challenge),
+            Some(_) if task.task.is_unscheduled() => (SeriesKind::Feedback, challenge),
             Some(_) => (
                 SeriesKind::Feedback,
                 first_of_schedule(store, task)?.or(challenge),

@@ -18,10 +18,11 @@ fn key(name: &str) -> Vec<u8> {
     [b"challenge-names/", name.as_bytes()].concat()
 }
 
-/// `tills` for `tills-w3`.
+/// `tills` for `tills-w3` and `tills-e1`.
 fn series_name(name: &str) -> Option<&str> {
-    let (series, window) = name.rsplit_once("-w")?;
-    window.parse::<u64>().is_ok().then_some(series)
+    let (series, window) = name.rsplit_once('-')?;
+    let number = window.strip_prefix(['w', 'e'])?;
+    number.parse::<u64>().is_ok().then_some(series)
 }
 
 fn bound(store: &dyn Read, name: &str) -> Result<Option<PublicKey>, StoreError> {

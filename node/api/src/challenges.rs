@@ -449,7 +449,7 @@ pub struct AbortedChallenge {
 }
 
 /// Changes for the next window of a challenge.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NextWindow {
     /// Models to add.
@@ -476,6 +476,12 @@ pub struct NextWindow {
     /// Absolute path of public rows on whose scores the bin edges are placed. Default: edges from earlier windows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_rows: Option<String>,
+    /// Open an early window of a feedback series, for the datasets that are in no result yet. It cannot be combined with new terms.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub now: bool,
+    /// Number of reports at which that window closes. Default: one from every eligible company.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reports_expected: Option<u32>,
 }
 
 /// A newly registered window of a challenge.

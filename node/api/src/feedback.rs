@@ -510,6 +510,9 @@ pub struct FilledWindow {
     /// The number of a version window, from 1. `window` is then that of the scheduled window before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version_window: Option<u32>,
+    /// The number of an early window, from 1. `window` is then that of the scheduled window whose terms it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub early_window: Option<u32>,
     /// Number of predictions included; of a dataset's records, once they are scored.
     pub records: usize,
     /// The dataset that was reported instead of served requests.

@@ -41,6 +41,7 @@ fn task_name(task: &Task) -> String {
         _ if task.is_selection() => format!("the selection round of '{}'", task.name),
         (Some(_), _) => format!("a training round of '{}'", task.name),
         _ if task.is_version_window() => format!("version window '{}'", task.window_name()),
+        _ if task.is_early_window() => format!("early window '{}'", task.window_name()),
         (_, Some(_)) => format!("window {} of '{}'", task.window, task.name),
         _ => format!("'{}'", task.name),
     }

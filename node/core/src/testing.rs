@@ -228,6 +228,7 @@ impl Field {
             rate_ppm: 1_000_000,
             label_delay_ms: 0,
             follows_releases: true,
+            early_window: 0,
         });
         let outcome = |record: usize| {
             let level = [0, 2].get(record % 10).copied().unwrap_or(1);

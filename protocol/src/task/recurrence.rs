@@ -31,6 +31,8 @@ pub struct Recurrence {
     pub label_delay_ms: u64,
     /// Whether later windows may measure newer releases of the same models.
     pub follows_releases: bool,
+    /// The number of an early window in its series, from 1; 0 in any other window. See [`Task::is_early_window`].
+    pub early_window: u32,
 }
 
 impl Task {
@@ -61,7 +63,7 @@ impl Task {
     /// duration, companies may report to it at any time, and later windows do not inherit its `reports_expected`.
     #[must_use]
     pub const fn takes_history(&self) -> bool {
-        self.statistics.extra.starts_with_history && self.window == 0 && !self.is_version_window()
+        self.statistics.extra.starts_with_history && self.window == 0 && !self.is_unscheduled()
     }
 
     /// Whether it is a window outside its series' schedule, which compares a parent and its new version, in that order, on datasets.
@@ -78,6 +80,47 @@ impl Task {
             && self.recurrence.is_some_and(|series| series.follows_releases)
             && self.statistics.extra.external.is_empty()
             && !self.reports_ratings()
+    }
+
+    /// Its number among the early windows of its series, from 1; 0 for any other task.
+    #[must_use]
+    pub const fn early_window(&self) -> u32 {
+        match self.recurrence {
+            Some(series) => series.early_window,
+            None => 0,
+        }
+    }
+
+    /// Whether it is a window outside its series' schedule, which the operator has opened for the datasets that are in no result yet.
+    /// It has the terms and the number of the scheduled window that its challenge names as previous.
+    #[must_use]
+    pub const fn is_early_window(&self) -> bool {
+        self.early_window() != 0
+    }
+
+    /// Whether the operator of its series can open early windows. A series keeps its task version, so an earlier one has none.
+    #[must_use]
+    pub fn has_early_windows(&self) -> bool {
+        self.version >= LABEL_VERSION
+            && self.recurrence.is_some()
+            && self.statistics.extra.external.is_empty()
+            && !self.reports_ratings()
+    }
+
+    /// Whether it is a version window or an early window. Neither takes traffic, or moves a scheduled window.
+    #[must_use]
+    pub const fn is_unscheduled(&self) -> bool {
+        self.is_version_window() || self.is_early_window()
+    }
+
+    /// When window 0 of its series opens, which is the same for all scheduled windows; `None` for any other task.
+    #[must_use]
+    pub fn schedule_starts_at_ms(&self) -> Option<u64> {
+        let series = self.recurrence.filter(|_| !self.is_unscheduled())?;
+        Some(
+            self.opens_at_ms
+                .saturating_sub(series.period_ms.saturating_mul(self.window)),
+        )
     }
 
     /// Whether it is a feedback window that closes once every eligible company has reported. That needs a known set of companies, and a
@@ -97,6 +140,7 @@ impl Task {
     #[must_use]
     pub fn window_name(&self) -> String {
         match (self.statistics.extra.version_window, self.window) {
+            _ if self.is_early_window() => format!("{}-e{}", self.name, self.early_window()),
             (0, 0) => self.name.clone(),
             (0, window) => format!("{}-w{window}", self.name),
             (number, _) => format!("{}-v{number}", self.name),
@@ -113,7 +157,13 @@ impl Task {
         self.closes_at_ms.saturating_add(later_ms)
     }
 
-    pub(super) fn check_version_window(&self) -> Result<(), TaskError> {
+    pub(super) fn check_unscheduled(&self) -> Result<(), TaskError> {
+        if self.is_early_window() && (self.is_version_window() || !self.has_early_windows()) {
+            return Err(TaskError::Needs {
+                what: "datasets in an early window",
+                needs: "a feedback series of releases with task version 13, and no version window's number",
+            });
+        }
         if self.is_version_window() && !(self.has_version_windows() && self.statistics.releases.len() == 2) {
             return Err(TaskError::Needs {
                 what: "a new version beside its parent",
@@ -198,6 +248,7 @@ impl Recurrence {
             rate_ppm: wire.rate_ppm,
             label_delay_ms: wire.label_delay_ms,
             follows_releases: wire.follows_releases,
+            early_window: wire.early_window,
         }
     }
 
@@ -208,6 +259,7 @@ impl Recurrence {
             rate_ppm: self.rate_ppm,
             label_delay_ms: self.label_delay_ms,
             follows_releases: self.follows_releases,
+            early_window: self.early_window,
         }
     }
 }

@@ -307,6 +307,7 @@ fn a_feedback_window_says_whether_its_noise_covers_an_exchange() {
             rate_ppm: 1_000_000,
             label_delay_ms: 0,
             follows_releases: false,
+            early_window: 0,
         }),
         ..sample()
     };
@@ -343,6 +344,7 @@ fn a_default_label_and_a_label_check_need_a_series_of_version_11() {
         rate_ppm: 1,
         label_delay_ms: 1,
         follows_releases: false,
+        early_window: 0,
     });
     let mut checked = task.clone();
     checked.statistics.extra.checks_labels = true;
@@ -375,4 +377,23 @@ fn planning_by_size_needs_version_12() {
     assert!(Task::decode(&task.encode()).is_err());
     task.version = 12;
     assert_eq!(Task::decode(&task.encode()).unwrap(), task);
+}
+
+#[test]
+fn an_early_window_needs_version_13_and_is_on_no_schedule() {
+    let mut task = sample();
+    task.recurrence = Some(Recurrence {
+        period_ms: PERIOD_MS.1,
+        windows: 2,
+        rate_ppm: 1,
+        label_delay_ms: 0,
+        follows_releases: false,
+        early_window: 2,
+    });
+    task.version = 12;
+    assert!(Task::decode(&task.encode()).is_err());
+    task.version = 13;
+    assert_eq!(Task::decode(&task.encode()).unwrap(), task);
+    assert_eq!(task.window_name(), format!("{}-e2", task.name));
+    assert_eq!(task.schedule_starts_at_ms(), None);
 }

@@ -318,9 +318,16 @@ impl<'a> Joining<'a> {
                 )
             }
             Some(DatasetPlan::NextWindow { opens_at_ms }) => {
+                let sooner = self.task.has_early_windows().then(|| {
+                    format!(
+                        " For records that are in no result yet, the operator can open one sooner with `fieldmark feedback next {} --now`.",
+                        quoted(name)
+                    )
+                });
                 format!(
-                    "{joined}. The node reports to the next window, which opens {}, if it is running then. {track}",
-                    text::when(opens_at_ms)
+                    "{joined}. The node reports to the next window, which opens {}, if it is running then.{} {track}",
+                    text::when(opens_at_ms),
+                    text::optional(sooner)
                 )
             }
             Some(DatasetPlan::Reported) => format!(

@@ -1,6 +1,6 @@
-//! `feedback report`, `feedback windows` and `feedback create`, and a series' forecast in words.
+//! `feedback report`, `feedback next`, `feedback windows` and `feedback create`, and a series' forecast in words.
 
-use fieldmark_api::challenges::{ChallengeSpec, CreatedChallenge, Mistake, RunTime};
+use fieldmark_api::challenges::{ChallengeSpec, CreatedChallenge, Mistake, NextWindow, RunTime};
 use fieldmark_api::feedback::{FilledWindow, Forecast, ScheduledReport, Windows};
 use fieldmark_api::per_person;
 use fieldmark_api::releases::ReleaseDetail;
@@ -19,7 +19,7 @@ use fieldmark_results::score_text;
 use serde_json::json;
 
 use crate::args::Global;
-use crate::args::feedback::RequestSeries;
+use crate::args::feedback::{NextFeedback, RequestSeries};
 use crate::client::{Client, data_dir, encoded};
 use crate::commands::challenges::{create, run_time};
 use crate::commands::network::{FIND_AGGREGATORS, TaskDefaults};
@@ -183,6 +183,26 @@ pub(super) fn report(global: &Global, reference: &str, out: &Output) -> anyhow::
     })
 }
 
+/// `feedback next`
+pub(super) fn next(global: &Global, args: &NextFeedback, out: &Output) -> anyhow::Result<()> {
+    let (terms, now) = (&args.terms, args.now);
+    let lists = [&terms.committee, &terms.eligible, &terms.endorsed_by];
+    if !now && terms.records_max.is_none() && lists.iter().all(|list| list.is_empty()) {
+        let message = "a series opens its windows on schedule; pass --now to open one for datasets at once, or name the terms to change";
+        return Err(Failure::new("invalid", message).into());
+    }
+    let more = NextWindow {
+        now,
+        reports_expected: args.reports_expected,
+        ..NextWindow::default()
+    };
+    crate::commands::challenges::next(global, terms, more, out)?;
+    if now {
+        out.note("Datasets that are in no result of the series yet report to this window by themselves. The scheduled windows stay as they are.");
+    }
+    Ok(())
+}
+
 const NEEDS_HISTORY: &str = "--reports-expected applies to a first window that opens at once. That needs --every above 1h, several \
      windows, and none of --label-delay, --ratings, --no-logs and --no-label-check";
 
@@ -203,9 +223,11 @@ fn windows_text(client: &Client, answer: &Windows) -> String {
     let row = |window: &FilledWindow| {
         vec![
             window.series.clone(),
-            window
-                .version_window
-                .map_or_else(|| window.window.to_string(), |number| format!("v{number}")),
+            match (window.version_window, window.early_window) {
+                (Some(number), _) => format!("v{number}"),
+                (None, Some(number)) => format!("e{number}"),
+                (None, None) => window.window.to_string(),
+            },
             window.records.to_string(),
             window.labelled.to_string(),
             window.logged.to_string(),

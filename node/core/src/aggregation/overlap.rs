@@ -26,7 +26,8 @@ pub(super) enum Overlap {
     Revealing(String),
 }
 
-/// Compares the companies of a concluded batch with those of each window that its series opened before it.
+/// Compares the companies of a concluded batch with those of each window that its series opened before it, and of each early window:
+/// an operator could open one while this window is open, and a dataset could enter it first.
 pub(super) fn check(
     store: &dyn Read,
     (batch, task): (BatchId, &Task),
@@ -42,7 +43,7 @@ pub(super) fn check(
     let own = concluded.contributors(store)?;
     let mut found = Overlap::Safe;
     for window in series.tasks(store)? {
-        if position(&window.task) < position(task) {
+        if position(&window.task) < position(task) || window.task.is_early_window() {
             match compare(store, (task, &own), &window)? {
                 Overlap::Safe => {}
                 Overlap::Undecided => found = Overlap::Undecided,

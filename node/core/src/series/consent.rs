@@ -83,6 +83,9 @@ pub(super) enum Scope {
         /// Reports to the version windows before this one had other records.
         #[serde(default)]
         first_version_window: u32,
+        /// Reports to the early windows before this one had other records.
+        #[serde(default)]
+        first_early_window: u32,
     },
     /// Every step, with a dataset.
     Campaign,
@@ -158,6 +161,9 @@ struct Tracked {
     /// Whether it is outside the schedule, and shares its number with a scheduled window.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_version_window: bool,
+    /// Whether it is an early window, which shares its number too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_early_window: bool,
     rho: Rho,
     /// When to join it; `None` once that is decided.
     due_at_ms: Option<u64>,
@@ -175,6 +181,10 @@ struct Tracked {
 }
 
 impl Tracked {
+    const fn is_unscheduled(&self) -> bool {
+        self.is_version_window || self.is_early_window
+    }
+
     const fn batch(&self) -> BatchId {
         BatchId {
             task: self.task,
@@ -412,7 +422,7 @@ impl Consent {
             )),
             _ => self.affords(store, (&view.id, window.rho), Rho::ZERO)?.is_ok(),
         };
-        let is_within_limits = is_affordable && self.exceeded_versions(store, view)?.is_none();
+        let is_within_limits = is_affordable && self.exceeded_windows(store, view)?.is_none();
         Ok(window.is_joined || is_within_limits && self.changed_terms(store, view)?.is_none())
     }
 
@@ -472,7 +482,7 @@ impl Consent {
             Scope::Challenge(_) => {
                 (*id == self.terms || task.window > self.window).then_some(task.opens_at_ms)
             }
-            Scope::Feedback(_) if task.is_version_window() => return,
+            Scope::Feedback(_) if task.is_unscheduled() => return,
             Scope::Feedback(enrolment) => feedback::due_at_ms(task, enrolment),
             Scope::Dataset { .. } => Some(task.opens_at_ms),
             Scope::Campaign => Some(task.opens_at_ms.saturating_sub(SKEW_MS)),
@@ -486,6 +496,7 @@ impl Consent {
             task: *id,
             window: task.window,
             is_version_window: task.is_version_window(),
+            is_early_window: task.is_early_window(),
             // Nobody can join a task with invalid parameters.
             rho: params::check(task).unwrap_or(Rho::ZERO),
             due_at_ms,
@@ -496,16 +507,16 @@ impl Consent {
         });
     }
 
-    /// Whether another task with the same window number was joined. Challenges need not be numbered, and version windows have
-    /// their own limit.
+    /// Whether another task with the same window number was joined. Challenges need not be numbered, and unscheduled windows have
+    /// their own limits.
     pub(super) fn is_duplicate(&self, TaskView { id, task, .. }: &TaskView) -> bool {
         let is_twin = |other: &Tracked| other.is_joined && other.window == task.window && other.task != *id;
-        let is_numbered = task.recurrence.is_some() && !task.is_version_window() || task.training.is_some();
+        let is_numbered = task.recurrence.is_some() && !task.is_unscheduled() || task.training.is_some();
         is_numbered
             && self
                 .windows
                 .iter()
-                .filter(|other| !other.is_version_window)
+                .filter(|other| !other.is_unscheduled())
                 .any(is_twin)
     }
 

@@ -70,7 +70,7 @@ impl Joinable {
             windows
                 .iter()
                 .rev()
-                .filter(|window| !window.task.task.is_version_window())
+                .filter(|window| !window.task.task.is_unscheduled())
         };
         let Some(last) = scheduled().next() else {
             return Ok(None);

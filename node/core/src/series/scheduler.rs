@@ -171,7 +171,8 @@ impl Scheduler {
     }
 }
 
-/// The window that an operator requests. That of a feedback series is signed early, and opens on schedule.
+/// The window that an operator requests. That of a feedback series is signed in advance and opens on schedule, unless it is an
+/// early window.
 ///
 /// # Errors
 /// [`NextError`]
@@ -185,6 +186,9 @@ pub fn next_window(
     let series = Series::of(store, &tasks::resolve_challenge(store, reference)?)?;
     match series.filter(|series| series.operator == *operator) {
         Some(series) if series.stopped.is_some() => Err(NextError::Ended(series.name)),
+        Some(series) if changes.now || changes.reports_expected.is_some() => {
+            recurring::early(store, series, changes, now_ms)
+        }
         Some(series) if series.kind == SeriesKind::Feedback => {
             recurring::amended(store, series, changes, now_ms)
         }

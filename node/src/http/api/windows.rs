@@ -363,7 +363,14 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Windows> {
                 windows.extend(window(store, &view, enrolment.as_ref())?);
             }
         }
-        windows.sort_by_key(|one| (one.series.clone(), one.window, one.version_window));
+        windows.sort_by_key(|one| {
+            (
+                one.series.clone(),
+                one.window,
+                one.early_window,
+                one.version_window,
+            )
+        });
         Ok(Json(Windows {
             series: feedback::enrolments(store)?,
             datasets: consent::dataset_series(store)?,
@@ -432,6 +439,7 @@ fn window(
         task: view.id,
         window: task.window,
         version_window: Some(task.statistics.extra.version_window).filter(|number| *number != 0),
+        early_window: task.is_early_window().then(|| task.early_window()),
         records: dataset.as_ref().map_or(members.len(), |_| {
             usize::try_from(counts.records).unwrap_or(usize::MAX)
         }),

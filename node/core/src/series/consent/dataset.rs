@@ -1,7 +1,8 @@
 //! A registered dataset in a feedback series: giving the consent, and which windows the dataset enters.
 //!
-//! It enters one released result for each set of releases. That follows from public records, this node's earlier reports and the
-//! owner's statements, never from the data. `docs/explanation/privacy.md` has the argument.
+//! It enters one released result for each set of releases, and an early window only if it is in no result at all. That follows from
+//! public records, this node's earlier reports and the owner's statements, never from the data. `docs/explanation/privacy.md` has the
+//! argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +13,11 @@ use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::SKEW_MS;
+use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_results::Remedy;
 
 use super::machine::stage;
-use super::{CONSENTS, Choice, Consent, Scope, of_series, series_id};
+use super::{CONSENTS, Choice, Consent, Scope, Tracked, of_series, series_id};
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::Reply;
 use crate::privacy::datasets;
@@ -92,8 +93,8 @@ pub(in crate::series) fn join_with_dataset(
     };
     let mut consent = or_refuse!(unsaved(ctx, &view, join)?);
     let plan = or_refuse!(plan(ctx, &consent, &view)?);
-    // The next tick makes the report to a version window.
-    let reply = Reply::of(match enters_version_window(ctx, &consent)? {
+    // The next tick makes the report to an unscheduled window.
+    let reply = Reply::of(match enters_unscheduled_window(ctx, &consent)? {
         true => DatasetPlan::OpenWindow,
         false => plan,
     });
@@ -134,7 +135,7 @@ pub(in crate::series) fn join_with_dataset(
 /// The consent that a join asks for. Leaving and joining again does not make a dataset new.
 fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Consent> {
     let (task, name) = (&view.task, &view.task.name);
-    if task.recurrence.is_none() || task.is_version_window() {
+    if task.recurrence.is_none() || task.is_unscheduled() {
         let series = "challenge".into();
         let message = format!("'{name}' is not a feedback series");
         return refuse_with("invalid", message, Remedy::Join { series });
@@ -159,11 +160,16 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
         .map(Consent::first_version_window)
         .max()
         .unwrap_or(0);
+    let mut first_early_window = before.iter().map(Consent::first_early_window).max().unwrap_or(0);
     if join.has_new_records {
         for other in own_reports(&ctx.view, view)? {
-            match other.task.statistics.extra.version_window {
-                0 => first_window = first_window.max(other.task.window.saturating_add(1)),
-                number => first_version_window = first_version_window.max(number.saturating_add(1)),
+            match (
+                other.task.statistics.extra.version_window,
+                other.task.early_window(),
+            ) {
+                (0, 0) => first_window = first_window.max(other.task.window.saturating_add(1)),
+                (0, number) => first_early_window = first_early_window.max(number.saturating_add(1)),
+                (number, _) => first_version_window = first_version_window.max(number.saturating_add(1)),
             }
         }
     }
@@ -172,6 +178,7 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
             first_window,
             version_windows: join.version_windows,
             first_version_window,
+            first_early_window,
         },
         dataset: join.dataset.clone(),
         mode: Mode::Isolated,
@@ -184,9 +191,9 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
     ))
 }
 
-/// Whether a consent that is given now covers an open version window that lacks this node's report.
-fn enters_version_window(ctx: &Context<'_>, consent: &Consent) -> Result<bool, StoreError> {
-    for window in consent.windows.iter().filter(|window| window.is_version_window) {
+/// Whether a consent that is given now covers an open version window or early window that lacks this node's report.
+fn enters_unscheduled_window(ctx: &Context<'_>, consent: &Consent) -> Result<bool, StoreError> {
+    for window in consent.windows.iter().filter(|window| window.is_unscheduled()) {
         if let Some(view) = tasks::task(&ctx.view, &window.task)?
             && stage(ctx, &view)? == Stage::Open
             && !feedback::has_reported(&ctx.view, view.batch())?
@@ -266,6 +273,24 @@ impl Consent {
         }
     }
 
+    const fn first_early_window(&self) -> u32 {
+        match self.choice.scope {
+            Scope::Dataset {
+                first_early_window, ..
+            } => first_early_window,
+            _ => 0,
+        }
+    }
+
+    /// Whether a report to a window has the present records, as far as the owner has stated.
+    const fn has_same_records(&self, task: &Task) -> bool {
+        match (task.statistics.extra.version_window, task.early_window()) {
+            (0, 0) => task.window >= self.first_window(),
+            (0, number) => number >= self.first_early_window(),
+            (number, _) => number >= self.first_version_window(),
+        }
+    }
+
     /// How many version windows it covers.
     pub(in crate::series) const fn version_windows(&self) -> u32 {
         match self.choice.scope {
@@ -274,14 +299,22 @@ impl Consent {
         }
     }
 
-    /// Why it does not cover a version window, if earlier ones have used up its limit. Those that cost nothing do not count.
-    pub(super) fn exceeded_versions(
+    /// Why it does not cover an unscheduled window, if others of that kind have used up its limit.
+    ///
+    /// Version windows count by this node's charged reports, whatever their numbers. An early window counts even if it is aborted,
+    /// because an operator can open and abort any number of them, and a refund is neither certain nor complete.
+    pub(super) fn exceeded_windows(
         &self,
         store: &dyn Read,
         view: &TaskView,
     ) -> Result<Option<String>, StoreError> {
-        if !view.task.is_version_window() || self.is_joined(&view.id) {
+        if !view.task.is_unscheduled() || self.is_joined(&view.id) {
             return Ok(None);
+        }
+        if view.task.is_early_window() {
+            let is_used = |other: &Tracked| other.is_early_window && other.was_due && other.is_joined;
+            let reason = "each join covers one early window; join again to report to this one";
+            return Ok(self.windows.iter().any(is_used).then(|| reason.to_owned()));
         }
         let mut used = 0;
         for other in self
@@ -298,16 +331,18 @@ impl Consent {
         }))
     }
 
-    /// What became of the reports on the same releases as a window's, including its own.
+    /// What became of the reports on the same releases as a window's, including its own. For an early window, those on any releases
+    /// count, or it would score new versions beyond the limit on version windows.
     pub(super) fn earlier(&self, store: &dyn Read, view: &TaskView) -> Result<Earlier, StoreError> {
+        let is_early = view.task.is_early_window();
+        // A report under a number that was used before would pass for one of other records.
+        if is_early && !self.has_same_records(&view.task) {
+            return Ok(Earlier::Released);
+        }
         let releases = |view: &TaskView| BTreeSet::from_iter(view.task.statistics.releases.iter().copied());
         let mut found = Earlier::Absent;
         for other in own_reports(store, view)? {
-            let has_same_records = match other.task.statistics.extra.version_window {
-                0 => other.task.window >= self.first_window(),
-                number => number >= self.first_version_window(),
-            };
-            if has_same_records && releases(&other) == releases(view) {
+            if self.has_same_records(&other.task) && (is_early || releases(&other) == releases(view)) {
                 match batch::batch(store, other.batch())?.phase {
                     Phase::Released => return Ok(Earlier::Released),
                     Phase::Aborted => {}

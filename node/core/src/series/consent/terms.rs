@@ -3,7 +3,7 @@
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{LABEL_VERSION, Task};
 
 use super::{Consent, Scope};
 
@@ -19,7 +19,7 @@ impl Consent {
         }
         Ok(self
             .changed_terms(store, view)?
-            .or(self.exceeded_versions(store, view)?))
+            .or(self.exceeded_windows(store, view)?))
     }
 
     pub(super) fn changed_terms(
@@ -43,13 +43,17 @@ impl Consent {
 }
 
 /// Which term differs between two windows. Names, times, bin edges and error caps may change. So may the models and their noise, in a
-/// challenge and in a feedback series that follows releases (`feedback::agreed` checks those).
+/// challenge and in a feedback series that follows releases (`feedback::agreed` checks those). From task version 13, a window that
+/// leaves its series' schedule must be marked as such, because other limits apply to it.
 pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
     // Only the first window of a series with history closes early.
     let drops_early_close = agreed.takes_history() && now.window > 0 && now.reports_expected == 0;
+    let is_moved = agreed.version >= LABEL_VERSION
+        && !now.is_unscheduled()
+        && now.schedule_starts_at_ms() != agreed.schedule_starts_at_ms();
     let mut now = Task {
-        // A version window closes with the reports of the datasets, but never below the minimum batch.
-        reports_expected: if drops_early_close || now.is_version_window() {
+        // An unscheduled window closes with the reports of the datasets, but never below the minimum batch.
+        reports_expected: if drops_early_close || now.is_unscheduled() {
             agreed.reports_expected
         } else {
             now.reports_expected
@@ -60,6 +64,9 @@ pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
         closes_at_ms: agreed.closes_at_ms,
         ..now.clone()
     };
+    if let Some(series) = &mut now.recurrence {
+        series.early_window = agreed.early_window();
+    }
     let (old, new) = (&agreed.statistics, &mut now.statistics);
     crate::specs::challenges::edges::disregard(&mut new.extra, &old.extra);
     new.extra.version_window = old.extra.version_window;
@@ -88,6 +95,7 @@ pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
         ("epsilon", privacy.epsilon_micro != promised.epsilon_micro),
         ("delta", privacy.delta_pico != promised.delta_pico),
         ("noise", privacy != promised),
+        ("schedule", is_moved),
         ("closing rules", now != *agreed),
     ];
     named

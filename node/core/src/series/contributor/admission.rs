@@ -509,6 +509,7 @@ mod tests {
                 rate_ppm: 1,
                 label_delay_ms: 0,
                 follows_releases,
+                early_window: 0,
             });
             let (extra, model) = (
                 &mut task.statistics.extra,

@@ -21,7 +21,7 @@ pub const SETTLE_MS: u64 = 30_000;
 #[must_use]
 pub fn due_at_ms(task: &Task, enrolment: &Enrolment) -> Option<u64> {
     match enrolment.history_until_ms.filter(|_| task.takes_history()) {
-        _ if task.is_version_window() => None,
+        _ if task.is_unscheduled() => None,
         Some(until_ms) => (until_ms > enrolment.since_ms).then(|| until_ms.saturating_add(SETTLE_MS)),
         None => (covers_until_ms(task) > enrolment.since_ms).then(|| reports_at_ms(task)),
     }

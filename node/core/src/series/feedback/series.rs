@@ -24,9 +24,7 @@ const LABELLING_PERCENT: u64 = 75;
 impl Series {
     /// `None` for a task that is not on a schedule.
     pub(super) fn of(task: &Task, enrolment: &Enrolment, persons: Option<PersonWindows>) -> Option<Self> {
-        let recurrence = task.recurrence.filter(|_| !task.is_version_window())?;
-        let passed = recurrence.period_ms.saturating_mul(task.window);
-        let first_opens_at_ms = task.opens_at_ms.saturating_sub(passed);
+        let (recurrence, first_opens_at_ms) = task.recurrence.zip(task.schedule_starts_at_ms())?;
         Some(Self {
             dataset: enrolment.dataset.clone(),
             traffic: enrolment.traffic.clone(),

@@ -36,6 +36,7 @@ pub(crate) fn example_terms(node: &Node) -> (Task, Challenge) {
         rate_ppm: 500_000,
         label_delay_ms: 0,
         follows_releases: false,
+        early_window: 0,
     });
     calibrate(&mut task);
     let challenge = Challenge {

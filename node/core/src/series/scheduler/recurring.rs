@@ -1,13 +1,16 @@
 //! The next window of a feedback series.
 
-use fieldmark_api::challenges::NextWindow;
+use fieldmark_api::challenges::{NextWindow, Stage};
+use fieldmark_ledger::batch;
 use fieldmark_ledger::series::{self, Series, Window};
+use fieldmark_ledger::tasks::ChallengeView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
 use super::Step;
+use crate::registry::lifecycle;
 use crate::series::feedback::{version_window, with_new_releases};
 use crate::specs::challenges::{Next, NextError, amend, edges};
 
@@ -43,13 +46,59 @@ pub(super) fn amended(
     if task == before || !keeps_models || changes.window_seconds.is_some() {
         return Err(NextError::Recurs(series.name));
     }
-    Ok(Next {
+    Ok(unchanged_models(task, challenge))
+}
+
+/// A window that opens now, for the datasets that would otherwise wait for the next scheduled one. That one stays as it is, because
+/// traffic is already assigned to it. The terms are those of the last signed window, which a company accepts if it joins now.
+pub(super) fn early(
+    store: &dyn Read,
+    series: Series,
+    changes: &NextWindow,
+    now_ms: u64,
+) -> Result<Next, NextError> {
+    let unchanged = NextWindow {
+        now: true,
+        reports_expected: changes.reports_expected,
+        ..NextWindow::default()
+    };
+    if *changes != unchanged {
+        return Err(NextError::EarlyTerms);
+    }
+    let Some(last) = series::latest(store, &series.id)?.filter(|last| last.task.task.has_early_windows())
+    else {
+        return Err(NextError::NoEarlyWindows(series.name));
+    };
+    let mut task = last.task.task;
+    let Some(mut recurrence) = task.recurrence.filter(|_| now_ms < task.series_closes_at_ms()) else {
+        return Err(NextError::Ended(series.name));
+    };
+    let windows = series::windows(store, &series.id)?;
+    for other in windows.iter().map(|window| &window.task) {
+        let stage = lifecycle::stage(&other.task, batch::batch(store, other.batch())?.phase, now_ms);
+        if stage == Stage::Open && !other.task.is_version_window() {
+            return Err(NextError::StillOpen(other.task.window_name()));
+        }
+    }
+    let numbers = windows.iter().map(|window| window.task.task.early_window());
+    recurrence.early_window = numbers.max().unwrap_or(0).saturating_add(1);
+    task.recurrence = Some(recurrence);
+    task.closes_at_ms = now_ms.saturating_add(task.closes_at_ms.saturating_sub(task.opens_at_ms));
+    task.opens_at_ms = now_ms;
+    task.reports_expected = changes.reports_expected.unwrap_or(0);
+    let (task, challenge) = updated(store, task, &last.challenge, &windows)?;
+    Ok(unchanged_models(task, challenge))
+}
+
+/// A window to which the operator has added no model, and from which none was withdrawn.
+const fn unchanged_models(task: Task, challenge: Challenge) -> Next {
+    Next {
         task,
         challenge,
         left: Vec::new(),
         submitted: Vec::new(),
         waiting: Vec::new(),
-    })
+    }
 }
 
 /// The first unsigned window from the current period on, if any, with the terms of the last signed one.
@@ -92,14 +141,24 @@ fn upcoming(
     if task.window >= u64::from(recurrence.windows) {
         return Ok(None);
     }
-    if recurrence.follows_releases {
+    updated(store, task, challenge, &windows).map(Some)
+}
+
+/// A task with the newest releases and the edges that `windows` suggest, and its challenge.
+fn updated(
+    store: &dyn Read,
+    mut task: Task,
+    previous: &ChallengeView,
+    windows: &[Window],
+) -> Result<(Task, Challenge), StoreError> {
+    if task.recurrence.is_some_and(|series| series.follows_releases) {
         task = with_new_releases(store, task)?;
     }
-    edges::refine(store, &windows, &mut task.statistics)?;
+    edges::refine(store, windows, &mut task.statistics)?;
     let challenge = Challenge {
         name: task.window_name(),
-        previous: Some(challenge.id),
-        ..challenge.challenge.clone()
+        previous: Some(previous.id),
+        ..previous.challenge.clone()
     };
-    Ok(Some((task, challenge)))
+    Ok((task, challenge))
 }

@@ -21,6 +21,7 @@ pub(crate) fn recurrence(spec: &FeedbackSpec) -> Recurrence {
         rate_ppm,
         label_delay_ms: delay.unwrap_or(0).saturating_mul(1_000),
         follows_releases: spec.follow_releases,
+        early_window: 0,
     }
 }
 

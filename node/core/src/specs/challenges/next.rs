@@ -40,6 +40,19 @@ pub enum NextError {
     /// The series was stopped, or its last window is signed.
     #[error("'{0}' was stopped or has had its last window; create a new series")]
     Ended(String),
+    /// An early window was requested of a series that has none.
+    #[error(
+        "'{0}' has no early windows; they need a feedback series that takes datasets and has task version 13 or later"
+    )]
+    NoEarlyWindows(String),
+    /// An early window was requested while this window takes reports.
+    #[error("'{0}' is still open; wait for its result, or abort it")]
+    StillOpen(String),
+    /// An early window was requested with new terms, or its number of reports without it.
+    #[error(
+        "`now` cannot be combined with new terms, and `reports_expected` needs it; change the terms first"
+    )]
+    EarlyTerms,
     /// An aggregator or participant is unknown or ambiguous.
     #[error(transparent)]
     Spec(#[from] SpecError),

@@ -26,10 +26,7 @@ pub fn to_join(store: &dyn Read, text: &str, now_ms: u64) -> Result<RecordId, Re
         return Ok(id);
     }
     let mut next = None;
-    for window in windows
-        .iter()
-        .filter(|window| !window.task.task.is_version_window())
-    {
+    for window in windows.iter().filter(|window| !window.task.task.is_unscheduled()) {
         let phase = batch::batch(store, window.task.batch())?.phase;
         match lifecycle::stage(&window.task.task, phase, now_ms) {
             Stage::Open => return Ok(window.challenge.id),

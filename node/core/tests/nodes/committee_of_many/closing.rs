@@ -36,6 +36,7 @@ fn window(version: u32, eligibility: Eligibility) -> World {
         rate_ppm: 1_000_000,
         label_delay_ms: 0,
         follows_releases: false,
+        early_window: 0,
     });
     let schema = Schema::new(&params::schema_params(&task)).unwrap();
     task.privacy.l2_squared = params::sensitivity_squared(&task, &schema);

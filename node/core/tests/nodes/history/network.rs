@@ -291,6 +291,7 @@ fn terms(committee: Vec<Aggregator>, release: RecordId, opens_at_ms: u64) -> (Ta
         rate_ppm: 1_000_000,
         label_delay_ms: 0,
         follows_releases: false,
+        early_window: 0,
     });
     let schema = Schema::new(&params::schema_params(&task)).unwrap();
     task.privacy.l2_squared = params::sensitivity_squared(&task, &schema);

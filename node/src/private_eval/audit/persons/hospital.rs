@@ -322,6 +322,7 @@ impl Hospital {
                 rate_ppm: 1_000_000,
                 label_delay_ms: 0,
                 follows_releases: false,
+                early_window: 0,
             });
         });
         let joining = Joining {

@@ -132,6 +132,7 @@ impl Market {
                 rate_ppm: 1,
                 label_delay_ms: 1_000,
                 follows_releases: false,
+                early_window: 0,
             }),
             ..self.challenge().with_window(OPENS_MS + shift, CLOSES_MS + shift)
         }

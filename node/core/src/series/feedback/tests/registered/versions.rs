@@ -7,8 +7,13 @@ use super::*;
 
 /// A node with the dataset `cats`, at the opening of its own series' first window. The next opens at second 160.
 fn following() -> Node {
+    following_at(IMPROVEMENT_VERSION)
+}
+
+/// The same with another task version.
+pub(super) fn following_at(version: u32) -> Node {
     let mut node = operating(|task| {
-        task.version = IMPROVEMENT_VERSION;
+        task.version = version;
         task.recurrence.as_mut().unwrap().follows_releases = true;
         task.statistics.extra.starts_with_history = true;
         task.reports_expected = 3;
@@ -18,13 +23,13 @@ fn following() -> Node {
     node
 }
 
-fn window(node: &Node, name: &str) -> Option<TaskView> {
+pub(super) fn window(node: &Node, name: &str) -> Option<TaskView> {
     let all = tasks::tasks(node.store()).unwrap();
     all.into_iter()
         .find(|view| view.task.window_name() == format!("cats-in-use{name}"))
 }
 
-fn agree(node: &mut Node, version_windows: u32) {
+pub(super) fn agree(node: &mut Node, version_windows: u32) {
     let task = window(node, "").unwrap().id;
     let join = DatasetJoin {
         dataset: "cats".into(),
@@ -38,7 +43,7 @@ fn agree(node: &mut Node, version_windows: u32) {
     work(node, until);
 }
 
-fn publish(node: &mut Node, version: &str, datatype: &str) {
+pub(super) fn publish(node: &mut Node, version: &str, datatype: &str) {
     let mut release = catalogue::release(node.store(), &node.release)
         .unwrap()
         .unwrap()
@@ -51,7 +56,7 @@ fn publish(node: &mut Node, version: &str, datatype: &str) {
     work(node, until);
 }
 
-fn has_report(node: &Node, name: &str) -> bool {
+pub(super) fn has_report(node: &Node, name: &str) -> bool {
     has_reported(node.store(), window(node, name).unwrap().batch()).unwrap()
 }
 
@@ -113,7 +118,8 @@ fn the_consent_of_a_released_node_waits_for_the_scheduled_window() {
         Scope::Dataset {
             first_window: 0,
             version_windows: 0,
-            first_version_window: 0
+            first_version_window: 0,
+            first_early_window: 0
         }
     );
     let mut node = following();
