@@ -143,8 +143,14 @@ impl Task {
             _ if self.is_early_window() => format!("{}-e{}", self.name, self.early_window()),
             (0, 0) => self.name.clone(),
             (0, window) => format!("{}-w{window}", self.name),
-            (number, _) => format!("{}-v{number}", self.name),
+            (number, _) => self.version_window_name(number),
         }
+    }
+
+    /// The name of a version window of its series.
+    #[must_use]
+    pub fn version_window_name(&self, number: u32) -> String {
+        format!("{}-v{number}", self.name)
     }
 
     /// When the last window of its series closes; for a task that does not recur, when it closes itself.

@@ -2,19 +2,26 @@
 //!
 //! Such a window is outside the schedule, so it moves and closes no other. It takes no traffic, because a request enters only the
 //! window of its time. [`crate::series::consent`] limits how many of them a dataset enters.
+//!
+//! From task version 13, a version that an improvement campaign produced gets none. The campaign's held-out round is its result, and
+//! takes the window's name.
+
+use std::collections::BTreeSet;
 
 use fieldmark_fl::privacy::{Delta, Epsilon, Rho, epsilon_of, rho_limit};
 use fieldmark_ledger::batch::{self, Phase};
-use fieldmark_ledger::series::{self, Window};
+use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_ledger::series::{self, Series, Window};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Eligibility, Task};
+use fieldmark_protocol::task::{Eligibility, LABEL_VERSION, Task};
 
 use super::following::{Versions, can_follow, updated_models, with_releases};
 use crate::privacy::budgets::DELTA_DEFAULT;
 use crate::specs::challenges::edges;
+use crate::views::verdict::campaign_of;
 
 /// How many version windows a dataset enters, unless its owner states another number.
 pub const VERSION_WINDOWS_DEFAULT: u32 = 1;
@@ -52,10 +59,7 @@ pub(crate) fn version_window(
         };
         let windows = series::windows(store, series)?;
         let mut task = current.task.task.clone();
-        let numbers = windows
-            .iter()
-            .map(|window| window.task.task.statistics.extra.version_window);
-        task.statistics.extra.version_window = numbers.max().unwrap_or(0).saturating_add(1);
+        task.statistics.extra.version_window = next_number(store, &first.task, &windows)?;
         task.closes_at_ms = now_ms.saturating_add(task.closes_at_ms.saturating_sub(task.opens_at_ms));
         task.opens_at_ms = now_ms;
         task.reports_expected = reports_expected(store, &task, &first.task.task, &windows)?;
@@ -72,8 +76,61 @@ pub(crate) fn version_window(
     Ok(None)
 }
 
-/// The parent and the newest version of a model, if that was published during the series and has had no version window. Without a
-/// parent that the series can measure, the version before it stands in.
+/// The name for the result of a campaign that improves `parent`: the one that the next version window would have in the newest series
+/// of the model's author that opens such windows.
+pub(crate) fn result_name(store: &dyn Read, parent: &ReleaseView) -> Result<Option<String>, StoreError> {
+    let mut own = own_series(store, parent)?.into_iter();
+    let Some(first) = own.find(|first| first.task.task.has_version_windows()) else {
+        return Ok(None);
+    };
+    let number = next_number(store, &first.task, &series::windows(store, &first.challenge.id)?)?;
+    Ok(Some(first.task.task.version_window_name(number)))
+}
+
+/// The first windows of the series that a release's author runs for its model, newest first. Stopped ones are left out.
+fn own_series(store: &dyn Read, release: &ReleaseView) -> Result<Vec<Window>, StoreError> {
+    let mut ids = BTreeSet::new();
+    for version in catalogue::of_model(store, &release.model())? {
+        for id in tasks::tasks_of(store, &version.id)? {
+            if let Some(view) = tasks::task(store, &id)?
+                && view.author == release.author
+                && view.task.schedule_starts_at_ms().is_some()
+                && let Some(found) = Series::of(store, &id)?.filter(|found| found.stopped.is_none())
+            {
+                ids.insert(found.id);
+            }
+        }
+    }
+    let mut firsts = Vec::new();
+    for id in &ids {
+        firsts.extend(series::window(store, id)?);
+    }
+    firsts.sort_by_key(|first| std::cmp::Reverse(first.task.created_at_ms));
+    Ok(firsts)
+}
+
+/// The first number after those of a series' version windows whose name its operator has not given to another result.
+fn next_number(store: &dyn Read, first: &TaskView, windows: &[Window]) -> Result<u32, StoreError> {
+    let mut own = tasks::challenges(store)?;
+    own.retain(|view| view.author == first.author);
+    let taken = BTreeSet::from_iter(own.into_iter().map(|view| view.challenge.name));
+    let numbers = windows
+        .iter()
+        .map(|window| window.task.task.statistics.extra.version_window);
+    let next = numbers.max().unwrap_or(0).saturating_add(1);
+    let is_free = |number: &u32| !taken.contains(&first.task.version_window_name(*number));
+    Ok((next..u32::MAX).find(is_free).unwrap_or(u32::MAX))
+}
+
+/// Whether the held-out round of the campaign that produced a release is its result. A window would score the same records again.
+fn has_campaign_result(store: &dyn Read, release: &ReleaseView) -> Result<bool, StoreError> {
+    Ok(campaign_of(store, release)?.is_some_and(|view| {
+        view.campaign.selection().is_some() && view.campaign.round.version >= LABEL_VERSION
+    }))
+}
+
+/// The parent and the newest version of a model, if that was published during the series and has had neither a version window nor a
+/// campaign's result. Without a parent that the series can measure, the version before it stands in.
 fn unmeasured(
     store: &dyn Read,
     first: &TaskView,
@@ -90,6 +147,9 @@ fn unmeasured(
     else {
         return Ok(None);
     };
+    if has_campaign_result(store, new)? {
+        return Ok(None);
+    }
     for id in tasks::tasks_of(store, &new.id)? {
         if let Some(other) = tasks::task(store, &id)?
             && other.task.is_version_window()

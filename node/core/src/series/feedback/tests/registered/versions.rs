@@ -111,6 +111,35 @@ fn a_consent_covers_more_version_windows_only_if_its_owner_raises_the_limit() {
 }
 
 #[test]
+fn a_name_that_a_campaign_took_is_skipped_and_uses_up_no_consent() {
+    let mut node = following();
+    agree(&mut node, 1);
+    let parent = catalogue::release(node.store(), &node.release).unwrap().unwrap();
+    let name = |node: &Node| result_name(node.store(), &parent).unwrap();
+    assert_eq!(name(&node).as_deref(), Some("cats-in-use-v1"));
+    let (mut task, mut challenge) = example_terms(&node);
+    (task.name, task.recurrence) = ("better-cats".into(), None);
+    calibrate(&mut task);
+    challenge.name = "cats-in-use-v1".into();
+    node.command(Command::Series(SeriesCommand::CreateChallenge {
+        task,
+        challenge,
+    }))
+    .unwrap();
+    assert_eq!(name(&node).as_deref(), Some("cats-in-use-v2"));
+
+    publish(&mut node, "1.1.0", "FP32");
+    assert_eq!(window(&node, "-v1"), None);
+    assert!(has_report(&node, "-v2"));
+    assert_eq!(name(&node).as_deref(), Some("cats-in-use-v3"));
+
+    let (series, reason) = (window(&node, "").unwrap().id, "a mistake".to_owned());
+    node.command(Command::Series(SeriesCommand::Stop { series, reason }))
+        .unwrap();
+    assert_eq!(name(&node), None);
+}
+
+#[test]
 fn the_consent_of_a_released_node_waits_for_the_scheduled_window() {
     let stored: Scope = serde_json::from_str(r#"{"dataset":{"first_window":0}}"#).unwrap();
     assert_eq!(
