@@ -54,7 +54,9 @@ pub use history::{SETTLE_MS, due_at_ms, has_nothing_to_report};
 pub use population::{excludes_persons, lacks_persons};
 pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, left_out, reports_at_ms};
 pub(crate) use series::{Series, person_window, person_windows};
-pub use versions::{IMPROVEMENT_EPSILON, VERSION_WINDOWS_DEFAULT, loop_budget};
+pub use versions::{
+    IMPROVEMENT_EPSILON, VERSION_WINDOWS_DEFAULT, VersionObstacle, loop_budget, version_obstacles,
+};
 pub(crate) use versions::{result_name, version_window};
 
 const MEMBERS: u8 = b'b';

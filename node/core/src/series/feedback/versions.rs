@@ -28,6 +28,20 @@ pub const VERSION_WINDOWS_DEFAULT: u32 = 1;
 /// The default ε of a campaign that improves a published model.
 pub const IMPROVEMENT_EPSILON: f64 = fieldmark_fl::improvement::EPSILON;
 
+/// Why a series of its author will not score a new version on the consents that companies give by default.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VersionObstacle {
+    /// The series with this name cannot measure the version.
+    Unfit(String),
+    /// The version window exceeds [`VERSION_WINDOWS_DEFAULT`].
+    Consent {
+        /// The name of the series.
+        series: String,
+        /// The limit that a company needs if it reported to all earlier version windows.
+        version_windows: u32,
+    },
+}
+
 /// The smallest whole ε that pays for a report at this ε and δ, a campaign at [`IMPROVEMENT_EPSILON`], and so many version windows.
 #[must_use]
 pub fn loop_budget(epsilon: f64, delta: f64, version_windows: u32) -> Option<f64> {
@@ -37,6 +51,66 @@ pub fn loop_budget(epsilon: f64, delta: f64, version_windows: u32) -> Option<f64
         .checked_mul(cost(epsilon, delta)?)?
         .checked_add(cost(IMPROVEMENT_EPSILON, DELTA_DEFAULT)?)?;
     Some(epsilon_of(Rho::from_units(total), Delta::new(DELTA_DEFAULT).ok()?).ceil())
+}
+
+/// The obstacles in the running series that follow a model's releases. There are none unless `release` is its newest version.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn version_obstacles(
+    store: &dyn Read,
+    release: &RecordId,
+    now_ms: u64,
+) -> Result<Vec<VersionObstacle>, StoreError> {
+    let Some(new) = catalogue::release(store, release)? else {
+        return Ok(Vec::new());
+    };
+    let mut found = Vec::new();
+    if catalogue::current(store, &new.model())?.is_some_and(|current| current.id == new.id) {
+        for first in own_series(store, &new)? {
+            let task = &first.task.task;
+            if task.recurrence.is_some_and(|series| series.follows_releases)
+                && now_ms < task.series_closes_at_ms()
+            {
+                found.extend(obstacle(store, &first, &new)?);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The same in one series, before or after it has opened the version's window.
+fn obstacle(
+    store: &dyn Read,
+    first: &Window,
+    new: &ReleaseView,
+) -> Result<Option<VersionObstacle>, StoreError> {
+    let Some(last) = series::latest(store, &first.challenge.id)? else {
+        return Ok(None);
+    };
+    let task = last.task.task;
+    let mut versions = catalogue::of_model(store, &new.model())?.into_iter();
+    let entered = versions.find(|view| task.statistics.releases.contains(&view.id));
+    let Some(entered) = entered.filter(|entered| entered.id != new.id) else {
+        return Ok(None);
+    };
+    if !can_follow(&task, new, &entered) {
+        return Ok(Some(VersionObstacle::Unfit(task.name)));
+    }
+    let mut version_windows = 1;
+    for other in series::windows(store, &first.challenge.id)?
+        .iter()
+        .map(|window| &window.task)
+    {
+        if other.task.is_version_window() && !other.task.statistics.releases.contains(&new.id) {
+            version_windows += u32::from(batch::batch(store, other.batch())?.phase != Phase::Aborted);
+        }
+    }
+    let is_beyond = version_windows > VERSION_WINDOWS_DEFAULT && !has_campaign_result(store, new)?;
+    Ok(is_beyond.then_some(VersionObstacle::Consent {
+        series: task.name,
+        version_windows,
+    }))
 }
 
 /// The version window that a series should open now, if any.

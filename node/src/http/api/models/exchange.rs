@@ -10,6 +10,7 @@ use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
 use fieldmark_node_core::registry::announce;
+use fieldmark_node_core::series::feedback::{VERSION_WINDOWS_DEFAULT, VersionObstacle, version_obstacles};
 use fieldmark_package::{self as package, Packed};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
@@ -18,6 +19,7 @@ use fieldmark_store::BlobHash;
 
 use super::plan::Plan;
 use super::{artifact_row, known, named, sign_cleared, unexpected};
+use crate::home::now_ms;
 use crate::http::api::held::room;
 use crate::http::extract::{Json, JsonResult, Path};
 use crate::http::{blocking, read};
@@ -38,6 +40,13 @@ pub(crate) async fn publish(handle: NodeHandle, Json(publish): Json<Publish>) ->
     };
     let (release, packed) = imported?;
     let (name, version) = (packed.release.name.clone(), packed.release.version.clone());
+    // The release stands, even if its series cannot be read.
+    let obstacles = read(&handle, move |store| {
+        Ok(version_obstacles(store, &release, now_ms())?)
+    })
+    .await;
+    let mut warnings = packed.advice;
+    warnings.extend(obstacles.iter().flatten().map(|one| series_warning(one, &name)));
     Ok(Json(Published {
         release,
         name,
@@ -47,8 +56,26 @@ pub(crate) async fn publish(handle: NodeHandle, Json(publish): Json<Publish>) ->
         access: packed.release.access(),
         mirrors: packed.release.mirrors().to_vec(),
         trial: packed.trial,
-        warnings: packed.advice,
+        warnings,
     }))
+}
+
+/// What companies must do before a series scores the new version of `model`.
+fn series_warning(obstacle: &VersionObstacle, model: &str) -> String {
+    match obstacle {
+        VersionObstacle::Unfit(series) => format!(
+            "'{series}' cannot measure this version, because its runtime, inputs, labels, outputs or access differ. Create a new series with \
+             `fieldmark feedback create {model} --name NAME`; companies must consent again, with `fieldmark feedback join NAME --dataset FILE`"
+        ),
+        VersionObstacle::Consent {
+            series,
+            version_windows,
+        } => format!(
+            "with this version, '{series}' has {version_windows} version windows, and companies allow {VERSION_WINDOWS_DEFAULT} by default. Those that \
+             scored the earlier versions must consent again, with `fieldmark feedback join {series} --dataset FILE --version-windows {version_windows}`; \
+             otherwise they score it in the next scheduled window"
+        ),
+    }
 }
 
 /// Publishes a package directory as a restricted release.

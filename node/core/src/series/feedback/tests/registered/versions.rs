@@ -111,6 +111,34 @@ fn a_consent_covers_more_version_windows_only_if_its_owner_raises_the_limit() {
 }
 
 #[test]
+fn an_author_learns_when_companies_must_consent_again() {
+    let mut node = following();
+    let model = catalogue::release(node.store(), &node.release)
+        .unwrap()
+        .unwrap()
+        .model();
+    let mut obstacles = |version: &str, datatype: &str| {
+        publish(&mut node, version, datatype);
+        let new = catalogue::current(node.store(), &model).unwrap().unwrap();
+        version_obstacles(node.store(), &new.id, node.now).unwrap()
+    };
+    let series = "cats-in-use".to_owned();
+    assert_eq!(obstacles("1.1.0", "FP32"), []);
+    assert_eq!(
+        obstacles("1.2.0", "INT64"),
+        [VersionObstacle::Unfit(series.clone())]
+    );
+    let version_windows = 2;
+    assert_eq!(
+        obstacles("1.3.0", "FP32"),
+        [VersionObstacle::Consent {
+            series,
+            version_windows
+        }]
+    );
+}
+
+#[test]
 fn a_name_that_a_campaign_took_is_skipped_and_uses_up_no_consent() {
     let mut node = following();
     agree(&mut node, 1);
