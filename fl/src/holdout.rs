@@ -6,8 +6,13 @@
 //! The loss has no score, so its first pair is (1, 0). From task version 13 it is (0, 1) for a record on which the parent's error is clipped,
 //! and a record without a usable label, which has no other pair, adds a whole unit to that second entry.
 //!
-//! **Sensitivity.** No such pair is longer than 1, a record has one class, and the squared weights of its pairs add up to 1.
+//! From task version 13, each tested finding of the parent has a block too, before those of the classes.
+//!
+//! **Sensitivity.** No such pair is longer than 1, a record has one class, and the squared weights of its pairs add up to at most 1,
+//! also if it meets every finding.
 //! [`GradientSum::add`] also clips each person's mean, so the bound holds whatever a model returns.
+
+use fieldmark_protocol::task::SelectionUnits;
 
 use crate::gradient::{GradientSum, Mean, Shape};
 use crate::head::Label;
@@ -26,11 +31,25 @@ pub const FRACTIONS: [f64; 2] = [0.6, 1.0];
 const BLOCK: usize = 2 + 2 * FRACTIONS.len();
 /// Only so many classes have a block, so that it always fits a report.
 const CLASSES_MAX: usize = 1_000;
+/// The same from task version 13, whose shares must fit a record.
+const CURRENT_CLASSES_MAX: usize = 300;
+/// The fraction of the privacy cost that the tested findings get together.
+const FINDINGS_SHARE: f64 = 0.2;
+/// The fraction of that for the first of several, which is usually the cause of the others.
+const LEADING_SHARE: f64 = 0.6;
+/// The fraction of a finding's cost for the parent's score. Its changes get the rest.
+const FINDING_PARENT_SHARE: f64 = 0.3;
 
-/// The length of a report for so many classes; 0 for regression.
+/// The length of a report before task version 13, for so many classes; 0 for regression.
 #[must_use]
 pub fn length(classes: usize) -> u32 {
     u32::try_from(BLOCK * (2 + classes.min(CLASSES_MAX))).unwrap_or(u32::MAX)
+}
+
+/// The same from task version 13, with so many tested findings.
+#[must_use]
+pub fn current_length(classes: usize, findings: usize) -> u32 {
+    length(classes.min(CURRENT_CLASSES_MAX) + findings)
 }
 
 /// The class of a threshold if it reaches that probability, and otherwise the likeliest other one. A tie goes to the first.
@@ -47,20 +66,6 @@ pub fn predicted(probabilities: &[f64], threshold: Option<(usize, f64)>) -> Opti
     likeliest.map(|(class, _)| class)
 }
 
-/// The weight of a block's first pair, and of each candidate's.
-fn weights(block: usize, classes: usize) -> [f64; 2] {
-    let [parent, changes] = match (block, classes) {
-        // With many classes, a gain shows in the loss long before it does in the accuracy.
-        (0, 11..) => [0.05, 0.25],
-        (1, 11..) => [0.04, 0.42],
-        (0, _) => [0.05, 0.55],
-        (1, 0) => [0.2, 0.2],
-        (1, _) => [0.04, 0.12],
-        _ => [0.08, 0.16],
-    };
-    [parent, changes / FRACTIONS.len() as f64].map(f64::sqrt)
-}
-
 /// One held-out record. A model's outputs are the logits of all classes, or one value in the target's unit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
@@ -70,23 +75,32 @@ pub struct Outcome {
     pub parent: Vec<f32>,
     /// The outputs with the whole correction.
     pub corrected: Vec<f32>,
+    /// Bit i is set if it meets the condition of the tested finding i.
+    pub findings: u8,
 }
 
 /// The public terms of a selection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Selector {
     /// The weight of each class in the loss, at most 1; empty if they are equal.
-    pub class_weights: Vec<f64>,
+    class_weights: Vec<f64>,
     /// A class, and the probability from which the model predicts it. Only reports depend on it.
     pub threshold: Option<(usize, f64)>,
-    /// Whether reports count the records that have no class, or a clipped error. Labels and predictions are then not clamped.
+    /// Whether it is of task version 13 or later. Reports then count the records that have no class, or a clipped error, and labels
+    /// and predictions are not clamped.
     pub counts_omissions: bool,
+    /// The number of tested findings.
+    pub findings: usize,
+    /// Whether the reports' loss has class weights.
+    is_class_weighted: bool,
     classes: usize,
     target_range: Option<(f64, f64)>,
     /// The largest change that the whole correction counts in a record's loss.
     loss_clip: f64,
     /// The same for a regressor's absolute error.
     error_clip: f64,
+    /// The largest error of the parent that counts under a finding.
+    error_cap: f64,
 }
 
 /// A model's result on one record.
@@ -105,6 +119,9 @@ impl Selector {
             class_weights: Vec::new(),
             threshold: None,
             counts_omissions: false,
+            findings: 0,
+            is_class_weighted: false,
+            error_cap: error_clip,
             classes: target_range.map_or(classes, |_| 0),
             target_range,
             loss_clip: target_range.map_or(3.0, |_| error_clip * error_clip),
@@ -112,13 +129,55 @@ impl Selector {
         }
     }
 
-    /// For a correction that seldom moves an output by more than `shift`, and a loss whose slope is seldom above `slope`.
-    pub(crate) fn with_clips(self, shift: f64, slope: f64) -> Self {
+    /// With the units that follow from the training rounds.
+    #[must_use]
+    pub fn with_units(self, units: SelectionUnits) -> Self {
+        let [loss_clip, error_clip, error_cap] = units.values();
         Self {
-            loss_clip: shift * slope,
-            error_clip: shift,
+            loss_clip,
+            error_clip,
+            error_cap,
+            is_class_weighted: units.is_class_weighted,
             ..self
         }
+    }
+
+    pub(crate) fn with_class_weights(self, class_weights: Vec<f64>) -> Self {
+        Self {
+            class_weights,
+            ..self
+        }
+    }
+
+    /// The weight of a block's first pair, and of each candidate's.
+    fn weights(&self, block: usize) -> [f64; 2] {
+        let (findings, is_binary) = (self.findings, self.classes == 2);
+        let rest = if findings == 0 { 1.0 } else { 1.0 - FINDINGS_SHARE };
+        let (share, [parent, changes]) = match (block, self.classes) {
+            (2.., _) if block < 2 + findings => {
+                let own = match (block, findings) {
+                    (_, 1) => 1.0,
+                    (2, _) => LEADING_SHARE,
+                    _ => (1.0 - LEADING_SHARE) / (findings - 1) as f64,
+                };
+                (
+                    FINDINGS_SHARE * own,
+                    [FINDING_PARENT_SHARE, 1.0 - FINDING_PARENT_SHARE],
+                )
+            }
+            // Two recalls give the accuracy, so its block pays for most of the findings, and the decision keeps its power.
+            (0, _) if is_binary && findings > 0 => (1.0, [0.04, 0.52]),
+            (1, _) if is_binary && findings > 0 => (1.0, [0.005, 0.015]),
+            _ if is_binary && findings > 0 => (1.0, [0.07, 0.15]),
+            // With many classes, a gain shows in the loss long before it does in the accuracy.
+            (0, 11..) => (rest, [0.05, 0.25]),
+            (1, 11..) => (rest, [0.04, 0.42]),
+            (0, _) => (rest, [0.05, 0.55]),
+            (1, 0) => (rest, [0.2, 0.2]),
+            (1, _) => (rest, [0.04, 0.12]),
+            _ => (rest, [0.08, 0.16]),
+        };
+        [parent, changes / FRACTIONS.len() as f64].map(|part| (share * part).sqrt())
     }
 
     /// The report of held-out persons, each with their records. A record without a valid label or finite outputs is not scored.
@@ -155,7 +214,7 @@ impl Selector {
             headlines.push((candidate.headline - parent.headline) / unit);
         }
         let mut write = |block: usize, score: f64, changes: &[f64]| {
-            let [first, later] = weights(block, self.classes);
+            let [first, later] = self.weights(block);
             let changes = changes.iter().map(|change| change.clamp(-1.0, 1.0));
             let pairs = changes.flat_map(|change| [later * change, later * (1.0 - change * change)]);
             let values = [first * score, first * (1.0 - score)].into_iter().chain(pairs);
@@ -166,8 +225,14 @@ impl Selector {
         let [unit, _] = self.headline_units(1.0);
         write(0, f64::from(parent.headline <= unit), &losses);
         write(1, (parent.headline / unit).min(1.0), &headlines);
+        let capped = self
+            .target_range
+            .map_or(parent.headline, |_| (parent.headline / self.error_cap).min(1.0));
+        for finding in (0..self.findings.min(8)).filter(|at| (outcome.findings >> at) & 1 == 1) {
+            write(2 + finding, capped, &headlines);
+        }
         if let Some(Label::Class(class)) = outcome.label {
-            write(2 + class, parent.headline, &headlines);
+            write(2 + self.findings + class, parent.headline, &headlines);
         }
         Some(())
     }

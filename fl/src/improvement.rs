@@ -1,10 +1,10 @@
 //! Campaigns that improve a published model: their defaults, their forecast and their verdict.
 
-use fieldmark_protocol::campaign::Campaign;
-use fieldmark_protocol::task::{ConditionFamily, Measure};
+use fieldmark_protocol::campaign::{Campaign, Improvement};
+use fieldmark_protocol::task::{ConditionFamily, LABEL_VERSION, Measure, SelectionUnits};
 
 use crate::findings::ConditionScore;
-use crate::holdout::{Selection, Selector};
+use crate::holdout::{self, Selection, Selector};
 use crate::rehearsal::Noise;
 use crate::table::{Scenario, Setup, TableTraining};
 
@@ -15,43 +15,65 @@ pub const EPSILON: f64 = 4.0;
 /// The default of [`Setup::learning_rate`].
 pub const LEARNING_RATE: f64 = 0.5;
 
-/// The verdict, from the sums of the training rounds and that of the selection. `None` for another kind of campaign, or if a
-/// table's training round is missing.
+/// The length of a report to the selection of a campaign with this task version.
+#[must_use]
+pub fn selection_length(terms: &Improvement, version: u32) -> u32 {
+    match version {
+        LABEL_VERSION.. => holdout::current_length(terms.classes.len(), terms.tested().count()),
+        _ => holdout::length(terms.classes.len()),
+    }
+}
+
+/// The units of a table model's selection, from the sums of all training rounds. `None` for other campaigns.
+#[must_use]
+pub fn units(campaign: &Campaign, training: &[Vec<i128>]) -> Option<SelectionUnits> {
+    TableTraining::new(&Setup::of(campaign).ok()?, training).selection_units()
+}
+
+/// The verdict, from the sums of the training rounds and that of the selection. `None` unless the campaign is an improvement.
 #[must_use]
 pub fn selection(campaign: &Campaign, training: &[Vec<i128>], sum: &[i128]) -> Option<Selection> {
-    if !campaign.kind().is_table() {
-        return read(campaign, None, sum);
-    }
-    let selector = TableTraining::new(&Setup::of(campaign).ok()?, training).selector()?;
-    read(campaign, Some(selector), sum)
+    read(campaign, units(campaign, training), sum)
 }
 
-/// The [`Selection::kept`] of that verdict, which needs only the selection's sum.
+/// The same from the selection's [`units`]. Its decision does not depend on them.
 #[must_use]
-pub fn kept(campaign: &Campaign, sum: &[i128]) -> Option<f64> {
-    read(campaign, None, sum)?.kept()
-}
-
-fn read(campaign: &Campaign, selector: Option<Selector>, sum: &[i128]) -> Option<Selection> {
-    let (task, classes) = (&campaign.round, campaign.improvement.as_ref()?.classes.len());
+pub fn read(campaign: &Campaign, units: Option<SelectionUnits>, sum: &[i128]) -> Option<Selection> {
+    let (task, terms) = (&campaign.round, campaign.method.improvement()?);
     let range = task.statistics.extra.target_range.map(|range| range.ends());
     let variance = campaign.comparison.sigma_squared as f64 * task.committee.len() as f64;
-    let mut selector = selector.unwrap_or_else(|| Selector::new(classes, range));
+    let mut selector = units
+        .into_iter()
+        .fold(Selector::new(terms.classes.len(), range), Selector::with_units);
     selector.counts_omissions = task.statistics.extra.counts_omissions;
+    selector.findings = terms.tested().count();
     let steps = task.round()?.steps;
     Some(selector.read(sum, steps, variance.sqrt() / f64::from(steps)))
+}
+
+/// The variance of the noise in a selection, in squared clip norms. `None` if ε or δ is out of range.
+fn noise_variance(scenario: &Scenario) -> Option<f64> {
+    const SENSITIVITY_SQUARED: u64 = 1 << 20;
+    let noise = Noise::calibrated(SENSITIVITY_SQUARED, scenario.epsilon, scenario.delta, 1).ok()?;
+    Some(noise.sigma_squared as f64 * f64::from(scenario.aggregators) / SENSITIVITY_SQUARED as f64)
 }
 
 /// About the fall in log-loss that gets a version four times in five. For a regressor, twice that is the relative fall in the
 /// mean squared error. `None` if ε or δ is out of range.
 #[must_use]
 pub fn detectable_gain(scenario: &Scenario) -> Option<f64> {
-    const SENSITIVITY_SQUARED: u64 = 1 << 20;
-    let noise = Noise::calibrated(SENSITIVITY_SQUARED, scenario.epsilon, scenario.delta, 1).ok()?;
-    let variance = noise.sigma_squared as f64 * f64::from(scenario.aggregators) / SENSITIVITY_SQUARED as f64;
     let held_out = (f64::from(scenario.companies) * f64::from(scenario.records) / 5.0).max(1.0);
     // The variance of a record's change and the square of its clip both grow with the gain. The factors are from simulations.
-    Some((12.0 + 1_500.0 * variance / held_out) / held_out)
+    Some((12.0 + 1_500.0 * noise_variance(scenario)? / held_out) / held_out)
+}
+
+/// About the fewest records of all companies together with which a selection gives any verdict.
+#[must_use]
+pub fn records_needed(scenario: &Scenario, is_regression: bool) -> Option<f64> {
+    let mut selector = Selector::new(2, is_regression.then_some((0.0, 1.0)));
+    selector.findings = 1;
+    // One record in five is held out.
+    Some(5.0 * selector.records_needed(noise_variance(scenario)?.sqrt()))
 }
 
 /// Whether a correction can help where a model fails.

@@ -13,6 +13,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::batch::{self, BatchView, Phase, Seat};
+use crate::campaigns::{self, CampaignView};
 use crate::catalogue::{self, ReleaseView};
 use crate::effect::Effects;
 use crate::identity::{self, ProfileView};
@@ -23,9 +24,25 @@ use crate::tasks::{ChallengeView, TaskView, challenge_view, task_view};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BoardInputs {
     pub challenge: ChallengeView,
-    /// The task it is measured by.
+    /// What its task has released.
+    pub result: ResultInputs,
+}
+
+impl std::ops::Deref for BoardInputs {
+    type Target = ResultInputs;
+
+    fn deref(&self) -> &ResultInputs {
+        &self.result
+    }
+}
+
+/// Everything that a task's scores and warnings are computed from. They need no challenge, which an operator could withhold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ResultInputs {
     pub task: TaskView,
-    /// Its releases that are held, in the task's order.
+    /// The campaign, if the task is its selection.
+    pub campaign: Option<CampaignView>,
+    /// The task's releases that are held, in its order. After a selection, the version that claims to follow from it is last.
     pub releases: Vec<ReleaseView>,
     /// Its releases that are not.
     pub missing: Vec<RecordId>,
@@ -52,7 +69,16 @@ impl BoardInputs {
     /// Ids of the records that the board is derived from, sorted.
     #[must_use]
     pub fn ids(&self) -> Vec<RecordId> {
-        let mut ids = vec![self.challenge.id, self.task.id];
+        self.result.ids_with(Some(self.challenge.id))
+    }
+}
+
+impl ResultInputs {
+    /// Ids of its records and of a challenge, sorted.
+    #[must_use]
+    pub fn ids_with(&self, challenge: Option<RecordId>) -> Vec<RecordId> {
+        let mut ids = Vec::from_iter(challenge.into_iter().chain([self.task.id]));
+        ids.extend(self.campaign.iter().map(|view| view.id));
         ids.extend(self.releases.iter().map(|release| release.id));
         ids.extend(
             self.releases
@@ -73,6 +99,25 @@ impl BoardInputs {
         ids.dedup();
         ids
     }
+
+    /// BLAKE3 over [`Self::ids_with`], the proven forks and the hash of the reader's trust policy, each list led by its length.
+    #[must_use]
+    pub fn checkpoint(&self, challenge: Option<RecordId>, policy: &TrustPolicy) -> ContentHash {
+        let ids = self.ids_with(challenge);
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(b"fieldmark/v1/board\0");
+        hasher.update(&(ids.len() as u64).to_be_bytes());
+        for id in &ids {
+            hasher.update(id.as_bytes());
+        }
+        hasher.update(&(self.forks.len() as u64).to_be_bytes());
+        for (log, seq) in &self.forks {
+            hasher.update(log.as_bytes());
+            hasher.update(&seq.to_be_bytes());
+        }
+        hasher.update(policy.hash().as_bytes());
+        ContentHash::new(*hasher.finalize().as_bytes())
+    }
 }
 
 /// Gathers the inputs of a challenge's board; `None` when the challenge or its task is not held or does
@@ -88,6 +133,19 @@ pub fn gather(store: &dyn Read, challenge: &RecordId) -> Result<Option<BoardInpu
     let Some(task) = task_view(&effects, &challenge.challenge.task)? else {
         return Ok(None);
     };
+    let result = of_task(store, task, Some(&challenge))?;
+    Ok(Some(BoardInputs { challenge, result }))
+}
+
+/// Gathers the inputs of a task's result, with the profile and forks of a challenge's operator.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn of_task(
+    store: &dyn Read,
+    task: TaskView,
+    challenge: Option<&ChallengeView>,
+) -> Result<ResultInputs, StoreError> {
     let (mut releases, mut missing) = (Vec::new(), Vec::new());
     for id in &task.task.statistics.releases {
         match catalogue::release(store, id)? {
@@ -95,8 +153,23 @@ pub fn gather(store: &dyn Read, challenge: &RecordId) -> Result<Option<BoardInpu
             None => missing.push(*id),
         }
     }
-    let batch = batch::view(&effects, &task)?;
-    let signers = signers(&challenge, &task, &releases, &batch.seats);
+    let selects = task.task.training.as_ref().filter(|_| task.task.is_selection());
+    let campaign = selects
+        .map(|step| campaigns::campaign(store, &step.campaign))
+        .transpose()?
+        .flatten();
+    if let Some(view) = &campaign {
+        let is_result = |one: &ReleaseView| {
+            one.release.trained == Some(task.id) && one.release.version == view.campaign.version
+        };
+        releases.extend(
+            catalogue::by_author(store, &view.author)?
+                .into_iter()
+                .find(is_result),
+        );
+    }
+    let batch = batch::view(&Effects::new(store), &task)?;
+    let signers = signers(challenge, &task, &releases, &batch.seats);
     let mut forks = Vec::new();
     for key in signers.iter().flat_map(|(author, log)| [author, log]) {
         forks.extend(log::fork(store, key)?.map(|seq| (*key, seq)));
@@ -107,25 +180,26 @@ pub fn gather(store: &dyn Read, challenge: &RecordId) -> Result<Option<BoardInpu
     for (author, _) in &signers {
         profiles.extend(identity::profile(store, author)?.map(|profile| (*author, profile)));
     }
-    Ok(Some(BoardInputs {
-        challenge,
+    Ok(ResultInputs {
         task,
+        campaign,
         releases,
         missing,
         batch,
         forks,
         profiles,
-    }))
+    })
 }
 
 /// (author, log) of everything involved.
 fn signers(
-    challenge: &ChallengeView,
+    challenge: Option<&ChallengeView>,
     task: &TaskView,
     releases: &[ReleaseView],
     seats: &[Seat],
 ) -> Vec<(PublicKey, PublicKey)> {
-    let mut signers = vec![(challenge.author, challenge.log), (task.author, task.log)];
+    let mut signers = vec![(task.author, task.log)];
+    signers.extend(challenge.map(|view| (view.author, view.log)));
     signers.extend(releases.iter().map(|release| (release.author, release.log)));
     signers.extend(
         seats
@@ -135,24 +209,10 @@ fn signers(
     signers
 }
 
-/// The checkpoint of a board: BLAKE3 over the sorted input ids, the proven forks and the hash of the
-/// reader's trust policy, each list led by its length.
+/// The [`ResultInputs::checkpoint`] of a board.
 #[must_use]
 pub fn checkpoint(inputs: &BoardInputs, policy: &TrustPolicy) -> ContentHash {
-    let ids = inputs.ids();
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(b"fieldmark/v1/board\0");
-    hasher.update(&(ids.len() as u64).to_be_bytes());
-    for id in &ids {
-        hasher.update(id.as_bytes());
-    }
-    hasher.update(&(inputs.forks.len() as u64).to_be_bytes());
-    for (log, seq) in &inputs.forks {
-        hasher.update(log.as_bytes());
-        hasher.update(&seq.to_be_bytes());
-    }
-    hasher.update(policy.hash().as_bytes());
-    ContentHash::new(*hasher.finalize().as_bytes())
+    inputs.checkpoint(Some(inputs.challenge.id), policy)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_protocol::campaign::Campaign;
+use fieldmark_protocol::campaign::{Campaign, Participation};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
@@ -66,6 +66,17 @@ pub fn steps(store: &dyn Read, campaign: &CampaignView) -> Result<Vec<TaskView>,
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn participants(store: &dyn Read, campaign: &RecordId) -> Result<Vec<PublicKey>, StoreError> {
+    Ok(participations(store, campaign)?.into_keys().collect())
+}
+
+/// The latest Participation record of each of them.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn participations(
+    store: &dyn Read,
+    campaign: &RecordId,
+) -> Result<BTreeMap<PublicKey, Participation>, StoreError> {
     let effects = Effects::new(store);
     // Entries of one author come in the order of its log.
     let mut latest = BTreeMap::new();
@@ -74,13 +85,11 @@ pub fn participants(store: &dyn Read, campaign: &RecordId) -> Result<Vec<PublicK
             continue;
         };
         if let Some(Body::Participation(word)) = Body::of(&record).filter(|_| effect.counts()) {
-            latest.insert(record.header().author, word.leaves);
+            latest.insert(record.header().author, word);
         }
     }
-    Ok(latest
-        .into_iter()
-        .filter_map(|(author, leaves)| (!leaves).then_some(author))
-        .collect())
+    latest.retain(|_, word| !word.leaves);
+    Ok(latest)
 }
 
 /// The campaign that `text` means: its name, or the start of its id.

@@ -1,5 +1,5 @@
 //! Runs models on private datasets for tasks, whose reports leave this node: in isolated mode ([`trial`], then [`private`]) or in
-//! trusted mode ([`trusted`]). Campaigns use [`heads`], [`tables`] or [`rounds`], and rehearsals [`answers`].
+//! trusted mode ([`trusted`]). Campaigns use [`cached`], [`tables`] or [`rounds`], and rehearsals [`answers`].
 //!
 //! Every prediction is made by an isolated runner. What the model returns is hostile until its shape
 //! and its numbers are checked.
@@ -17,6 +17,7 @@ use fieldmark_pipeline::Fit;
 use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::task::{Statistic, Statistics, Task};
 
 use crate::datasets::split::never_trains;
@@ -31,6 +32,7 @@ mod as_requests;
 mod audit;
 pub(crate) mod availability;
 pub mod binding;
+mod cached;
 pub mod chance;
 pub(crate) mod chat;
 mod comparison;
@@ -39,7 +41,6 @@ pub mod conformance;
 mod contained;
 mod declared;
 mod edges;
-mod heads;
 #[cfg(test)]
 mod independence;
 mod judge;
@@ -64,7 +65,6 @@ mod trusted;
 pub use answers::{Answers, answers};
 pub use edges::{open_public_rows, public_scores};
 pub(crate) use edges::{place_edges, postpone, similarity};
-use heads::Step;
 use judge::Question;
 pub use runnable::kind_of;
 pub(crate) use runnable::{check_outputs, runnable};
@@ -73,6 +73,35 @@ pub use shares::draft_shares;
 pub use tables::{TableTimes, time_table_round};
 pub(crate) use trial::run_time;
 pub use trusted::Trusted;
+
+/// How a batch's report is computed.
+enum Step {
+    /// From the cells of a table, without a model.
+    Table(Box<tables::Step>),
+    /// From the cached outputs of a campaign's base release.
+    Cached(Box<cached::Step>),
+    /// By running the task's models.
+    Models,
+}
+
+impl Step {
+    async fn find(node: &NodeHandle, batch: BatchId, dataset: &Pinned) -> Result<Self, CommandError> {
+        let task = task_of(node, batch)?;
+        let Some(view) = campaign_of(node, &task)? else {
+            return Ok(Self::Models);
+        };
+        Ok(match view.campaign.kind() {
+            CampaignKind::Part => Self::Models,
+            CampaignKind::Additive | CampaignKind::Statistics => {
+                Self::Table(Box::new(tables::Step::new(node, (batch, task), &view, dataset)?))
+            }
+            CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Correction => {
+                let step = cached::Step::new(node, (batch, task), view.campaign, dataset);
+                Self::Cached(Box::new(Box::pin(step).await?))
+            }
+        })
+    }
+}
 
 /// The `Trial` port; a round has a `lesson`.
 pub(crate) async fn trial(
@@ -84,16 +113,13 @@ pub(crate) async fn trial(
     // A campaign must not charge for its rounds if its comparison cannot be measured.
     check_outputs(node, &task_of(node, batch)?)?;
     Box::pin(availability::check(node, dataset)).await?;
-    if let Some(step) = tables::Step::find(node, batch, dataset)? {
-        return Box::pin(step.trial(node)).await.map(WorkPlan::from);
-    }
-    let step = Box::pin(Step::find(node, batch, dataset)).await?;
-    match (step, lesson) {
-        (Some(step), _) => Box::pin(step.trial(node)).await,
-        (None, Some(lesson)) => Box::pin(rounds::prepare(node, dataset, statistics, lesson))
+    match (Box::pin(Step::find(node, batch, dataset)).await?, lesson) {
+        (Step::Table(step), _) => Box::pin(step.trial(node)).await.map(WorkPlan::from),
+        (Step::Cached(step), _) => Box::pin(step.trial(node)).await,
+        (Step::Models, Some(lesson)) => Box::pin(rounds::prepare(node, dataset, statistics, lesson))
             .await
             .map(WorkPlan::from),
-        (None, None) => Box::pin(trial::trial(node, batch, dataset)).await,
+        (Step::Models, None) => Box::pin(trial::trial(node, batch, dataset)).await,
     }
 }
 
@@ -104,17 +130,12 @@ pub(crate) async fn learn(
     statistics: &Statistics,
     lesson: &Lesson,
 ) -> Result<(Vec<u64>, Option<Workload>), CommandError> {
-    if let Some(step) = tables::Step::find(node, batch, dataset)? {
-        return Ok((Box::pin(step.learn(node, lesson)).await?, None));
-    }
-    let step = Box::pin(Step::find(node, batch, dataset)).await?;
-    match step {
-        Some(step) => Box::pin(step.learn(node, lesson)).await,
-        None => Ok((
-            Box::pin(rounds::learn(node, (batch, dataset), statistics, lesson)).await?,
-            None,
-        )),
-    }
+    let values = match Box::pin(Step::find(node, batch, dataset)).await? {
+        Step::Table(step) => Box::pin(step.learn(node, lesson)).await?,
+        Step::Cached(step) => return Box::pin(step.learn(node, lesson)).await,
+        Step::Models => Box::pin(rounds::learn(node, (batch, dataset), statistics, lesson)).await?,
+    };
+    Ok((values, None))
 }
 
 /// The `Evaluate` port: the values of a task's statistics.
@@ -123,12 +144,10 @@ pub(crate) async fn measure(
     batch: BatchId,
     dataset: &Pinned,
 ) -> Result<(Vec<u64>, LocalCounts, Option<Workload>), CommandError> {
-    let (values, counts) = if let Some(step) = tables::Step::find(node, batch, dataset)? {
-        Box::pin(step.compare(node)).await?
-    } else if let Some(step) = Box::pin(Step::find(node, batch, dataset)).await? {
-        Box::pin(step.compare(node)).await?
-    } else {
-        return Box::pin(private::measure(node, batch, dataset)).await;
+    let (values, counts) = match Box::pin(Step::find(node, batch, dataset)).await? {
+        Step::Table(step) => Box::pin(step.compare(node)).await?,
+        Step::Cached(step) => Box::pin(step.compare(node)).await?,
+        Step::Models => return Box::pin(private::measure(node, batch, dataset)).await,
     };
     Ok((values, counts, None))
 }

@@ -10,17 +10,20 @@ use crate::decode::{self, DecodeError};
 use crate::id::IdError;
 use crate::record::PAYLOAD_BYTES_MAX;
 use crate::task::{
-    Eligibility, HEAD_VERSION, Privacy, Round, SITES_MAX, Statistics, Step, Task, TaskError, Training,
+    Eligibility, HEAD_VERSION, Privacy, Round, SITES_MAX, SelectionUnits, Statistics, Step, Task, TaskError,
+    Training,
 };
 use crate::text::{self, TextError};
 use crate::{RecordId, wire};
 
 mod head;
 mod improvement;
+mod method;
 mod notice;
 
 pub use head::{HeadPlan, RoundPlan};
-pub use improvement::Improvement;
+pub use improvement::{FINDINGS_MAX, Improvement, ParentFinding, TESTED_FINDINGS_MAX};
+pub use method::{CampaignKind, Method};
 
 /// Most parameters that are trained, by name.
 pub const PARAMETERS_MAX: usize = 64;
@@ -85,38 +88,6 @@ impl Loss {
     }
 }
 
-/// What a campaign produces.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CampaignKind {
-    /// Trained parameters inside a TorchScript model.
-    Part,
-    /// A linear head on the features of a backbone.
-    Head,
-    /// An additive model of a table's columns.
-    Additive,
-    /// Histograms of a table's columns, in one round. It has no base, result or comparison.
-    Statistics,
-}
-
-impl CampaignKind {
-    /// Whether its reports are sums over the cells of a table's columns.
-    #[must_use]
-    pub const fn is_table(self) -> bool {
-        matches!(self, Self::Additive | Self::Statistics)
-    }
-
-    /// Its name in files and output.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Part => "part",
-            Self::Head => "head",
-            Self::Additive => "additive",
-            Self::Statistics => "statistics",
-        }
-    }
-}
-
 /// A checked Campaign payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Campaign {
@@ -146,10 +117,8 @@ pub struct Campaign {
     /// Whether a report to the comparison counts no more records than can be kept from training. Otherwise it counts as many as
     /// in a round, and one that lies has up to five times its part. Nodes that do not know this field derive the same rounds.
     pub counts_held_out: bool,
-    /// The rounds of a campaign on a head or a table; `None` if it trains parameters inside the model.
-    pub head: Option<HeadPlan>,
-    /// Set if it corrects a published model. Its last round is then the selection.
-    pub improvement: Option<Improvement>,
+    /// What it trains.
+    pub method: Method,
 }
 
 impl Campaign {
@@ -159,15 +128,16 @@ impl Campaign {
         &self.round.name
     }
 
+    /// The name of its result's leaderboard, unless the model's series gives it one.
+    #[must_use]
+    pub fn result_name(&self) -> String {
+        format!("{}{COMPARISON}", self.name())
+    }
+
     /// What it produces.
     #[must_use]
-    pub fn kind(&self) -> CampaignKind {
-        match &self.head {
-            None => CampaignKind::Part,
-            Some(head) if !head.is_table => CampaignKind::Head,
-            Some(_) if self.rounds() == 1 => CampaignKind::Statistics,
-            Some(_) => CampaignKind::Additive,
-        }
+    pub const fn kind(&self) -> CampaignKind {
+        self.method.kind()
     }
 
     /// The release that it begins from; `None` for a statistics campaign.
@@ -186,14 +156,14 @@ impl Campaign {
     /// The task of a round, by where it stands, when it opens and how many reports end it.
     #[must_use]
     pub fn task(&self, position: &TaskPosition) -> Task {
-        let head = self.head.as_ref();
+        let head = self.method.plan();
         let length = match head {
             Some(head) if position.number > 0 => head.round_ms,
             _ => self.round.closes_at_ms,
         };
         let plan = head.and_then(|head| head.round(position.number));
         let is_after_training = position.number == self.training_rounds();
-        let selection = self.improvement.as_ref().filter(|_| is_after_training);
+        let selection = self.method.improvement().filter(|_| is_after_training);
         let norm_max = selection
             .map(|terms| terms.selection_norm_max)
             .or(plan.map(|plan| plan.norm_max));
@@ -205,6 +175,7 @@ impl Campaign {
                 length: selection.map_or(round.length, |terms| terms.selection_length),
                 norm_max: norm_max.unwrap_or(round.norm_max),
                 is_selection: selection.is_some(),
+                units: position.units,
                 ..round.clone()
             }),
         });
@@ -229,7 +200,7 @@ impl Campaign {
         let round = self.task(position);
         let releases = self.base().into_iter().chain([result]).collect();
         let mut task = Task {
-            name: format!("{}{COMPARISON}", self.name()),
+            name: self.result_name(),
             statistics: Statistics {
                 releases,
                 ..self.round.statistics.clone()
@@ -241,7 +212,7 @@ impl Campaign {
             }),
             ..round
         };
-        if let Some(head) = &self.head {
+        if let Some(head) = self.method.plan() {
             task.closes_at_ms = position.opens_at_ms.saturating_add(head.round_ms);
         }
         if let Some(ranking) = &mut task.statistics.extra.ranking {
@@ -301,6 +272,8 @@ impl Campaign {
             wire::Loss::Unspecified => return Err(CampaignError::Missing("supported loss function")),
         };
         let comparison = wire.comparison.ok_or(CampaignError::Missing("comparison"))?;
+        let round = Task::from_wire(wire.round.ok_or(CampaignError::Missing("rounds"))?)?;
+        let rounds = round.round().map_or(0, |first| first.rounds);
         let campaign = Self {
             about: wire.about,
             parameters: wire.parameters,
@@ -308,7 +281,7 @@ impl Campaign {
             clip_micro: wire.clip_micro,
             learning_rate_micro: wire.learning_rate_micro,
             records: wire.records,
-            round: Task::from_wire(wire.round.ok_or(CampaignError::Missing("rounds"))?)?,
+            round,
             comparison: Privacy::from_wire(&comparison),
             gathers_until_ms: wire.gathers_until_ms,
             version: wire.version,
@@ -318,8 +291,7 @@ impl Campaign {
                 _ => return Err(CampaignError::Missing("pair of rehearsed scores")),
             },
             counts_held_out: wire.counts_held_out,
-            head: wire.head.as_ref().map(HeadPlan::from_wire),
-            improvement: wire.improvement.map(Improvement::from_wire).transpose()?,
+            method: Method::from_wire(wire.head.as_ref(), wire.improvement, rounds)?,
         };
         campaign.check()?;
         Ok(campaign)
@@ -354,10 +326,10 @@ impl Campaign {
         }
         let releases = self.round.statistics.releases.len() as u64;
         range("the number of base releases", (1, 1), releases)?;
-        if let Some(head) = &self.head {
+        if let Some(head) = self.method.plan() {
             head.check(self)?;
         }
-        if self.round.statistics.extra.plans_by_size && self.kind() != CampaignKind::Head {
+        if self.round.statistics.extra.plans_by_size && !self.kind().trains_head() {
             return Err(CampaignError::Missing("backbone, which `plans_by_size` needs"));
         }
         let first = TaskPosition::default();
@@ -372,7 +344,7 @@ impl Campaign {
                 "valid first round to derive the other rounds from",
             ));
         }
-        if let Some(improvement) = &self.improvement {
+        if let Some(improvement) = self.method.improvement() {
             improvement.check(self)?;
         } else if self.base().is_some() {
             self.compared(&first, RecordId::new([0xff; 32])).check()?;
@@ -415,8 +387,11 @@ impl Campaign {
             version: self.version.clone(),
             rehearsed_micro: self.rehearsed_micro.into_iter().flatten().collect(),
             counts_held_out: self.counts_held_out,
-            head: self.head.as_ref().map(HeadPlan::to_wire),
-            improvement: self.improvement.as_ref().map(Improvement::to_wire),
+            head: self
+                .method
+                .plan()
+                .map(|plan| plan.to_wire(self.kind().is_table())),
+            improvement: self.method.improvement().map(Improvement::to_wire),
             nested: Vec::new(),
             nested_later: Vec::new(),
         }
@@ -458,6 +433,8 @@ pub struct TaskPosition {
     pub reports_expected: u32,
     /// When it opens.
     pub opens_at_ms: u64,
+    /// See [`Round::units`].
+    pub units: Option<SelectionUnits>,
 }
 
 impl Default for TaskPosition {
@@ -469,6 +446,7 @@ impl Default for TaskPosition {
             previous: None,
             reports_expected: 0,
             opens_at_ms: 0,
+            units: None,
         }
     }
 }
@@ -480,6 +458,8 @@ pub struct Participation {
     pub campaign: RecordId,
     /// Whether it takes part no longer.
     pub leaves: bool,
+    /// The window of a step that it takes part in after it missed the one before, so that the next step waits for it again; or 0.
+    pub returns_in: u64,
 }
 
 impl Participation {
@@ -492,6 +472,7 @@ impl Participation {
         Ok(Self {
             campaign: RecordId::from_slice(&wire.campaign).map_err(CampaignError::Id)?,
             leaves: wire.leaves,
+            returns_in: wire.returns_in,
         })
     }
 
@@ -501,6 +482,7 @@ impl Participation {
         wire::Participation {
             campaign: self.campaign.to_vec(),
             leaves: self.leaves,
+            returns_in: self.returns_in,
         }
         .encode_to_vec()
     }

@@ -40,8 +40,8 @@ pub use statistics::{
 };
 pub use structure::{COUNT_MAX, PASSAGES_MAX, SECONDS_MAX, Structure};
 pub use training::{
-    GRID_STEPS, HEAD_VERSION, IMPROVEMENT_VERSION, ROUNDS_MAX, Round, Step, TRAINING_VERSION, Training,
-    held_out_max,
+    GRID_STEPS, HEAD_VERSION, IMPROVEMENT_VERSION, ROUNDS_MAX, Round, SelectionUnits, Step, TRAINING_VERSION,
+    Training, held_out_max,
 };
 
 /// Version of the reports, proofs and seals that this package describes.

@@ -6,7 +6,7 @@ use fieldmark_fl::head::{Example, HeadTraining, Label, Linear, Start};
 use fieldmark_fl::softmax;
 use fieldmark_fl::table::{Layout, Rows, TableTraining};
 use fieldmark_fl::training::Training;
-use fieldmark_node_core::series::campaigns::{Finished, Lesson, Wishes};
+use fieldmark_node_core::series::campaigns::{Finished, Lesson, Trainer, Wishes};
 use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::HEAD_FILE;
@@ -106,7 +106,7 @@ pub(crate) fn tabulate(wishes: &mut Wishes) {
 /// The report of a round, as the port answers with it.
 pub(crate) fn learn(lesson: &Lesson, records: &[Labelled]) -> Result<Vec<u64>, String> {
     let shape = lesson.shape().ok_or("no report holds this")?;
-    let report = if let Some(setup) = &lesson.table {
+    let report = if let Trainer::Table(setup) = &lesson.trainer {
         let mut rows = Rows::new(&setup.layout);
         for (features, class) in records {
             let values = setup.layout.columns().iter().zip(features);
@@ -114,7 +114,7 @@ pub(crate) fn learn(lesson: &Lesson, records: &[Labelled]) -> Result<Vec<u64>, S
             rows.push(&cells, Some(Label::Class(*class)), false);
         }
         TableTraining::new(setup, &lesson.released).report(shape, &rows)
-    } else if let Some(start) = lesson.head {
+    } else if let Trainer::Head(start) = lesson.trainer {
         let examples: Vec<Example> = records.iter().map(example).collect();
         head_training(lesson, start).report(shape, &examples)
     } else {
@@ -129,16 +129,16 @@ pub(crate) fn learn(lesson: &Lesson, records: &[Labelled]) -> Result<Vec<u64>, S
 
 /// What the weights of a finished campaign hash to.
 fn weights_hash(lesson: &Lesson) -> ContentHash {
-    let weights = match (&lesson.table, lesson.head) {
-        (Some(setup), _) => TableTraining::new(setup, &lesson.released)
+    let weights = match &lesson.trainer {
+        Trainer::Table(setup) | Trainer::Correction(setup, _) => TableTraining::new(setup, &lesson.released)
             .result()
             .effects
             .concat(),
-        (None, Some(start)) => {
-            let linear = head_training(lesson, start).result();
+        Trainer::Head(start) | Trainer::HeadImprovement(start) => {
+            let linear = head_training(lesson, *start).result();
             [linear.weights(), linear.bias()].concat()
         }
-        (None, None) => training(lesson).result(),
+        Trainer::Part => training(lesson).result(),
     };
     let bytes: Vec<u8> = weights.iter().flat_map(|weight| weight.to_le_bytes()).collect();
     ContentHash::of(&bytes)
@@ -146,7 +146,7 @@ fn weights_hash(lesson: &Lesson) -> ContentHash {
 
 /// The release that comes of a campaign over the first model: its base, with the trained file replaced.
 pub(crate) fn improve(finished: &Finished) -> Release {
-    let has_head = finished.lesson.head.is_some();
+    let has_head = matches!(finished.lesson.trainer, Trainer::Head(_));
     let mut result = model(0, has_head);
     result.version.clone_from(&finished.version);
     result.parent = Some(finished.lesson.base);

@@ -2,9 +2,10 @@
 
 Usage: six_cases.py DATA GROUP, in the directory that gets the files. Nothing is planted in the tables.
 GROUP is `six`, or `held-out` for four models of the tables that no threshold was chosen on, or `further` for four other kinds,
-or `regressors` for one that meets larger labels than it knows and one that does not.
+or `regressors` for one that meets larger labels than it knows and one that does not, or `readme` for the README's synthetic customers.
 """
 
+import runpy
 import sys
 from pathlib import Path
 
@@ -21,6 +22,11 @@ def write(name: str, own: pd.DataFrame, field: pd.DataFrame, estimator: object, 
     """Saves a model of the researcher's own rows, and its predictions for those of the field."""
     own = own[unused:]
     fit(name, own.drop(columns="label"), own.label, estimator)
+    predict(name, field)
+
+
+def predict(name: str, field: pd.DataFrame) -> None:
+    """Saves the rows of the field, with the predictions of a saved model."""
     model, inputs = joblib.load(f"{name}.joblib"), field.drop(columns="label")
     predictions = model.predict(inputs)
     outputs = model.predict_proba(inputs) if hasattr(model, "predict_proba") else predictions[:, None]
@@ -93,5 +99,16 @@ def regressors(data: Path) -> None:
     write("housing", rows[:8000], rows[8000:], GradientBoostingRegressor(random_state=0))
 
 
+def readme(_: Path) -> None:
+    """The README's model, and more customers like those of its companies."""
+    example = runpy.run_path(str(Path(__file__).parents[2] / "docs/examples/customers.py"))
+    for party in ["researcher", "acme", "globex", "initech"]:
+        Path("example", party).mkdir(parents=True)
+    example["main"](Path("example"))
+    Path("example/researcher/churn.joblib").rename("readme.joblib")
+    predict("readme", example["customers"](13000, ["dsl", "cable", "fibre"]))
+
+
 if __name__ == "__main__":
-    {"six": six, "held-out": held_out, "further": further, "regressors": regressors}[sys.argv[2]](Path(sys.argv[1]))
+    GROUPS = {"six": six, "held-out": held_out, "further": further, "regressors": regressors, "readme": readme}
+    GROUPS[sys.argv[2]](Path(sys.argv[1]))

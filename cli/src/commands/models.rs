@@ -41,7 +41,7 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         fields.insert("fits".to_owned(), json!(fits));
     }
     out.result(&sent, || {
-        let mut parts = Vec::from_iter(overview::selection(&model, args.verbose));
+        let mut parts = Vec::from_iter(overview::verdict(&model));
         parts.extend(overview::waiting(&client, &model));
         parts.push(show_text(&model, fits.as_ref(), args.verbose));
         parts.join("\n\n")
@@ -134,6 +134,12 @@ fn facts(model: &ModelOverview, fits: Option<&Fits>, is_verbose: bool) -> String
         ),
         ("newest", newer(release)),
     ];
+    if !is_verbose && model.results.iter().any(overview::is_verdict) {
+        // The verdict names the release and its source.
+        rows.retain(|(name, value)| {
+            !["release", "origin"].contains(name) && (*name, value.as_str()) != ("access", "public")
+        });
+    }
     if row.withdrawn {
         rows.push(("withdrawn", text::optional(release.withdrawn_reason.as_ref())));
     }

@@ -1,4 +1,4 @@
-//! `--training`: a feedback series finds where a churn model fails, a campaign trains its next version, and the series compares both.
+//! `--training`: a feedback series finds where a churn model fails, and a campaign trains its next version and compares both.
 //!
 //! The digits are too few for this: a campaign would hold out about 22 eights, and a sum by class has noise of 6.6 records. The
 //! companies join the campaign in trusted mode, because isolated mode waits for the worst-case time of every record.
@@ -23,10 +23,10 @@ const SERIES: &str = "churn-in-use";
 const CAMPAIGN: &str = "churn-improved";
 /// The finding on fibre customers. The model does not know that category, so the series cannot name it.
 pub(super) const CONDITION: &str = "rows with another value of 'service'";
-/// ε of each of the two windows. The new version gains about 45 points on 670 held-out fibre customers, with a standard error of
-/// at most 4.5, and 14 points are significant: a margin of about 7σ. The campaign's selection has 8σ, and the finding over 20σ.
+/// ε of the window. The finding has a margin of over 20σ, and the campaign's selection of 8σ. The new version gains about 45 points
+/// on 670 held-out fibre customers, with a standard error below 4.
 const EPSILON: &str = "4";
-/// ε of both windows and the campaign together.
+/// ε of the window and the campaign together.
 const BUDGET: &str = "8";
 const ROUNDS_PER_LINE: u64 = 4;
 
@@ -52,14 +52,14 @@ pub(super) fn run(run: &mut Run<'_>, people: &People, seed: u64) -> Result<Strin
     let rounds = run.phase("rounds", what, |run| follow(run, author))?;
     let figures = serde_json::json!({ "rounds": rounds, "seconds": started.elapsed().as_secs_f64() });
     Folder::write(&run.folder.training_json(), &format!("{figures}\n"))?;
-    let what = "the companies score both versions on held-out customers (fieldmark show)";
+    let what = "the last round compared both versions on held-out customers (fieldmark show)";
     let verdicts = run.phase("compare", what, |run| verdicts(run, author))?;
     say(format_args!("\n{verdicts}\n"));
     let what = "a non-participant recomputes the release (fieldmark campaign verify)";
     run.phase("verify", what, |run| verify(run, people, rounds))?;
     let brief = verdicts
         .lines()
-        .filter(|line| line.starts_with("Weaknesses of ") || line.contains(CONDITION));
+        .filter(|line| line.starts_with(VERSION) || line.contains(CONDITION));
     Ok(format!("{finding}\n{}", Vec::from_iter(brief).join("\n")))
 }
 
@@ -107,7 +107,7 @@ fn join_series(run: &Run<'_>, people: &People, seed: u64) -> Result<()> {
     .map(drop)
 }
 
-/// Waits for the series to score a release.
+/// Waits for the first result of a release.
 fn result(run: &Run<'_>, author: &Participant, release: &str) -> Result<Value> {
     run.until(&format!("a result of {release}"), || {
         let shown = run.ask_until_found(author, &["show", release])?;
@@ -155,7 +155,7 @@ fn follow(run: &Run<'_>, author: &Participant) -> Result<u64> {
 fn verdicts(run: &Run<'_>, author: &Participant) -> Result<String> {
     check_gain(&result(run, author, VERSION)?)?;
     let shown = author.printed(&["show", VERSION])?;
-    let verdicts = shown.lines().take_while(|line| !line.starts_with("Leaderboard "));
+    let verdicts = shown.lines().take_while(|line| !line.starts_with("Measured on "));
     Ok(Vec::from_iter(verdicts).join("\n"))
 }
 

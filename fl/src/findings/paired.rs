@@ -13,6 +13,9 @@ use crate::normal::Z95;
 use crate::registry::ACCURACY;
 use crate::schema::ScoreKind;
 
+/// The gap of a larger condition to the few other records is mostly noise.
+const SHARE_MAX: f64 = 0.9;
+
 /// A version's mean score under a condition, less its parent's.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Gain {
@@ -23,6 +26,14 @@ pub struct Gain {
     pub shortfall: f64,
     /// The condition's fraction of the records.
     pub share: f64,
+}
+
+impl Gain {
+    /// Whether it is at least the gap that remains between the condition and the other records.
+    #[must_use]
+    pub fn closes_gap(&self) -> bool {
+        self.value >= self.shortfall / (1.0 - self.share.min(SHARE_MAX))
+    }
 }
 
 /// The tables of a version and of its parent in one released vector.

@@ -1,6 +1,7 @@
 //! Reads a selection's released sum, with the same bits on every CPU. The decision depends on no clip or class weight.
 
-use super::{BLOCK, FRACTIONS, Selector, weights};
+use super::{BLOCK, CURRENT_CLASSES_MAX, FRACTIONS, Selector};
+use crate::findings::Gain;
 use crate::interval::Estimate;
 use crate::normal::{Z95, upper_quantile};
 use crate::omissions::Share;
@@ -11,6 +12,10 @@ const FALSE_GAIN_RATE: f64 = 0.025;
 const RARE: f64 = 0.7;
 /// The recall that rare classes may lose where a majority class gains some.
 const RECALL_MARGIN: f64 = 0.05;
+/// Beyond this number of classes, the companies usually have only some of them.
+const FEW_CLASSES: usize = 10;
+/// The balanced accuracy is then that of the classes with a recall, if they have this fraction of the records.
+const COVERED_MIN: f64 = 0.9;
 
 /// Whether a correction is kept, or why not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +26,8 @@ pub enum Decision {
     TooFewRecords,
     /// No candidate has a significantly lower loss.
     NoSignificantGain,
-    /// It lowers the recall of a rare class, or favours the majority class without evidence that the others keep theirs.
+    /// It lowers the recall of a rare class, or favours the majority class without evidence that the others keep theirs. From task
+    /// version 13, a significantly higher balanced accuracy makes up for that.
     LowersRecall,
     /// It lowers the accuracy significantly, and raises the recall of no rare class.
     LowersAccuracy,
@@ -58,6 +64,20 @@ pub struct Compared {
     pub corrected: Bounded,
     /// The paired difference, candidate minus parent.
     pub change: Bounded,
+    /// The estimated number of records that it covers.
+    pub records: f64,
+}
+
+impl Compared {
+    /// From the parent's mean score, the candidate's and the change, as fractions of `unit`.
+    fn new([parent, corrected, change]: [Estimate; 3], unit: f64, records: f64) -> Self {
+        Self {
+            parent: Bounded::new(parent, unit, [0.0, 1.0]),
+            corrected: Bounded::new(corrected, unit, [0.0, 1.0]),
+            change: Bounded::new(change, unit, [-parent.value, 1.0 - parent.value]),
+            records,
+        }
+    }
 }
 
 /// The verdict of an improvement campaign. A figure is `None` if it has too few records.
@@ -69,6 +89,8 @@ pub struct Selection {
     pub fraction: f64,
     /// The estimated number of held-out records or persons.
     pub records: f64,
+    /// The half-width of its 95% confidence interval, from the noise.
+    pub records_margin: f64,
     /// Whether the loss has class weights, which keep the parent's operating point.
     pub is_class_weighted: bool,
     /// The mean clipped change in log-loss or squared error. Negative is better.
@@ -77,6 +99,12 @@ pub struct Selection {
     pub headline: Option<Compared>,
     /// The recall of each class.
     pub recalls: Vec<Option<Compared>>,
+    /// From task version 13, their mean.
+    pub balanced: Option<Compared>,
+    /// The headline metric under each tested finding.
+    pub findings: Vec<Option<Compared>>,
+    /// The largest error of a regressor's parent that counts there.
+    pub error_cap: Option<f64>,
     /// From task version 13, the held-out records that have none of the classes, or else those on which the parent's error is clipped.
     pub omitted: Option<Share>,
 }
@@ -86,6 +114,21 @@ impl Selection {
     #[must_use]
     pub fn kept(&self) -> Option<f64> {
         (self.decision == Decision::Kept).then_some(self.fraction)
+    }
+
+    /// Whether the gain on some of the records, those of a class or a finding, is at least their remaining gap to the others.
+    #[must_use]
+    pub fn closes_gap(&self, part: &Compared) -> bool {
+        let sign = self.error_cap.map_or(1.0, |_| -1.0);
+        let gain = self.headline.map(|all| Gain {
+            value: sign * part.change.value,
+            deviation: 0.0,
+            shortfall: sign * (all.corrected.value - part.corrected.value),
+            share: part.records / all.records,
+        });
+        // Under a cap that is too low, a large gap that remains looks small.
+        let is_understated = self.error_cap.is_some_and(|cap| 2.0 * part.parent.value > cap);
+        !is_understated && gain.is_some_and(|gain| gain.closes_gap())
     }
 }
 
@@ -106,16 +149,55 @@ fn weighted(sums: &[f64], noise: f64, at: usize, weight: f64) -> Estimate {
     }
 }
 
+/// The entries of one block, in records.
+type Entries = [Estimate; BLOCK];
+
+/// The headline's block measures the sum of the classes' blocks a second time. This combines the two by their precision, and spreads
+/// the difference over the classes, so that the recalls add up to the accuracy.
+fn reconcile(headline: &mut Entries, classes: &mut [Entries]) {
+    let count = classes.len() as f64;
+    for (at, own) in headline.iter_mut().enumerate() {
+        let sum: Estimate = classes.iter().filter_map(|class| class.get(at).copied()).sum();
+        let total = own.variance + sum.variance;
+        let weight = if total > 0.0 { sum.variance / total } else { 0.0 };
+        own.value = sum.value + weight * (own.value - sum.value);
+        own.variance *= weight;
+        for entry in classes.iter_mut().filter_map(|class| class.get_mut(at)) {
+            entry.value += (own.value - sum.value) / count;
+        }
+    }
+}
+
 /// One block, for one candidate.
+#[derive(Clone, Copy)]
 struct Block {
     records: Estimate,
     /// The sum of the parent's scores.
     score: f64,
     /// The sum of the changes, with the variance of noise and sampling.
     change: Estimate,
+    /// Whether it is of task version 13 or later, where a change is clamped before its interval is built.
+    is_current: bool,
 }
 
 impl Block {
+    /// Its first two entries count the records, or else only the first.
+    fn new(entries: &Entries, candidate: usize, has_second: bool, is_current: bool) -> Self {
+        let [score, ..] = *entries;
+        let records: Estimate = entries.iter().take(1 + usize::from(has_second)).copied().sum();
+        let [mut change, unchanged] =
+            [2, 3].map(|at| entries.get(at + 2 * candidate).copied().unwrap_or(score));
+        // The sum of squares is not centred: that is the variance if nothing is gained, and it allows for the noise in the count.
+        change.variance +=
+            (records.value - unchanged.value).max((records.variance + unchanged.variance).sqrt());
+        Self {
+            records,
+            score: score.value,
+            change,
+            is_current,
+        }
+    }
+
     fn is_shown(&self) -> bool {
         bound(self.records, -3.0) >= 5.0
     }
@@ -129,27 +211,63 @@ impl Block {
         }
     }
 
-    fn compared(&self, [unit, change_unit]: [f64; 2]) -> Option<Compared> {
-        let records = self.is_shown().then_some(self.records.value)?;
-        let (score, change) = (
-            (self.score / records).clamp(0.0, 1.0),
-            self.mean_change(change_unit / unit),
-        );
+    /// The parent's mean score, the candidate's and the change. A change of 1 counts as `factor` in the score.
+    fn means(&self, factor: f64) -> [Estimate; 3] {
+        let records = self.records.value;
+        let (score, mut change) = ((self.score / records).clamp(0.0, 1.0), self.mean_change(factor));
         let mean = |value: f64, added: f64| {
             let spread = (value * (1.0 - value)).max(0.0);
             let noise = self.records.variance * (0.5 - spread);
             let variance = (records * spread + 1.0 + noise) / (records * records) + added;
-            Bounded::new(Estimate { value, variance }, unit, [0.0, 1.0])
+            Estimate { value, variance }
         };
-        Some(Compared {
-            parent: mean(score, 0.0),
-            corrected: mean((score + change.value).clamp(0.0, 1.0), change.variance),
-            change: Bounded::new(change, unit, [-score, 1.0 - score]),
-        })
+        let corrected = (score + change.value).clamp(0.0, 1.0);
+        if self.is_current {
+            change.value = corrected - score;
+        }
+        [mean(score, 0.0), mean(corrected, change.variance), change]
+    }
+
+    fn compared(&self, [unit, change_unit]: [f64; 2]) -> Option<Compared> {
+        self.is_shown()
+            .then(|| Compared::new(self.means(change_unit / unit), unit, self.records.value))
     }
 }
 
-fn decide(loss: &Block, headline: &Block, classes: &[Block]) -> Decision {
+/// The mean of the recalls, if enough classes have one.
+fn balanced(classes: &[Block], records: f64) -> Option<Compared> {
+    let shown = Vec::from_iter(classes.iter().filter(|class| class.is_shown()));
+    let covered: f64 = shown.iter().map(|class| class.records.value).sum();
+    let is_enough =
+        shown.len() == classes.len() || classes.len() > FEW_CLASSES && covered >= COVERED_MIN * records;
+    let (each, count) = (
+        Vec::from_iter(shown.iter().map(|class| class.means(1.0))),
+        shown.len() as f64,
+    );
+    let means = [0, 1, 2].map(|at| {
+        let sum: Estimate = each.iter().filter_map(|means| means.get(at).copied()).sum();
+        Estimate {
+            value: sum.value / count,
+            variance: sum.variance / (count * count),
+        }
+    });
+    (is_enough && shown.len() > 1).then(|| Compared::new(means, 1.0, covered))
+}
+
+/// The accuracy's block with the sums that the printed recalls imply, if every class has one. A recall is clamped to its range.
+fn of_recalls(mut headline: Block, classes: &[Block]) -> Block {
+    if classes.len() > 1 && classes.iter().all(Block::is_shown) {
+        (headline.score, headline.change.value) = (0.0, 0.0);
+        for class in classes {
+            let [parent, corrected, _] = class.means(1.0).map(|mean| mean.value * class.records.value);
+            headline.score += parent;
+            headline.change.value += corrected - parent;
+        }
+    }
+    headline
+}
+
+fn decide(loss: &Block, headline: &Block, classes: &[Block], balanced: Option<Compared>) -> Decision {
     let records = loss.records.value;
     let is_rare = |class: &&Block| class.records.value * (classes.len() as f64) < RARE * records;
     let rare = || classes.iter().filter(is_rare);
@@ -166,6 +284,8 @@ fn decide(loss: &Block, headline: &Block, classes: &[Block]) -> Decision {
         Decision::TooFewRecords
     } else if bound(loss.change, threshold()) >= 0.0 {
         Decision::NoSignificantGain
+    } else if balanced.is_some_and(|mean| mean.change.low > 0.0) {
+        Decision::Kept
     } else if rare().any(falls) || has_moved && may_fall {
         Decision::LowersRecall
     } else if !classes.is_empty() && bound(headline.change, threshold()) < 0.0 && !rare().any(rises) {
@@ -175,38 +295,99 @@ fn decide(loss: &Block, headline: &Block, classes: &[Block]) -> Decision {
     }
 }
 
+/// All blocks of a released sum.
+struct Blocks {
+    loss: Entries,
+    headline: Entries,
+    findings: Vec<Entries>,
+    classes: Vec<Entries>,
+}
+
 impl Selector {
     /// Reads a sum on a grid of `steps`. `noise` is the standard deviation of the whole committee's noise, in clip norms.
     #[must_use]
     pub fn read(&self, released: &[i128], steps: u32, noise: f64) -> Selection {
         let sums = Vec::from_iter(released.iter().map(|sum| *sum as f64 / f64::from(steps.max(1))));
-        let mut candidates =
-            Vec::from_iter(FRACTIONS.into_iter().enumerate().map(|(candidate, fraction)| {
-                let block = |block| self.block(&sums, noise, block, candidate);
-                let (loss, headline) = (block(0), block(1));
-                let classes = Vec::from_iter((2..2 + self.classes).map(block));
-                let loss_change =
-                    || Bounded::new(loss.mean_change(1.0), fraction * self.loss_clip, [-1.0, 1.0]);
-                let selection = Selection {
-                    decision: decide(&loss, &headline, &classes),
-                    fraction,
-                    records: loss.records.value.max(0.0),
-                    is_class_weighted: !self.class_weights.is_empty(),
-                    loss_change: loss.is_shown().then(loss_change),
-                    headline: headline.compared(self.headline_units(fraction)),
-                    recalls: classes.iter().map(|class| class.compared([1.0; 2])).collect(),
-                    omitted: self.omitted(&sums, noise),
-                };
-                (fraction * loss.change.value, selection)
-            }));
+        let entries = |block| self.entries(&sums, noise, block);
+        let first_class = 2 + self.findings;
+        let mut blocks = Blocks {
+            loss: entries(0),
+            headline: entries(1),
+            findings: (2..first_class).map(entries).collect(),
+            classes: (first_class..first_class + self.classes).map(entries).collect(),
+        };
+        if self.counts_omissions && (2..=CURRENT_CLASSES_MAX).contains(&self.classes) {
+            reconcile(&mut blocks.headline, &mut blocks.classes);
+        }
+        let omitted = self.omitted(&sums, noise);
+        let all = FRACTIONS.into_iter().enumerate();
+        let mut candidates = Vec::from_iter(all.map(|candidate| self.candidate(&blocks, candidate, omitted)));
         candidates.sort_by(|one, other| one.0.total_cmp(&other.0));
         candidates
             .sort_by_key(|(_, one)| (one.kept().is_none(), one.decision == Decision::NoSignificantGain));
         candidates.swap_remove(0).1
     }
 
+    /// The change in the summed loss with one candidate, and the verdict on it.
+    fn candidate(
+        &self,
+        blocks: &Blocks,
+        (at, fraction): (usize, f64),
+        omitted: Option<Share>,
+    ) -> (f64, Selection) {
+        let is_current = self.counts_omissions;
+        let block = |entries: &Entries| Block::new(entries, at, true, is_current);
+        // The loss has no score, so its first entry counts the records, unless some are clipped.
+        let loss = Block::new(
+            &blocks.loss,
+            at,
+            is_current && self.target_range.is_some(),
+            is_current,
+        );
+        let (headline, classes) = (
+            block(&blocks.headline),
+            Vec::from_iter(blocks.classes.iter().map(block)),
+        );
+        let balanced = balanced(&classes, headline.records.value).filter(|_| is_current);
+        let printed = if is_current {
+            of_recalls(headline, &classes)
+        } else {
+            headline
+        };
+        let (units, error_cap) = (
+            self.headline_units(fraction),
+            self.target_range.map(|_| self.error_cap),
+        );
+        let [_, change_unit] = units;
+        let finding = |entries: &Entries| block(entries).compared([error_cap.unwrap_or(1.0), change_unit]);
+        let loss_change = || Bounded::new(loss.mean_change(1.0), fraction * self.loss_clip, [-1.0, 1.0]);
+        let selection = Selection {
+            decision: decide(&loss, &printed, &classes, balanced),
+            fraction,
+            records: loss.records.value.max(0.0),
+            records_margin: Z95 * loss.records.variance.sqrt(),
+            is_class_weighted: self.is_class_weighted,
+            loss_change: loss.is_shown().then(loss_change),
+            headline: printed.compared(units),
+            recalls: classes.iter().map(|class| class.compared([1.0; 2])).collect(),
+            balanced,
+            findings: blocks.findings.iter().map(finding).collect(),
+            error_cap,
+            omitted,
+        };
+        (fraction * loss.change.value, selection)
+    }
+
+    /// About the fewest held-out records that usually give a verdict under this noise.
+    #[must_use]
+    pub fn records_needed(&self, noise: f64) -> f64 {
+        let [first, _] = self.weights(0);
+        let entries = self.target_range.map_or(1.0, |_| 2.0_f64);
+        5.0 + 4.0 * noise * entries.sqrt() / first
+    }
+
     fn omitted(&self, sums: &[f64], noise: f64) -> Option<Share> {
-        let [first, _] = weights(0, self.classes);
+        let [first, _] = self.weights(0);
         let entry = |at: usize, weight: f64| weighted(sums, noise, at, weight);
         self.counts_omissions.then(|| match self.target_range {
             Some(_) => Share::of_clipped(entry(1, first), entry(0, first)),
@@ -214,20 +395,15 @@ impl Selector {
         })
     }
 
-    fn block(&self, sums: &[f64], noise: f64, block: usize, candidate: usize) -> Block {
-        let [first, later] = weights(block, self.classes);
-        let entry = |at: usize, weight: f64| weighted(sums, noise, block * BLOCK + at, weight);
-        // The loss has no score, so its first entry counts the records, unless some are clipped.
-        let has_second = block > 0 || self.counts_omissions && self.target_range.is_some();
-        let records: Estimate = (0..=usize::from(has_second)).map(|at| entry(at, first)).sum();
-        let [mut change, unchanged] = [2, 3].map(|at| entry(at + 2 * candidate, later));
-        // The sum of squares is not centred: that is the variance if nothing is gained, and it allows for the noise in the count.
-        change.variance +=
-            (records.value - unchanged.value).max((records.variance + unchanged.variance).sqrt());
-        Block {
-            records,
-            score: entry(0, first).value,
-            change,
-        }
+    fn entries(&self, sums: &[f64], noise: f64, block: usize) -> Entries {
+        let [first, later] = self.weights(block);
+        std::array::from_fn(|at| {
+            weighted(
+                sums,
+                noise,
+                block * BLOCK + at,
+                if at < 2 { first } else { later },
+            )
+        })
     }
 }

@@ -15,13 +15,29 @@ fn persons(count: usize, class: usize, [parent, corrected]: [f32; 2]) -> Vec<Vec
         label: Some(Label::Class(class)),
         parent: vec![0.0, parent],
         corrected: vec![0.0, corrected],
+        findings: 0,
     };
     vec![vec![outcome]; count]
 }
 
-fn select(groups: &[Vec<Vec<Outcome>>], mut normal: impl FnMut() -> f64) -> Selection {
-    let selector = Selector::new(2, None);
-    let report = selector.report(Shape::new(length(2), NORM_MAX, STEPS).unwrap(), groups.concat());
+/// The selector of task version 13.
+fn current(classes: usize, findings: usize) -> Selector {
+    let mut selector = Selector::new(classes, (classes == 0).then_some((0.0, 1.0)));
+    (selector.counts_omissions, selector.findings) = (true, findings);
+    selector
+}
+
+fn select(groups: &[Vec<Vec<Outcome>>], normal: impl FnMut() -> f64) -> Selection {
+    select_with(&Selector::new(2, None), groups, normal)
+}
+
+fn select_with(
+    selector: &Selector,
+    groups: &[Vec<Vec<Outcome>>],
+    mut normal: impl FnMut() -> f64,
+) -> Selection {
+    let shape = Shape::new(current_length(2, selector.findings), NORM_MAX, STEPS).unwrap();
+    let report = selector.report(shape, groups.concat());
     let noisy = |sum| i128::from(sum + Micro::from_f64(normal() * NOISE * f64::from(STEPS)).0 / Micro::ONE);
     selector.read(&Vec::from_iter(report.into_iter().map(noisy)), STEPS, NOISE)
 }
@@ -74,7 +90,70 @@ fn a_lower_loss_is_not_enough() {
     assert_eq!(decision(&[persons(20, 1, [-3.0, 3.0])]), Decision::TooFewRecords);
 }
 
+#[test]
+fn a_higher_balanced_accuracy_makes_up_for_a_lower_recall() {
+    // The rare class is over-predicted. Its recall falls from 96% to 69%, and the accuracy rises from 57% to 85%.
+    let groups = [
+        persons(124, 0, [-4.0, -2.0]),
+        persons(49, 0, [-1.0, 1.0]),
+        persons(7, 0, [2.0; 2]),
+        persons(168, 1, [2.0; 2]),
+        persons(218, 1, [-3.0, 2.5]),
+        persons(34, 1, [-4.0, -1.0]),
+    ];
+    let mut draws = Draws::seeded(0);
+    let mut kept = |selector: Selector| {
+        let is_kept = |_: &u32| {
+            select_with(&selector, &groups, || draws.normal())
+                .kept()
+                .is_some()
+        };
+        (0..200).filter(is_kept).count()
+    };
+    assert!(kept(Selector::new(2, None)) <= 10);
+    let now = kept(current(2, 0));
+    assert!(now >= 140, "{now}");
+    let rare = [persons(580, 0, [1.0, -2.0]), persons(10, 1, [1.0, -2.0])];
+    assert_eq!(
+        select_with(&current(2, 0), &rare, || 0.0).decision,
+        Decision::LowersRecall
+    );
+}
+
+#[test]
+fn a_record_that_meets_every_finding_has_at_most_unit_norm() {
+    for (classes, findings) in [0, 2, 3, 11]
+        .into_iter()
+        .flat_map(|classes| (0..4).map(move |findings| (classes, findings)))
+    {
+        let selector = current(classes, findings);
+        let blocks = (0..2 + findings + usize::from(classes > 0)).map(|block| selector.weights(block));
+        let total: f64 = blocks
+            .map(|[first, later]| first * first + 2.0 * later * later)
+            .sum();
+        assert!((total - 1.0).abs() < 1e-12, "{classes} {findings}: {total}");
+    }
+    assert!(current_length(1_000, 3) <= crate::gradient::INLINE_LENGTH_MAX);
+}
+
 proptest! {
+    #[test]
+    fn the_accuracy_is_the_weighted_mean_of_the_recalls(
+        counts in prop::collection::vec(0_usize..300, 8),
+        (seed, findings) in (0_u64..1_000, 0_usize..4),
+    ) {
+        let logits = [[1.0, 1.0], [1.0, -2.0], [-1.0, 2.0], [-1.0, -1.0]];
+        let groups = Vec::from_iter(counts.iter().enumerate().map(|(at, count)| persons(*count, at / 4, logits[at % 4])));
+        let mut draws = Draws::seeded(seed);
+        let selection = select_with(&current(2, findings), &groups, || draws.normal());
+        if let (Some(all), [Some(one), Some(other)]) = (selection.headline, &selection.recalls[..]) {
+            let figures = |of: &Compared| [of.parent, of.corrected, of.change].map(|own| own.value * of.records);
+            for at in 0..3 {
+                prop_assert!((figures(&all)[at] - figures(one)[at] - figures(other)[at]).abs() < 1e-6, "{selection:?}");
+            }
+        }
+    }
+
     #[test]
     fn any_sum_gives_intervals_within_the_range(sum in prop::collection::vec(any::<i128>(), 0..30), bits in 0_u32..120) {
         let sum = Vec::from_iter(sum.iter().map(|value| value >> bits));
@@ -93,6 +172,7 @@ fn a_record_is_correct_by_the_threshold_of_its_model() {
         label: Some(Label::Class(1)),
         parent: vec![0.0, -1.0],
         corrected: vec![0.0, -3.0],
+        findings: 0,
     };
     let mut selector = Selector::new(2, None);
     for (threshold, expected) in [(None, [0.0, 0.0]), (Some((1, 0.1)), [1.0, 0.0])] {
@@ -128,6 +208,7 @@ fn a_selection_counts_unmatched_labels_and_clipped_errors() {
         label: Some(Label::Value(label)),
         parent: vec![12.0],
         corrected: vec![13.0],
+        findings: 0,
     };
     let values = read(0, Some((0.0, 10.0)), [(800, value(15.0)), (200, value(32.0))]);
     assert!((values.omitted.unwrap().value - 0.2).abs() < 0.005 && (values.records - 1_000.0).abs() < 5.0);

@@ -209,6 +209,8 @@ pub struct Layout {
     target_range: Option<(f64, f64)>,
     /// Whether labels and predictions may lie outside that range.
     is_unbounded: bool,
+    /// The parent's findings that a selection tests: each one's column, and its first and last cell.
+    findings: Vec<[u16; 3]>,
 }
 
 impl Layout {
@@ -239,7 +241,30 @@ impl Layout {
                 .collect::<Result<_, _>>()?,
             target_range,
             is_unbounded: false,
+            findings: Vec::new(),
         })
+    }
+
+    /// The same with findings to test: each one's column, and its first and last cell.
+    #[must_use]
+    pub fn testing(self, findings: Vec<[u16; 3]>) -> Self {
+        Self { findings, ..self }
+    }
+
+    pub(super) fn finding_count(&self) -> usize {
+        self.findings.len()
+    }
+
+    /// The [`Outcome::findings`](crate::holdout::Outcome::findings) of a row.
+    pub(super) fn findings_of(&self, cells: &[u16]) -> u8 {
+        let meets = |[column, first, last]: &[u16; 3]| {
+            let cell = cells.get(usize::from(*column));
+            u8::from(cell.is_some_and(|cell| (first..=last).contains(&cell)))
+        };
+        self.findings
+            .iter()
+            .rev()
+            .fold(0, |bits, finding| (bits << 1) | meets(finding))
     }
 
     /// The layout of a correction, with a cell for each level. Columns without levels are left out.
@@ -267,6 +292,7 @@ impl Layout {
             label: Self::label_column("label", classes.to_vec(), target_range)?,
             target_range,
             is_unbounded: false,
+            findings: Vec::new(),
         })
     }
 

@@ -8,6 +8,7 @@
 //! weights are at most 1, so the bound also holds whatever the parent predicts.
 
 use fieldmark_protocol::campaign::Campaign;
+use fieldmark_protocol::task::SelectionUnits;
 
 use super::basis::{Basis, distribution};
 use super::correction::class_weights;
@@ -40,6 +41,8 @@ const RESIDUAL_MAX: f64 = 2.5;
 const VALUE_REACH: f64 = 0.3;
 /// The selection clips at this multiple of the correction's root mean square. A tighter clip hides rare, large losses.
 const SHIFT_MAX: f64 = 2.5;
+/// Under a finding, a regressor's error counts up to this multiple of the clip on its residuals.
+const FINDING_ERROR_MAX: f64 = 2.5;
 
 /// The public terms of a table campaign.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,7 +69,7 @@ impl Setup {
     pub fn of(campaign: &Campaign) -> Result<Self, TableError> {
         let (task, plan) = (
             &campaign.round,
-            campaign.head.as_ref().filter(|plan| plan.is_table),
+            campaign.method.plan().filter(|_| campaign.kind().is_table()),
         );
         let (extra, records_max) = (&task.statistics.extra, task.statistics.records_max);
         let unfit = || TableError::new("it is not a table campaign with a data contract");
@@ -75,9 +78,10 @@ impl Setup {
             campaign.training_rounds(),
             extra.target_range.map(|range| range.ends()),
         );
-        let layout = match &campaign.improvement {
+        let layout = match campaign.method.improvement() {
             Some(improvement) => Layout::of_levels(&improvement.columns, &improvement.classes, range)?
-                .unbounded(extra.counts_omissions),
+                .unbounded(extra.counts_omissions)
+                .testing(improvement.tested().collect()),
             None => Layout::new(extra.contract.as_ref().ok_or_else(unfit)?, range)?,
         };
         let expected = (
@@ -174,21 +178,35 @@ impl TableTraining {
         Self { threshold, ..self }
     }
 
-    /// The terms of the selection, whose clips follow the size of the correction. `None` until all training rounds are released.
+    /// The units of the selection, which follow the size of the correction. `None` until all training rounds are released.
     #[must_use]
-    pub fn selector(&self) -> Option<Selector> {
+    pub fn selection_units(&self) -> Option<SelectionUnits> {
         let descent = self
             .descent
             .as_ref()
             .filter(|descent| descent.training.is_done())?;
-        let (layout, parent) = (&self.setup.layout, descent.parent.as_ref()?);
+        let parent = descent.parent.as_ref()?;
+        // The correction seldom moves an output by more than `shift`, and the slope of the loss is seldom above `slope`.
         let shift = SHIFT_MAX * descent.size(parent, &self.correction(1.0));
-        let slope = layout.target_range().map_or(1.0, |_| 1.5 * descent.unit);
-        let mut selector =
-            Selector::new(layout.classes().len(), layout.target_range()).with_clips(shift, slope);
-        selector.class_weights.clone_from(&parent.class_weights);
+        let slope = self
+            .setup
+            .layout
+            .target_range()
+            .map_or(1.0, |_| 1.5 * descent.unit);
+        let values = [shift * slope, shift, FINDING_ERROR_MAX * descent.unit];
+        Some(SelectionUnits::new(values, !parent.class_weights.is_empty()))
+    }
+
+    /// The terms of the selection, once it has its units.
+    #[must_use]
+    pub fn selector(&self) -> Option<Selector> {
+        let (layout, parent) = (&self.setup.layout, self.descent.as_ref()?.parent.as_ref()?);
+        let mut selector = Selector::new(layout.classes().len(), layout.target_range())
+            .with_units(self.selection_units()?)
+            .with_class_weights(parent.class_weights.clone());
         selector.threshold = self.threshold;
         selector.counts_omissions = layout.is_unbounded();
+        selector.findings = layout.finding_count();
         Some(selector)
     }
 
@@ -204,6 +222,7 @@ impl TableTraining {
                 .into_iter()
                 .chain(correction.scores(cells, held_out.parent(row)))
                 .collect(),
+            findings: self.setup.layout.findings_of(cells),
         });
         let person = |rows: &u32| Vec::from_iter(outcomes.by_ref().take(*rows as usize));
         match self.selector() {

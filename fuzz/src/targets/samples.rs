@@ -55,6 +55,7 @@ pub(super) fn payloads() -> Vec<Vec<u8>> {
     let participation = Participation {
         campaign: RecordId::new([1; 32]),
         leaves: false,
+        returns_in: 0,
     };
     let cosignature = Cosignature {
         challenge: RecordId::new([1; 32]),
@@ -200,8 +201,7 @@ fn head_campaign() -> Option<Campaign> {
         sigma_squared: campaign.round.privacy.sigma_squared,
         norm_max: first.norm_max,
     };
-    campaign.head = Some(HeadPlan {
-        is_table: false,
+    campaign.method = fieldmark_protocol::campaign::Method::Head(HeadPlan {
         rounds: (0..first.rounds).map(|_| round).collect(),
         scale_micro: 20_000_000,
         prior_micro: 500_000,

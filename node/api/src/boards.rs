@@ -15,6 +15,7 @@ mod differences;
 mod disclosures;
 mod findings;
 mod fixed;
+mod held_out;
 mod omissions;
 mod provenance;
 mod ranking;
@@ -195,6 +196,9 @@ pub struct Board {
     /// Who published the leaderboard, and when.
     #[serde(default)]
     pub publication: Publication,
+    /// The figures of an improvement campaign's selection, if the leaderboard is of one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selection: Option<Box<crate::campaigns::HeldOutScores>>,
 }
 
 /// Who published a leaderboard, and when. Times are Unix milliseconds by their signers' clocks.

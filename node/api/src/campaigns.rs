@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
-use fieldmark_results::Warning;
 use fieldmark_results::sites::SiteAnalysis;
+use fieldmark_results::{Conclusion, Warning};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -18,7 +19,7 @@ mod table;
 mod verdict;
 
 pub use improve::{CreatedImprovement, FindingForecast, ImproveModel, ImprovementForecast};
-pub use selection::{MetricChange, SelectionDecision, SelectionVerdict};
+pub use selection::{FindingChange, HeldOutScores, MetricChange, SelectionDecision};
 pub use spec::CampaignSpec;
 pub use table::{AdditiveModel, ColumnEffect, JointBin, JointColumn, JointTable, LocalColumn, LocalTable};
 pub use verdict::{Outcome, Verdict, WORSE_LABEL, worse_warning};
@@ -41,6 +42,9 @@ pub struct CampaignDetail {
     /// Progress of the latest step; present only on its aggregators, until it ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<crate::challenges::WindowProgress>,
+    /// Reports that the leader of the open step has received. It tells only the operator, and companies that have reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reports_received: Option<u64>,
     /// The payload of the Campaign record, in hex.
     #[serde(default)]
     pub payload: String,
@@ -201,10 +205,33 @@ pub struct CampaignSummary {
     pub improvement: bool,
     /// Result of the selection; absent until it is released and the rounds' sums are on this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub selection: Option<SelectionVerdict>,
+    pub selection: Option<HeldOutScores>,
+    /// What the comparison or the selection shows, with its warnings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conclusion: Option<Conclusion>,
 }
 
 impl CampaignSummary {
+    /// The kind that `kind`, `head` and `improvement` state together.
+    #[must_use]
+    pub fn method(&self) -> CampaignKind {
+        match (self.kind.as_str(), self.head, self.improvement) {
+            (_, true, true) => CampaignKind::HeadImprovement,
+            (_, true, false) => CampaignKind::Head,
+            (_, false, true) => CampaignKind::Correction,
+            ("additive", ..) => CampaignKind::Additive,
+            ("statistics", ..) => CampaignKind::Statistics,
+            _ => CampaignKind::Part,
+        }
+    }
+
+    /// The first statement about its selection.
+    #[must_use]
+    pub fn selection_verdict(&self) -> Option<&str> {
+        self.selection.as_ref()?;
+        self.conclusion.as_ref()?.statements.first().map(String::as_str)
+    }
+
     /// Whether the campaign has finished or was stopped.
     #[must_use]
     pub fn has_ended(&self) -> bool {
@@ -214,25 +241,31 @@ impl CampaignSummary {
     /// Whether it releases histograms of a table, with or without an additive model.
     #[must_use]
     pub fn is_table(&self) -> bool {
-        self.kind == "additive" || self.is_statistics()
+        self.method().is_table()
     }
 
     /// Whether it releases only histograms, and so has no base, result or comparison.
     #[must_use]
     pub fn is_statistics(&self) -> bool {
-        self.kind == "statistics"
+        self.method() == CampaignKind::Statistics
     }
 
     /// Whether its result can be refitted.
     #[must_use]
     pub fn can_be_refitted(&self) -> bool {
-        (self.head || self.kind == "additive") && !self.improvement
+        match self.method() {
+            CampaignKind::Head | CampaignKind::Additive => true,
+            CampaignKind::Part
+            | CampaignKind::Statistics
+            | CampaignKind::HeadImprovement
+            | CampaignKind::Correction => false,
+        }
     }
 
     /// Whether companies run the base release on their records.
     #[must_use]
     pub fn runs_model(&self) -> bool {
-        !self.is_table() || self.improvement
+        self.method().runs_model()
     }
 
     /// Whether it is an improvement that finished without a new version.
@@ -400,7 +433,43 @@ pub struct Origin {
     pub per_person: bool,
     /// How it compared with its parent, if an improvement campaign produced it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub selection: Option<SelectionVerdict>,
+    pub selection: Option<HeldOutScores>,
+    /// What its comparison or selection shows, with its warnings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conclusion: Option<Conclusion>,
+    /// ID of the Challenge record that is the leaderboard of that step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaderboard: Option<RecordId>,
+}
+
+/// A campaign on a model that companies can still join.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct OpenCampaign {
+    /// ID of the Campaign record.
+    pub id: RecordId,
+    /// Campaign name.
+    pub name: String,
+    /// The release that it starts from, as `name@version`.
+    pub base: String,
+    /// The version that its result would get.
+    pub version: String,
+    /// `gathering` or `training`.
+    pub stage: String,
+    /// Its privacy cost per record or person.
+    #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
+    pub epsilon: f64,
+}
+
+impl OpenCampaign {
+    /// The announcement, without the command.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let epsilon = crate::budgets::format_epsilon(self.epsilon);
+        format!(
+            "Campaign '{}' is {}: it trains version {} from {}, at ε = {epsilon}.",
+            self.name, self.stage, self.version, self.base
+        )
+    }
 }
 
 /// A release with its name.
@@ -432,6 +501,12 @@ pub struct CampaignStep {
     pub phase: String,
     /// Number of reports in the batch.
     pub contributors: u64,
+    /// Number of reports that end it before its deadline.
+    #[serde(default)]
+    pub reports_expected: u32,
+    /// Its deadline, in Unix milliseconds.
+    #[serde(default)]
+    pub closes_at_ms: u64,
     /// Norm of the released mean gradient, in multiples of the clipping norm; for sums, in multiples of the feature norm.
     /// Absent while a share of the round is not on this node.
     pub length: Option<f64>,

@@ -5,12 +5,12 @@
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::release::Access;
 use fieldmark_protocol::{PublicKey, RecordId};
-use fieldmark_results::Warning;
+use fieldmark_results::{Conclusion, Warning};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::boards::{Cell, ContributorChange, Direction, Estimate, Unvetted, Weaknesses};
-use crate::campaigns::{MetricChange, Outcome};
+use crate::campaigns::OpenCampaign;
 use crate::challenges::ChallengeRow;
 use crate::issues::IssueRow;
 use crate::releases::{ReleaseDetail, ReleaseRow};
@@ -167,7 +167,7 @@ pub struct FieldResult {
     pub conditions: Vec<ConditionScore>,
     /// Field scores in the trusted windows of the series, oldest first; empty for a single window.
     pub history: Vec<HistoryPoint>,
-    /// If a window compared the release with its parent: the outcome in sentences.
+    /// If a window or a campaign compared the release with its parent: the outcome in sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub comparison: Vec<String>,
     /// The conditions under which the release fails, pooled over the latest windows; absent if none are measured.
@@ -187,54 +187,11 @@ pub struct EarlierResult {
 }
 
 impl ModelOverview {
-    /// How the release compared with its parent on the held-out records of the campaign that trained it, in sentences. Of the
-    /// recalls, those that fell significantly come first.
+    /// The verdict of the improvement campaign that trained the release.
     #[must_use]
-    pub fn selection_sentences(&self, recalls_max: usize) -> Vec<String> {
-        let Some(selection) = self
-            .release
-            .campaign
-            .as_ref()
-            .and_then(|own| own.selection.as_ref())
-        else {
-            return Vec::new();
-        };
-        let row = &self.release.row;
-        let mut sentences = vec![format!(
-            "{}@{} against {}, on about {} held-out records: {}.",
-            row.name,
-            row.version,
-            selection.parent.name.as_deref().unwrap_or("its parent"),
-            selection.records,
-            selection.describe()
-        )];
-        let figures = |one: &MetricChange| {
-            let values = one.parent.zip(one.candidate);
-            let values = values.map(|(parent, own)| format!("{} → {}, ", parent.value, own.value));
-            let mark = match one.outcome {
-                Outcome::Worse => ", significantly worse",
-                Outcome::Better => ", significantly better",
-                _ => ", no significant change",
-            };
-            format!("{}{:+}{mark}", values.unwrap_or_default(), one.difference)
-        };
-        let metrics = selection.metrics.iter().skip(1);
-        sentences.extend(metrics.map(|one| format!("Held-out {}: {}.", one.name, figures(one))));
-        let mut recalls = Vec::from_iter(&selection.recalls);
-        recalls.sort_by_key(|one| one.outcome != Outcome::Worse);
-        let first = recalls.iter().take(recalls_max);
-        sentences.extend(first.map(|one| format!("Held-out recall of '{}': {}.", one.name, figures(one))));
-        if recalls.len() > recalls_max {
-            sentences.push(format!("The JSON has the recall of {} classes.", recalls.len()));
-        }
-        if let Some(window) = self.results.iter().find(|result| !result.comparison.is_empty()) {
-            sentences.push(format!(
-                "'{}' scores only the held-out fifth of the campaign's datasets, with noise of its own. Where its intervals \
-                 are wider, rely on the figures above.",
-                window.evidence.leaderboard.name
-            ));
-        }
-        sentences
+    pub fn verdict(&self) -> Option<&Conclusion> {
+        let origin = self.release.campaign.as_ref()?;
+        origin.selection.as_ref().and(origin.conclusion.as_ref())
     }
 
     /// The most important result that measures conditions. One that anyone could have stuffed never leads.
@@ -242,7 +199,7 @@ impl ModelOverview {
     pub fn leading_findings(&self) -> Option<(&FieldResult, &Weaknesses)> {
         let is_vetted = |result: &&FieldResult| result.evidence.leaderboard.unvetted.is_none();
         let mut vetted = self.results.iter().filter(is_vetted);
-        vetted.find_map(|result| Some((result, result.weaknesses.as_ref()?)))
+        vetted.find_map(|result| Some((result, result.weaknesses.as_ref().filter(|own| !own.is_held_out)?)))
     }
 }
 
@@ -307,6 +264,9 @@ pub struct ModelOverview {
     pub untrusted: UntrustedLeaderboards,
     /// Challenges with this release that accept reports now or will later.
     pub open_challenges: Vec<OpenChallenge>,
+    /// The publisher's campaigns on this model that companies can still join.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open_campaigns: Vec<OpenCampaign>,
     /// All releases of the model including this one, newest first, each followed by its variants.
     pub versions: Vec<VersionRow>,
     /// Open issues of the model, newest first.

@@ -216,6 +216,8 @@ pub enum NewsKind {
     Alert,
     /// An alert is no longer active.
     AlertEnded,
+    /// The model's publisher created a campaign that trains its next version, or that campaign ended without one.
+    Campaign,
 }
 
 impl NewsKind {
@@ -238,6 +240,7 @@ impl NewsKind {
             Self::AccessRevocation => "access-revocation",
             Self::Alert => "alert",
             Self::AlertEnded => "alert-ended",
+            Self::Campaign => "campaign",
         }
     }
 }

@@ -8,6 +8,7 @@ use fieldmark_fl::privacy::{Delta, epsilon_of};
 use fieldmark_ledger::payload::Body;
 use fieldmark_ledger::{campaigns, catalogue, tasks};
 use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
@@ -165,10 +166,12 @@ fn round_content(store: &dyn Read, task: &Task) -> Result<&'static str, StoreErr
         Some(training) => readable(campaigns::campaign(store, &training.campaign))?,
         None => None,
     };
-    Ok(match view.and_then(|view| view.campaign.head) {
-        Some(plan) if plan.is_table => "histograms of the columns and the label",
-        Some(_) => "sums of features",
-        None => "gradient",
+    Ok(match view.map(|view| view.campaign.kind()) {
+        Some(CampaignKind::Additive | CampaignKind::Statistics | CampaignKind::Correction) => {
+            "histograms of the columns and the label"
+        }
+        Some(CampaignKind::Head | CampaignKind::HeadImprovement) => "sums of features",
+        Some(CampaignKind::Part) | None => "gradient",
     })
 }
 

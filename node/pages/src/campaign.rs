@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::budgets::format_epsilon;
-use fieldmark_api::campaigns::{JointTable, Outcome, SelectionVerdict, StepKind, Verdict};
+use fieldmark_api::campaigns::{HeldOutScores, JointTable, Outcome, StepKind, Verdict};
 use fieldmark_api::per_person;
 use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use fieldmark_node_core::views::board::Board;
+use fieldmark_protocol::campaign::CampaignKind;
 use maud::{Markup, html};
 
 use crate::catalogue::worse_badge;
@@ -70,9 +71,13 @@ fn entry(campaign: &CampaignSummary) -> Markup {
 
 fn purpose(campaign: &CampaignSummary, improves: &str) -> Markup {
     html! {
-        @if campaign.is_statistics() { "Joint statistics of a table" }
-        @else if !campaign.runs_model() { "Additive model of a table" }
-        @else { (improves) (release(campaign.base.as_ref())) }
+        @match campaign.method() {
+            CampaignKind::Statistics => { "Joint statistics of a table" },
+            CampaignKind::Additive => { "Additive model of a table" },
+            CampaignKind::Part | CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Correction => {
+                (improves) (release(campaign.base.as_ref()))
+            },
+        }
     }
 }
 
@@ -211,7 +216,10 @@ fn standing(campaign: &CampaignSummary) -> Markup {
             }
             @if let Some(reason) = &campaign.stopped { p { "Reason: " q { (reason) } } }
             (verdict(campaign.verdict.as_ref()))
-            @if let Some(verdict) = &campaign.selection { p { "Verdict: " (verdict.describe()) "." } }
+            @if let Some(conclusion) = campaign.selection.as_ref().and(campaign.conclusion.as_ref()) {
+                (crate::findings::statements(conclusion.statements.clone()))
+                (leaderboard::banners(conclusion.warnings.clone()))
+            }
             @if campaign.can_be_refitted() && campaign.stage == "finished" {
                 p {
                     "Adapt it to your own data, at no privacy cost, with "
@@ -258,7 +266,7 @@ fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) 
     }
 }
 
-fn selection(verdict: &SelectionVerdict) -> Markup {
+fn selection(verdict: &HeldOutScores) -> Markup {
     Region::new("selection", "Before and after").around(html! {
         p.note { (verdict.caption()) }
         div.scroll role="region" aria-label="Held-out scores" tabindex="0" {
@@ -286,13 +294,13 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
             p.note {
                 "Dots show the norm of each round's released mean gradient, and bars the norm of its noise, in units of the \
                 clipping norm. Noise is independent between rounds and mostly cancels out, while gradients accumulate."
-                @if campaign.head { " Round 1 releases " (StepKind::Sums.label(&campaign.loss)) ", in units of the feature norm." }
+                @if campaign.method().trains_head() { " Round 1 releases " (StepKind::Sums.label(&campaign.loss)) ", in units of the feature norm." }
             }
             (drawing(&released, most.max(1e-9)))
         }
         @for step in campaign.steps.iter().filter(|step| !step.withheld.is_empty()) { (withheld(step, identities)) }
         @for warning in campaign.steps.iter().filter_map(CampaignStep::warning) { p.banner.bad { (warning) } }
-        @if campaign.head || campaign.is_statistics() { (table(campaign)) } @else if !campaign.steps.is_empty() {
+        @if campaign.method().trains_head() || campaign.is_statistics() { (table(campaign)) } @else if !campaign.steps.is_empty() {
             details {
                 summary { "All " (campaign.steps.len()) " steps" }
                 (table(campaign))
@@ -402,7 +410,7 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
             li {
                 "One dishonest company can shift the mean of a round by " (format!("{:.3}", campaign.influence))
                 " times " (if campaign.is_table() { "one record's norm" } else { "the clipping norm" }) " at most"
-                @if campaign.head { " (in round 1, the feature norm)" }
+                @if campaign.method().trains_head() { " (in round 1, the feature norm)" }
                 ". Reports with a larger norm are rejected without being revealed."
             }
             @if campaign.is_open() {
@@ -441,7 +449,7 @@ fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
         @else {
             p.note {
                 "The campaign trains "
-                @if campaign.head { "a head with " (text::plural(campaign.numbers.into(), "parameter")) " on the frozen features of the base model" }
+                @if campaign.method().trains_head() { "a head with " (text::plural(campaign.numbers.into(), "parameter")) " on the frozen features of the base model" }
                 @else { (campaign.numbers) " parameters: " (campaign.parameters.join(", ")) }
                 ". The loss is " (campaign.loss) ", computed over the views " (campaign.slices.join(", ")) " of each record."
             }

@@ -52,12 +52,22 @@ pub(crate) fn of_model(overview: &ModelOverview) -> Markup {
     })
 }
 
-/// The comparison with its parent in the campaign that trained a release; nothing for other releases.
-pub(crate) fn selection(overview: &ModelOverview) -> Markup {
-    headlines(&Conclusion {
-        headlines: overview.selection_sentences(UNFOLDED_MAX),
-        ..Conclusion::default()
-    })
+/// The verdict of the campaign that trained a release, with its warnings, and the campaigns that companies can join now.
+pub(crate) fn campaigns(overview: &ModelOverview) -> Markup {
+    html! {
+        @if let Some((verdict, origin)) = overview.verdict().zip(overview.release.campaign.as_ref()) {
+            @if let [first, others @ ..] = verdict.statements.as_slice() {
+                section.result aria-label="Verdict" { p.headline.typed { bdi { (first) } } (statements(others.to_vec())) }
+            }
+            (crate::leaderboard::banners(verdict.warnings.clone()))
+            p.meta { "On the held-out records of " (origin.contributors) " companies, with 95% confidence intervals." }
+        }
+        @for open in &overview.open_campaigns {
+            (crate::layout::on_node(html! {
+                p.meta.typed { bdi { (open.describe()) } " " a href={ "/campaigns/" (open.id) } { "Terms and progress" } }
+            }))
+        }
+    }
 }
 
 /// All findings of a local evaluation; nothing if it tested no conditions.

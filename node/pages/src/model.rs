@@ -36,7 +36,7 @@ pub fn model(site: Site, page: &ModelPage) -> Markup {
     let row = &overview.release.row;
     let body = html! {
         (head(overview))
-        (crate::findings::selection(overview))
+        (crate::findings::campaigns(overview))
         (crate::findings::of_model(overview))
         nav.sections aria-label="Sections" { @for (id, title) in SECTIONS { a href={ "#" (id) } { (title) } } }
         div.split { (card(overview)) (facts(overview)) }

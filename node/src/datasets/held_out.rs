@@ -12,7 +12,6 @@ use fieldmark_node_data::{Source, is_gap};
 use fieldmark_pipeline::Fit;
 use fieldmark_prediction::{ColumnReader, DatasetSchema, Preparation, Record};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{IMPROVEMENT_VERSION, Task};
 
@@ -55,14 +54,14 @@ impl Split {
             if let Some(id) = next.take()
                 && let Some(trained) = catalogue::release(store, &id).map_err(storage)?
                 && let Some(view) = campaigns::campaign_of(store, &trained).map_err(storage)?
-                && (view.campaign.improvement.is_some() || view.campaign.kind() == CampaignKind::Head)
+                && view.campaign.kind().caches_outputs()
             {
                 for step in ledger::steps(store, &view).map_err(storage)? {
                     let own = contributor::kept(store, step.batch()).map_err(storage)?;
                     split.datasets.extend(own.map(|own| own.dataset));
                 }
                 split.is_table |= view.campaign.kind().is_table();
-                split.is_improvement |= view.campaign.improvement.is_some();
+                split.is_improvement |= view.campaign.kind().is_improvement();
                 next = view.campaign.base();
             }
         }

@@ -24,10 +24,10 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{Extra, Task};
 
+use super::cached::{admission, was_reported};
 use super::comparison::{self, Comparison};
 use super::declared::Declared;
-use super::heads::{admission, was_reported};
-use super::{availability, blocking, campaign_of, conformance, file, find, invalid, joined, pace, task_of};
+use super::{availability, blocking, conformance, file, find, invalid, joined, pace};
 use crate::datasets::sample::{self, Drawing};
 use crate::datasets::split::CLEAN;
 use crate::datasets::{snapshots, timing};
@@ -152,23 +152,20 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The step of a batch; `None` unless it belongs to a campaign that runs no model.
-    pub(super) fn find(
+    /// The step of a batch in a campaign that runs no model.
+    pub(super) fn new(
         node: &NodeHandle,
-        batch: BatchId,
+        (batch, task): (BatchId, Task),
+        view: &CampaignView,
         dataset: &Pinned,
-    ) -> Result<Option<Self>, CommandError> {
-        let task = task_of(node, batch)?;
-        let Some(view) = campaign_of(node, &task)?.filter(|view| !view.campaign.runs_model()) else {
-            return Ok(None);
-        };
-        Ok(Some(Self {
+    ) -> Result<Self, CommandError> {
+        Ok(Self {
             batch,
             task,
             campaign: view.id,
             setup: Setup::of(&view.campaign).map_err(invalid)?,
             data: joined(node, dataset)?,
-        }))
+        })
     }
 
     /// The `Trial` port, which reads no record. Returns the milliseconds that a report takes at most.

@@ -239,7 +239,11 @@ impl Authored {
     fn of_campaign(campaign: &Campaign) -> Self {
         let mut found = Self::of_task(&campaign.round);
         found.texts.insert(campaign.about.clone());
-        let corrected = campaign.improvement.iter().flat_map(|terms| &terms.columns);
+        let corrected = campaign
+            .method
+            .improvement()
+            .into_iter()
+            .flat_map(|terms| &terms.columns);
         corrected.for_each(|column| found.add_levels(column));
         found
     }

@@ -4,7 +4,7 @@ use fieldmark_api::budgets::format_epsilon;
 use fieldmark_fl::table::TableTraining;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_node_core::series::campaigns::{Lesson, Trainer};
 use fieldmark_package::table::largest_corrections;
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::HEAD_FILE;
@@ -18,7 +18,10 @@ use crate::support::storage;
 /// differs from its base's.
 pub(super) fn campaign(node: &NodeHandle, lesson: &Lesson) -> Result<Option<CampaignView>, CommandError> {
     let view = ledger::campaign(&node.store, &lesson.campaign).map_err(storage)?;
-    let has_card = lesson.head.is_some() || lesson.improvement.is_some();
+    let has_card = match lesson.trainer {
+        Trainer::Head(_) | Trainer::HeadImprovement(_) | Trainer::Correction(..) => true,
+        Trainer::Part | Trainer::Table(_) => false,
+    };
     Ok(view.filter(|view| has_card && view.campaign.round.version > HEAD_VERSION))
 }
 
@@ -70,7 +73,11 @@ pub(super) fn of_improvement(
     let campaign = &view.campaign;
     let parent = format!("{}@{}", base.name, base.version);
     let inherited = base_card.replace(card::PURPOSE, &format!("{parent}, improved on private data."));
-    let corrections = lesson.table.as_ref().map(|setup| {
+    let table = match &lesson.trainer {
+        Trainer::Correction(setup, _) => Some(setup),
+        Trainer::Part | Trainer::Head(_) | Trainer::Table(_) | Trainer::HeadImprovement(_) => None,
+    };
+    let corrections = table.map(|setup| {
         let training = TableTraining::new(setup, &lesson.released);
         largest_corrections(
             &setup.layout,

@@ -2,7 +2,7 @@
 //! model they are a row's cells and that model's prediction. They are computed once for each record and cached as private data.
 //!
 //! The functions here are for commands, and run the backbone in trusted mode. In isolated mode, the node computes the features itself
-//! (`private_eval/heads.rs`).
+//! (`private_eval/cached.rs`).
 
 mod base;
 mod batched;
@@ -201,7 +201,7 @@ fn cached_or_computed(
     (dataset, drawn): (&Dataset, Option<Drawn<'_>>),
     modes: &[Mode],
 ) -> anyhow::Result<(Vec<Record>, Vec<String>)> {
-    let (Some(id), Some(_)) = (campaign.base(), &campaign.head) else {
+    let Some(id) = campaign.base().filter(|_| campaign.kind().caches_outputs()) else {
         let message = format!(
             "campaign '{}' trains parameters inside a TorchScript model, not a head, so it has no features",
             campaign.name()
@@ -210,8 +210,8 @@ fn cached_or_computed(
     };
     let statistics = &campaign.round.statistics;
     let required = campaign
-        .improvement
-        .as_ref()
+        .method
+        .improvement()
         .map_or(statistics.slices.as_slice(), |_| &[]);
     contributor::measurable((required, &statistics.extra), &dataset.declaration())?;
     let models = match campaign.kind().is_table() {

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_fl::head::{self, Head, Start};
 use fieldmark_fl::training::Training;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::series::campaigns::{Finished, Lesson};
+use fieldmark_node_core::series::campaigns::{Finished, Lesson, Trainer};
 use fieldmark_package::{Weights, import, place};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE, MANIFEST_FILE};
@@ -45,9 +45,9 @@ pub(crate) async fn improve(node: &NodeHandle, finished: &Finished) -> Result<Re
 
 /// The file of a release that holds the trained parameters.
 pub(crate) fn trained_file<'r>(release: &'r Release, lesson: &Lesson) -> &'r str {
-    match lesson.head {
-        Some(_) => HEAD_FILE,
-        None => release.entry.as_str(),
+    match lesson.trainer {
+        Trainer::Head(_) | Trainer::HeadImprovement(_) => HEAD_FILE,
+        Trainer::Part | Trainer::Table(_) | Trainer::Correction(..) => release.entry.as_str(),
     }
 }
 
@@ -75,14 +75,13 @@ fn hash(node: &NodeHandle, finished: &Finished) -> Result<ContentHash, CommandEr
 /// `refused`, naming the first difference.
 pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) -> Result<(), CommandError> {
     let lesson = &finished.lesson;
-    if let Some(setup) = &lesson.table
-        && lesson.improvement.is_none()
-    {
-        return table::check(node, finished, setup, result);
-    }
+    let is_archive = match &lesson.trainer {
+        Trainer::Table(setup) => return table::check(node, finished, setup, result),
+        Trainer::Part => true,
+        Trainer::Head(_) | Trainer::HeadImprovement(_) | Trainer::Correction(..) => false,
+    };
     let base = node.runners.release(lesson.base)?;
     let trained = trained_file(&base, lesson);
-    let is_archive = lesson.head.is_none() && lesson.table.is_none();
     let mut expected = vec![(trained, hash(node, finished)?)];
     if !is_archive {
         let manifest = manifest(node, &base, finished)?;
@@ -155,10 +154,15 @@ fn trained_bytes(
     base: &Release,
     finished: &Finished,
 ) -> Result<Option<Vec<u8>>, CommandError> {
-    match (&finished.lesson.table, finished.lesson.head) {
-        (Some(setup), _) => correction::graph(node, base, finished, setup).map(Some),
-        (None, Some(start)) => trained_head(node, base, finished, start).map(Some),
-        (None, None) => Ok(None),
+    match &finished.lesson.trainer {
+        Trainer::Correction(setup, terms) => {
+            correction::graph(node, base, finished, (setup, &terms.columns)).map(Some)
+        }
+        Trainer::Head(start) | Trainer::HeadImprovement(start) => {
+            trained_head(node, base, finished, *start).map(Some)
+        }
+        // An additive model is a whole new package.
+        Trainer::Part | Trainer::Table(_) => Ok(None),
     }
 }
 
@@ -179,9 +183,7 @@ fn held(node: &NodeHandle, base: &Release, path: &str) -> Result<PathBuf, Comman
 /// Writes the package of the result. Unchanged files are links into the blob store, and are only read.
 fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), CommandError> {
     let lesson = &finished.lesson;
-    if let Some(setup) = &lesson.table
-        && lesson.improvement.is_none()
-    {
+    if let Trainer::Table(setup) = &lesson.trainer {
         return table::lay_out(node, finished, setup, folder);
     }
     let base = node.runners.release(lesson.base)?;
@@ -196,9 +198,9 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
             && let Some(campaign) = card::campaign(node, lesson)?
         {
             let text = fs::read_to_string(source).map_err(storage)?;
-            let text = match lesson.improvement {
-                Some(_) => card::of_improvement(&campaign, &base, &text, lesson, correction::kept(finished)?),
-                None => card::of_result(&campaign, &base, &text),
+            let text = match campaign.campaign.kind().is_improvement() {
+                true => card::of_improvement(&campaign, &base, &text, lesson, correction::kept(finished)?),
+                false => card::of_result(&campaign, &base, &text),
             };
             fs::write(target, text).map_err(storage)?;
         } else if artifact.path != trained_file(&base, lesson) {
@@ -241,9 +243,9 @@ fn trained_head(
         return Err(invalid(message));
     }
     let trained = features::replay(lesson, start, &linear).result();
-    let linear = match lesson.improvement {
-        Some(_) => correction::head(&linear, &trained, finished)?,
-        None => trained,
+    let linear = match lesson.trainer {
+        Trainer::HeadImprovement(_) => correction::head(&linear, &trained, finished)?,
+        Trainer::Head(_) | Trainer::Part | Trainer::Table(_) | Trainer::Correction(..) => trained,
     };
     Ok(fieldmark_package::head::encode(&Head { projection, linear }))
 }

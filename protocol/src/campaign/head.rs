@@ -1,4 +1,4 @@
-//! The rounds of a campaign that trains a head on frozen features.
+//! The rounds of a campaign on a head or a table.
 
 use super::{Campaign, CampaignError, MICRO, range};
 use crate::task::{HEAD_VERSION, SQUARE_MAX, WINDOW_MS_MAX};
@@ -15,8 +15,6 @@ pub struct HeadPlan {
     pub prior_micro: u64,
     /// The window of every later round and of the comparison. The first round has its own, because features are computed in it.
     pub round_ms: u64,
-    /// Whether the features are the cells of the data contract or of the improvement. The first round then releases histograms.
-    pub is_table: bool,
 }
 
 /// The noise and the bound of one round.
@@ -44,8 +42,8 @@ impl HeadPlan {
             versions,
             first.version.into(),
         )?;
-        if self.is_table {
-            if first.statistics.extra.contract.is_none() && campaign.improvement.is_none() {
+        if campaign.kind().is_table() {
+            if first.statistics.extra.contract.is_none() && !campaign.kind().is_improvement() {
                 return Err(CampaignError::Missing("data contract, which a table needs"));
             }
             let slices = first.statistics.slices.len() as u64;
@@ -80,11 +78,10 @@ impl HeadPlan {
             scale_micro: wire.scale_micro,
             prior_micro: wire.prior_micro,
             round_ms: wire.round_ms,
-            is_table: wire.is_table,
         }
     }
 
-    pub(super) fn to_wire(&self) -> wire::HeadPlan {
+    pub(super) fn to_wire(&self, is_table: bool) -> wire::HeadPlan {
         let round = |round: &RoundPlan| wire::RoundPlan {
             sigma_squared: round.sigma_squared,
             norm_max: round.norm_max,
@@ -94,7 +91,7 @@ impl HeadPlan {
             scale_micro: self.scale_micro,
             prior_micro: self.prior_micro,
             round_ms: self.round_ms,
-            is_table: self.is_table,
+            is_table,
         }
     }
 }

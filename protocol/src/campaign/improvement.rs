@@ -5,8 +5,55 @@ use std::collections::BTreeSet;
 
 use super::{Campaign, CampaignError, Loss, NO_RELEASE, TaskPosition, range};
 use crate::release::{LABEL_BYTES_MAX, LABELS_MAX};
-use crate::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, Task};
+use crate::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, LABEL_VERSION, Task};
 use crate::{RecordId, text, wire};
+
+/// Most findings of its parent that a campaign lists.
+pub const FINDINGS_MAX: usize = 64;
+/// Most findings under a column's levels that its selection tests. Each further one would add noise to the others.
+pub const TESTED_FINDINGS_MAX: usize = 3;
+/// Longest name of a condition, in bytes.
+const CONDITION_BYTES_MAX: usize = 1_024;
+
+/// A condition under which the base release fails.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ParentFinding {
+    /// One level of a corrected column, or neighbouring ranges of it.
+    Levels { column: u16, first: u16, last: u16 },
+    /// A true class, which its recall tests.
+    Class(u16),
+    /// The name of any other condition, which the selection cannot test.
+    Other(String),
+}
+
+impl ParentFinding {
+    fn from_wire(wire: wire::ParentFinding) -> Option<Self> {
+        let small = |number: u32| u16::try_from(number).ok();
+        let found = match (wire.column.checked_sub(1), wire.class.checked_sub(1)) {
+            (Some(column), _) => Self::Levels {
+                column: small(column)?,
+                first: small(wire.first)?,
+                last: small(wire.last)?,
+            },
+            (None, Some(class)) => Self::Class(small(class)?),
+            (None, None) => Self::Other(wire.other.clone()),
+        };
+        (found.to_wire() == wire).then_some(found)
+    }
+
+    fn to_wire(&self) -> wire::ParentFinding {
+        let mut wire = wire::ParentFinding::default();
+        match self {
+            Self::Levels { column, first, last } => {
+                (wire.column, wire.first, wire.last) =
+                    (u32::from(*column) + 1, (*first).into(), (*last).into());
+            }
+            Self::Class(class) => wire.class = u32::from(*class) + 1,
+            Self::Other(name) => wire.other.clone_from(name),
+        }
+        wire
+    }
+}
 
 /// The terms of a campaign that corrects its base release.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,25 +66,27 @@ pub struct Improvement {
     pub selection_length: u32,
     /// Largest norm of that report, in steps of the grid.
     pub selection_norm_max: u32,
+    /// From [`LABEL_VERSION`], the base release's open findings, the most important first.
+    pub findings: Vec<ParentFinding>,
 }
 
 impl Campaign {
     /// The number of its rounds without the selection.
     #[must_use]
     pub fn training_rounds(&self) -> u32 {
-        self.rounds().saturating_sub(self.improvement.is_some().into())
+        self.rounds().saturating_sub(self.kind().is_improvement().into())
     }
 
     /// Whether companies run the base release on their records.
     #[must_use]
-    pub fn runs_model(&self) -> bool {
-        !self.kind().is_table() || self.improvement.is_some()
+    pub const fn runs_model(&self) -> bool {
+        self.kind().runs_model()
     }
 
     /// The selection round with placeholders for its position, if the campaign has one.
     #[must_use]
     pub fn selection(&self) -> Option<Task> {
-        self.improvement.as_ref()?;
+        self.method.improvement()?;
         Some(self.task(&TaskPosition {
             number: self.training_rounds(),
             previous: Some(RecordId::new([0xff; 32])),
@@ -47,24 +96,65 @@ impl Campaign {
 }
 
 impl Improvement {
+    /// The findings that have entries of their own in the selection: each one's column, and its first and last level.
+    pub fn tested(&self) -> impl Iterator<Item = [u16; 3]> {
+        let levels = self.findings.iter().filter_map(|finding| match *finding {
+            ParentFinding::Levels { column, first, last } => Some([column, first, last]),
+            ParentFinding::Class(_) | ParentFinding::Other(_) => None,
+        });
+        levels.take(TESTED_FINDINGS_MAX)
+    }
+
+    /// The name of a finding's condition; `None` if these terms lack its column, levels or class.
+    #[must_use]
+    pub fn condition(&self, finding: &ParentFinding) -> Option<String> {
+        match finding {
+            ParentFinding::Levels { column, first, last } => {
+                let family = ConditionFamily::Column(self.columns.get(usize::from(*column))?.clone());
+                family.run_name((*first).into(), (*last).into())
+            }
+            ParentFinding::Class(class) => {
+                ConditionFamily::Classes(vec![self.classes.get(usize::from(*class))?.clone()]).run_name(0, 0)
+            }
+            ParentFinding::Other(name) => Some(name.clone()),
+        }
+    }
+
+    fn check_findings(&self, version: u32) -> Result<(), CampaignError> {
+        let most = if version >= LABEL_VERSION { FINDINGS_MAX } else { 0 };
+        range(
+            "the number of findings",
+            (0, most as u64),
+            self.findings.len() as u64,
+        )?;
+        let mut names = BTreeSet::new();
+        for finding in &self.findings {
+            let name = self
+                .condition(finding)
+                .filter(|name| !name.is_empty() && names.insert(name.clone()));
+            let name = name.ok_or(CampaignError::Missing(
+                "valid, distinct condition for each finding",
+            ))?;
+            text::free("a finding", &name, CONDITION_BYTES_MAX)?;
+        }
+        Ok(())
+    }
+
     /// Checks every bound against its campaign.
     pub(super) fn check(&self, campaign: &Campaign) -> Result<(), CampaignError> {
         let statistics = &campaign.round.statistics;
-        let Some(plan) = campaign
-            .head
-            .as_ref()
-            .filter(|_| statistics.releases != [NO_RELEASE])
-        else {
+        let is_table = campaign.kind().is_table();
+        if statistics.releases == [NO_RELEASE] {
             return Err(CampaignError::Missing("head or table model to improve"));
-        };
+        }
         // A table's first round releases only histograms.
-        if campaign.training_rounds() <= u32::from(plan.is_table) {
+        if campaign.training_rounds() <= u32::from(is_table) {
             return Err(CampaignError::Missing("gradient round to train its release"));
         }
         if statistics.extra.per_site {
             return Err(CampaignError::Missing("comparison, which `per_site` needs"));
         }
-        let columns = if plan.is_table {
+        let columns = if is_table {
             (1, FAMILIES_MAX as u64)
         } else {
             (0, 0)
@@ -87,6 +177,7 @@ impl Improvement {
         for class in &self.classes {
             text::free("a class", class, LABEL_BYTES_MAX)?;
         }
+        self.check_findings(campaign.round.version)?;
         Ok(campaign.selection().iter().try_for_each(Task::check)?)
     }
 
@@ -102,8 +193,12 @@ impl Improvement {
             };
             columns.push(column);
         }
+        let findings: Option<Vec<_>> = wire.findings.into_iter().map(ParentFinding::from_wire).collect();
         Ok(Self {
             columns,
+            findings: findings.ok_or(CampaignError::Missing(
+                "valid, distinct condition for each finding",
+            ))?,
             classes: wire.classes,
             selection_length: wire.selection_length,
             selection_norm_max: wire.selection_norm_max,
@@ -116,6 +211,7 @@ impl Improvement {
             classes: self.classes.clone(),
             selection_length: self.selection_length,
             selection_norm_max: self.selection_norm_max,
+            findings: self.findings.iter().map(ParentFinding::to_wire).collect(),
         }
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Every value here is part of the wire format: a payload is valid only if its outer message is exactly this notice.
 
-use super::{Campaign, Loss, TaskPosition};
+use super::{Campaign, Loss, Method, TaskPosition};
 use crate::task::{
     BATCH_MIN, DELTA_PICO, EPSILON_MICRO, Eligibility, Extra, GRID_STEPS, Privacy, Round, Statistics, Step,
     TRAINING_VERSION, Task, Training,
@@ -37,6 +37,7 @@ pub(super) fn of(campaign: &Campaign) -> Campaign {
             norm_max: GRID_STEPS,
             steps: GRID_STEPS,
             is_selection: false,
+            units: None,
         }),
     };
     let real = &campaign.round;
@@ -77,7 +78,6 @@ pub(super) fn of(campaign: &Campaign) -> Campaign {
         version: campaign.version.clone(),
         rehearsed_micro: None,
         counts_held_out: false,
-        head: None,
-        improvement: None,
+        method: Method::Part,
     }
 }

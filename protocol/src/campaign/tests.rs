@@ -18,6 +18,7 @@ fn sample() -> Campaign {
         norm_max: 30_000,
         steps: GRID_STEPS,
         is_selection: false,
+        units: None,
     };
     let mut first = Task::example().with_name("digits-on-tills").with_statistics(
         &[RecordId::new([7; 32])],
@@ -45,8 +46,7 @@ fn sample() -> Campaign {
         version: "1.1.0".into(),
         rehearsed_micro: Some([500_000, 750_000]),
         counts_held_out: false,
-        head: None,
-        improvement: None,
+        method: Method::Part,
     }
 }
 
@@ -68,7 +68,7 @@ fn golden_bytes_of_a_campaign() {
         let campaign = Campaign::decode(&hex::decode(&payload).unwrap()).unwrap();
         assert_eq!(hex::encode(campaign.encode()), payload);
         assert_eq!(campaign.round.round().unwrap().steps, 1_024);
-        assert!(campaign.head.is_none() && !campaign.round.has_share_blobs());
+        assert!(campaign.method == Method::Part && !campaign.round.has_share_blobs());
     }
 }
 
@@ -83,6 +83,7 @@ fn a_campaign_survives_its_payload_and_so_do_its_tasks() {
         previous: Some(RecordId::new([6; 32])),
         reports_expected: 4,
         opens_at_ms: 1_000,
+        units: None,
     };
     let round = campaign.task(&position);
     assert_eq!(Task::decode(&round.encode()).unwrap(), round);
@@ -149,6 +150,7 @@ fn a_participation_survives_its_payload() {
         let word = Participation {
             campaign: RecordId::new([5; 32]),
             leaves,
+            returns_in: 7,
         };
         assert_eq!(Participation::decode(&word.encode()).unwrap(), word);
     }
@@ -170,8 +172,7 @@ fn with_head() -> Campaign {
         sigma_squared,
         norm_max,
     };
-    campaign.head = Some(HeadPlan {
-        is_table: false,
+    campaign.method = Method::Head(HeadPlan {
         rounds: [(90_000, 30_000), (400_000, 9_000), (500_000, 8_000)]
             .map(plan)
             .into(),
@@ -213,7 +214,10 @@ fn each_round_of_a_head_campaign_has_its_own_noise_bound_and_window() {
 fn a_head_plan_must_match_the_first_round() {
     let refused = |change: &dyn Fn(&mut HeadPlan)| {
         let mut campaign = with_head();
-        change(campaign.head.as_mut().unwrap());
+        let Method::Head(plan) = &mut campaign.method else {
+            panic!()
+        };
+        change(plan);
         Campaign::decode(&campaign.encode()).unwrap_err().to_string()
     };
     assert!(refused(&|head| head.rounds.truncate(2)).contains("planned rounds is 2, must be 3"));
@@ -223,7 +227,7 @@ fn a_head_plan_must_match_the_first_round() {
     assert!(refused(&|head| head.scale_micro = 0).contains("the scale"));
     assert!(refused(&|head| head.round_ms = 0).contains("a round's length"));
     let early = Campaign {
-        head: with_head().head,
+        method: with_head().method,
         ..sample()
     };
     let error = Campaign::decode(&early.encode()).unwrap_err().to_string();
@@ -240,7 +244,7 @@ fn earlier_releases_read_a_version_8_campaign_as_a_notice_to_update() {
         high_micro: 1,
     });
     let large = Campaign {
-        head: None,
+        method: Method::Part,
         ..with_head()
     };
     for campaign in [with_head(), regression, large] {
@@ -318,19 +322,22 @@ fn improving() -> Campaign {
     campaign.round.version = IMPROVEMENT_VERSION;
     campaign.round.statistics.slices.truncate(1);
     campaign.comparison.sigma_squared = 7;
-    let plan = campaign.head.as_mut().unwrap();
-    plan.is_table = true;
+    let mut plan = campaign.method.plan().unwrap().clone();
     plan.rounds.truncate(2);
-    campaign.improvement = Some(Improvement {
-        columns: vec![ColumnLevels {
-            name: "a".into(),
-            categories: vec!["x".into()],
-            edges_micro: Vec::new(),
-        }],
-        classes: vec!["n".into(), "y".into()],
-        selection_length: 20,
-        selection_norm_max: 5_000,
-    });
+    campaign.method = Method::Correction(
+        plan,
+        Improvement {
+            columns: vec![ColumnLevels {
+                name: "a".into(),
+                categories: vec!["x".into()],
+                edges_micro: Vec::new(),
+            }],
+            classes: vec!["n".into(), "y".into()],
+            selection_length: 20,
+            selection_norm_max: 5_000,
+            findings: Vec::new(),
+        },
+    );
     campaign
 }
 
@@ -340,7 +347,7 @@ fn an_improvement_needs_no_contract_and_ends_with_a_selection() {
     assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
     let golden = "82011b0a0e0a0676616c75657312016112017812016e1201791814208827";
     assert!(hex::encode(campaign.encode()).ends_with(golden));
-    assert!(campaign.kind() == CampaignKind::Additive && campaign.runs_model());
+    assert!(campaign.kind() == CampaignKind::Correction && campaign.runs_model());
     let selection = campaign.selection().unwrap();
     assert_eq!(Task::decode(&selection.encode()).unwrap(), selection);
     assert!(selection.reads_held_out() && !campaign.round.reads_held_out());
@@ -358,12 +365,66 @@ fn an_invalid_improvement_is_refused() {
         Campaign::decode(&campaign.encode()).unwrap_err().to_string()
     };
     assert!(refused(&|it| it.round.version = 11).contains("version of a selection"));
-    assert!(refused(&|it| it.head = None).contains("model to improve"));
+    let planless = wire::Campaign {
+        head: None,
+        ..improving().to_wire()
+    };
+    assert!(
+        Campaign::from_wire(planless)
+            .unwrap_err()
+            .to_string()
+            .contains("model to improve")
+    );
     assert!(refused(&|it| it.round.statistics.extra.per_site = true).contains("per_site"));
     assert!(refused(&|it| it.comparison.sigma_squared = 0).contains("noise scale"));
-    let terms = |change: fn(&mut Improvement)| refused(&|it| change(it.improvement.as_mut().unwrap()));
+    let terms = |change: fn(&mut Improvement)| refused(&|it| change(terms_of(it)));
     assert!(terms(|it| it.columns.clear()).contains("corrected columns"));
     assert!(terms(|it| it.columns.extend_from_within(..)).contains("distinct name"));
     assert!(terms(|it| it.columns[0].categories.clear()).contains("categories or edges"));
     assert!(terms(|it| it.classes.truncate(1)).contains("number of classes"));
+    assert!(terms(|it| it.findings.push(ParentFinding::Class(0))).contains("number of findings"));
+}
+
+fn terms_of(campaign: &mut Campaign) -> &mut Improvement {
+    let Method::Correction(_, terms) = &mut campaign.method else {
+        panic!()
+    };
+    terms
+}
+
+#[test]
+fn a_current_selection_lists_findings_and_has_its_shares_in_the_ledger() {
+    let mut campaign = improving();
+    assert!(campaign.selection().unwrap().has_share_blobs());
+    campaign.round.version = crate::task::LABEL_VERSION;
+    campaign.round.statistics.extra.counts_omissions = true;
+    let level = |first| ParentFinding::Levels {
+        column: 0,
+        first,
+        last: first,
+    };
+    terms_of(&mut campaign).findings = vec![
+        ParentFinding::Class(1),
+        level(1),
+        ParentFinding::Other("dark images".into()),
+    ];
+    assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
+    assert_eq!(Vec::from_iter(terms_of(&mut campaign).tested()), [[0, 1, 1]]);
+    let with_units = |values| {
+        campaign.task(&TaskPosition {
+            number: 2,
+            previous: Some(RecordId::new([1; 32])),
+            units: Some(SelectionUnits::new(values, true)),
+            ..TaskPosition::default()
+        })
+    };
+    let selection = with_units([0.5, 2.0, 8.0]);
+    assert!(!selection.has_share_blobs() && campaign.round.has_share_blobs());
+    assert_eq!(Task::decode(&selection.encode()).unwrap(), selection);
+    assert!(Task::decode(&with_units([0.5, f64::NAN, 8.0]).encode()).is_err());
+    for unknown in [level(3), level(1), ParentFinding::Class(2)] {
+        let mut wrong = campaign.clone();
+        terms_of(&mut wrong).findings.push(unknown);
+        assert!(Campaign::decode(&wrong.encode()).is_err());
+    }
 }

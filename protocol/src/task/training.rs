@@ -2,7 +2,7 @@
 //!
 //! A fifth of all records never trains. Rounds read the others, the comparison or the selection reads that fifth.
 
-use super::{Task, TaskError, range};
+use super::{LABEL_VERSION, Task, TaskError, range};
 use crate::{RecordId, wire};
 
 /// Version of tasks that belong to a campaign.
@@ -49,6 +49,51 @@ pub struct Round {
     pub steps: u32,
     /// Whether it is the last round of an improvement campaign, which scores the candidates and has its own ε and δ.
     pub is_selection: bool,
+    /// From [`LABEL_VERSION`], the units of a table model's selection, so that its result can be read without the training rounds.
+    pub units: Option<SelectionUnits>,
+}
+
+/// The units of a selection's report. They follow from the training rounds, and every company recomputes them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SelectionUnits {
+    /// The bits of [`Self::values`].
+    bits: [u64; 3],
+    /// Whether the loss has class weights.
+    pub is_class_weighted: bool,
+}
+
+impl SelectionUnits {
+    /// The units with these [`Self::values`].
+    #[must_use]
+    pub fn new(values: [f64; 3], is_class_weighted: bool) -> Self {
+        Self {
+            bits: values.map(f64::to_bits),
+            is_class_weighted,
+        }
+    }
+
+    /// The largest change in a record's loss, the largest change in its absolute error, and its largest error under a finding.
+    #[must_use]
+    pub fn values(self) -> [f64; 3] {
+        self.bits.map(f64::from_bits)
+    }
+
+    fn from_wire(wire: wire::SelectionUnits) -> Self {
+        Self {
+            bits: [wire.loss_clip, wire.error_clip, wire.error_cap],
+            is_class_weighted: wire.is_class_weighted,
+        }
+    }
+
+    fn to_wire(self) -> wire::SelectionUnits {
+        let [loss_clip, error_clip, error_cap] = self.bits;
+        wire::SelectionUnits {
+            loss_clip,
+            error_clip,
+            error_cap,
+            is_class_weighted: self.is_class_weighted,
+        }
+    }
 }
 
 impl Task {
@@ -56,6 +101,12 @@ impl Task {
     #[must_use]
     pub fn is_selection(&self) -> bool {
         self.round().is_some_and(|round| round.is_selection)
+    }
+
+    /// Whether it is a selection that is the next version's result: its shares are in the ledger, and it gets a leaderboard.
+    #[must_use]
+    pub fn is_public_selection(&self) -> bool {
+        self.is_selection() && self.version >= LABEL_VERSION
     }
 
     /// Whether it is a step that reads only a campaign's held-out records: the comparison or the selection.
@@ -67,7 +118,7 @@ impl Task {
     /// Whether the aggregators publish their shares as blobs, and only hash and length in the ledger.
     #[must_use]
     pub fn has_share_blobs(&self) -> bool {
-        self.version >= HEAD_VERSION && self.round().is_some()
+        self.version >= HEAD_VERSION && self.round().is_some() && !self.is_public_selection()
     }
 
     /// Most records that a report counts of a dataset with so many: all, or in the comparison of a campaign those that never
@@ -117,6 +168,16 @@ impl Training {
                 task.version.into(),
             )?;
         }
+        let is_positive =
+            |units: SelectionUnits| units.values().iter().all(|one| one.is_normal() && *one > 0.0);
+        if round
+            .units
+            .is_some_and(|units| !task.is_public_selection() || !is_positive(units))
+        {
+            return Err(TaskError::Missing(
+                "valid units: only a selection has them, and they are positive",
+            ));
+        }
         if task.version < HEAD_VERSION {
             let grid = GRID_STEPS.into();
             range(
@@ -150,6 +211,7 @@ impl Training {
                 norm_max: wire.norm_max,
                 steps: if wire.steps == 0 { GRID_STEPS } else { wire.steps },
                 is_selection: wire.is_selection,
+                units: wire.units.map(SelectionUnits::from_wire),
             }),
         };
         Ok(Self {
@@ -174,6 +236,7 @@ impl Training {
                 norm_max: round.norm_max,
                 steps: if round.steps == GRID_STEPS { 0 } else { round.steps },
                 is_selection: round.is_selection,
+                units: round.units.map(SelectionUnits::to_wire),
             },
         }
     }

@@ -91,9 +91,9 @@ fn largest_loss(campaign: &Campaign, steps: &[TaskView], charges: &[Charged]) ->
         side.map(|step| params::check(&step.task).unwrap_or_default().units())
             .sum::<u64>()
     });
-    match campaign.head {
-        Some(_) => rounds.max(comparisons),
-        None => rounds + comparisons,
+    match campaign.kind().splits_once() {
+        true => rounds.max(comparisons),
+        false => rounds + comparisons,
     }
 }
 

@@ -11,6 +11,9 @@ use fieldmark_tests::{Programs, answer, prepared, user_cache};
 const CLONE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const EXAMPLE_MAX: Duration = Duration::from_secs(840);
 
+/// Follows the output of the second `show`.
+const SHOW_END: &str = "END-OF-SHOW";
+
 /// The text model of the researcher's tutorial, which shares the example's network.
 const TEXT_MODEL: &str = "\
 fieldmark publish polarity.joblib --license apache-2.0
@@ -32,14 +35,25 @@ fn check_shown(readme: &str, stdout: &str) -> Result<()> {
     };
     let (condition, _) = finding.split_once(" (").context("the README shows no finding")?;
     ensure!(stdout.contains(condition), "no '{condition}' in {stdout}");
-    for line in gains.lines() {
-        let (metric, _) = line.split_once(':').context("the line names no metric")?;
-        ensure!(stdout.contains(metric), "no '{metric}' in {stdout}");
+    let (verdict, _) = gains.split_once(": ").context("the README shows no verdict")?;
+    let (_, shown) = stdout
+        .split_once(verdict)
+        .with_context(|| format!("no '{verdict}' in {stdout}"))?;
+    let (shown, _) = shown
+        .split_once(SHOW_END)
+        .context("the second show did not end")?;
+    ensure!(shown.lines().count() <= 15, "{shown}");
+    // The labels depend on the noise.
+    for subject in [
+        "recall of 'no'",
+        "recall of 'yes'",
+        "rows with another value of 'service'",
+    ] {
+        ensure!(
+            gains.contains(subject) && shown.contains(subject),
+            "no '{subject}' in {shown}"
+        );
     }
-    ensure!(
-        stdout.contains("significantly better than its parent"),
-        "{stdout}"
-    );
     Ok(())
 }
 
@@ -85,7 +99,7 @@ fn the_researcher_gets_a_finding_with_four_commands_and_then_a_better_version() 
         .replace("127.0.0.1:8080", &format!("127.0.0.1:{port}"))
         .replace("~/churn", &root.to_string_lossy())
         .replace("fieldmark publish", &keep)
-        .replace("../stop", &format!("{TEXT_MODEL}../stop"));
+        .replace("../stop", &format!("echo {SHOW_END}\n{TEXT_MODEL}../stop"));
     let path = std::env::var("PATH").unwrap_or_default();
     let mut bash = programs.leashed(Path::new("/bin/bash"));
     bash.args(["-e", "-c", &script])

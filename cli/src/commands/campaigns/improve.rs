@@ -1,7 +1,7 @@
 //! `campaign create --improve`, and the verdict of such a campaign as text.
 
 use fieldmark_api::campaigns::{
-    CampaignDetail, Campaigns, CreatedImprovement, ImproveModel, ImprovementForecast, SelectionVerdict,
+    CampaignDetail, Campaigns, CreatedImprovement, HeldOutScores, ImproveModel, ImprovementForecast,
 };
 use fieldmark_node::training::features::OwnGain;
 use fieldmark_node_core::series::feedback::IMPROVEMENT_EPSILON;
@@ -56,6 +56,10 @@ pub(super) fn create(
             one.name, forecast.model
         )));
     }
+    forecast
+        .warnings
+        .iter()
+        .for_each(|warning| out.warning(&text::plain(warning)));
     let Some(created) = campaign else {
         out.note("Nothing was signed; omit --dry-run to create the campaign.");
         return out.result(&json!({ "forecast": forecast }), || forecast_text(&forecast));
@@ -139,7 +143,7 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
 }
 
 /// The metrics and each class's recall, against the parent's; `None` without estimates.
-pub(super) fn selection_text(verdict: &SelectionVerdict) -> Option<String> {
+pub(super) fn selection_text(verdict: &HeldOutScores) -> Option<String> {
     let rows = verdict.rows();
     (!rows.is_empty()).then(|| {
         format!(
@@ -150,15 +154,16 @@ pub(super) fn selection_text(verdict: &SelectionVerdict) -> Option<String> {
     })
 }
 
-pub(super) fn own_gain_text(gain: &OwnGain) -> String {
+pub(super) fn own_gain_text(gain: &OwnGain, is_kept: bool) -> String {
     let metrics = gain.metrics.iter().map(|metric| {
         let [parent, candidate] = [metric.parent, metric.candidate].map(|score| significant(score, 3));
         format!("{} {parent} → {candidate}", metric.name)
     });
     format!(
-        "On your {} held-out records of '{}': {}. These scores have no noise, and stay on this machine.",
+        "On your {} held-out records of '{}'{}: {}. These scores have no noise, and stay on this machine.",
         gain.records,
         gain.dataset,
+        if is_kept { "" } else { ", with the best candidate" },
         Vec::from_iter(metrics).join(", ")
     )
 }

@@ -50,7 +50,7 @@ struct Joining<'a> {
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
     let (mode, summary) = (joining.mode, &joining.campaign.summary);
-    if args.epsilon_max.is_none() && !summary.improvement && joining.campaign.own.is_none() {
+    if args.epsilon_max.is_none() && !summary.method().is_improvement() && joining.campaign.own.is_none() {
         let cost = oversize::ceiling(summary.epsilon_total);
         return Err(Failure::usage(format!(
             "state your limit with --budget <EPSILON>; this campaign costs ε = {cost}"
@@ -127,18 +127,22 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, prepared: &Prepared) -> anyh
                 features.training.len(),
                 features.held_out.len()
             ),
-            None if joined.summary.head => {
+            None if joining.kind.trains_head() => {
                 " in isolated mode; the features are computed once, in its first round".to_owned()
             }
-            None if joined.summary.improvement => {
+            None if joining.kind.caches_outputs() => {
                 " in isolated mode; the model runs once, in the first round".to_owned()
             }
             None => String::new(),
         };
         let reports = match joining.kind {
             CampaignKind::Statistics => "sends one report with secret shares of its histograms",
-            CampaignKind::Additive => "sends secret shares of its histograms, gradients and held-out scores",
-            CampaignKind::Head | CampaignKind::Part => "reports in every round",
+            CampaignKind::Additive | CampaignKind::Correction => {
+                "sends secret shares of its histograms, gradients and held-out scores"
+            }
+            CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Part => {
+                "reports in every round"
+            }
         };
         prepared.text(format!(
             "dataset '{}' joined campaign '{}'{how}; the node {reports} automatically. Track progress with \
@@ -167,7 +171,11 @@ impl Route for Joining<'_> {
             cost: (summary.epsilon_total * 100.0).floor() / 100.0,
             has_scores: false,
             may_remap: self.campaign.own.is_none(),
-            models: if summary.improvement { check.models() } else { &[] },
+            models: if summary.method().is_improvement() {
+                check.models()
+            } else {
+                &[]
+            },
             refreshes: false,
         }
     }
@@ -248,8 +256,10 @@ impl<'a> Joining<'a> {
             session: Session::new(client, args.yes, out),
             mode: Mode::Isolated,
             kind: signed.kind(),
+            base: base
+                .filter(|_| signed.kind().trains_head())
+                .map(Answer::into_read),
             task: signed.round,
-            base: base.filter(|_| campaign.summary.head).map(Answer::into_read),
             campaign,
         };
         joining.mode = joining.choose_mode()?;
@@ -346,7 +356,7 @@ impl<'a> Joining<'a> {
         }
         let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms, "binding": found.binding.to_json() });
         self.out.result(&value, || {
-            let comparison = if self.kind == CampaignKind::Statistics || campaign.improvement {
+            let comparison = if self.kind == CampaignKind::Statistics || self.kind.is_improvement() {
                 ""
             } else {
                 " and the comparison"

@@ -26,7 +26,7 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
     let detail = find(&client, &args.campaign.reference)?;
     let (campaign, summary) = (signed(&detail)?, &detail.summary);
     let (base, result) = base_and_result(summary)?;
-    if args.average && summary.head {
+    if args.average && summary.method().trains_head() {
         return Err(refit::cannot_average(
             "the campaign trains a head, and only an additive model can be merged",
         ));
@@ -70,7 +70,7 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
         let detail = pull::here(&client, &id.to_string(), out)?;
         HeadRelease::read(detail, releases::held(global, &id.to_string())?.1)
     };
-    let outcome = if summary.head {
+    let outcome = if summary.method().trains_head() {
         request.head(&pulled(base)?, &pulled(result)?)?
     } else {
         let release = client.get::<ReleaseDetail>(&format!("releases/{result}"))?;
@@ -105,7 +105,7 @@ fn print(
         "recommended": recommended, "written": written,
     });
     let offer = match scores.scores.len() == refit::MODELS.len() && written != "average" {
-        true if summary.head => {
+        true if summary.method().trains_head() => {
             " For the average, serve both models and take the mean of their logits or values."
         }
         true => " To write the average as a package, add --average.",
@@ -148,7 +148,7 @@ fn base_and_result(campaign: &CampaignSummary) -> anyhow::Result<(RecordId, Reco
              `fieldmark campaign show {name} --dataset NAME`"
         )));
     }
-    if campaign.improvement {
+    if campaign.method().is_improvement() {
         return Err(refused(format!(
             "campaign '{name}' makes the next version of a published model, which is used as it is and cannot be refitted; \
              `fieldmark campaign show {name}` prints its gain on your own held-out records"

@@ -13,6 +13,7 @@ use fieldmark_api::campaigns::{
 };
 use fieldmark_api::per_person;
 use fieldmark_node::training::features::own_gain;
+use fieldmark_protocol::campaign::CampaignKind;
 
 use super::improve;
 use crate::answer::Answer;
@@ -121,8 +122,9 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     if let Some(local) = &local {
         add_field(&mut value, "local", local);
     }
-    let kept = campaign.selection.as_ref().and_then(|verdict| verdict.kept);
-    let gain = kept.and_then(|kept| own_gain(client.home(), campaign.id, kept));
+    let scores = campaign.selection.as_ref();
+    let gain = scores
+        .and_then(|scores| own_gain(client.home(), campaign.id, scores.kept.unwrap_or(scores.fraction)));
     if let Some(gain) = &gain {
         add_field(&mut value, "own_gain", gain);
     }
@@ -131,7 +133,10 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
             .table
             .iter()
             .map(|joint| table::describe(campaign, joint, local.as_ref()))
-            .chain(gain.iter().map(improve::own_gain_text));
+            .chain(
+                gain.iter()
+                    .map(|gain| improve::own_gain_text(gain, !campaign.kept_nothing())),
+            );
         Vec::from_iter([show_text(&found, args.verbose)].into_iter().chain(joint)).join("\n\n")
     })?;
     if let Some(difference) = campaign.worse_than_parent() {
@@ -153,7 +158,8 @@ fn wait(client: &Client, campaign: &CampaignSummary, out: &Output) -> anyhow::Re
     // By ID, because another campaign may take the same name meanwhile.
     let path = format!("campaigns/{}", campaign.id);
     let bar = out.bar(
-        u64::from(campaign.rounds) + u64::from(!campaign.is_statistics() && !campaign.improvement),
+        u64::from(campaign.rounds)
+            + u64::from(!campaign.is_statistics() && !campaign.method().is_improvement()),
         "",
     );
     let ended = loop {
@@ -162,7 +168,7 @@ fn wait(client: &Client, campaign: &CampaignSummary, out: &Output) -> anyhow::Re
                 bar.set_position(found.summary.released as u64);
                 bar.set_message(activity(&found));
                 // A node that took no part sees the end of an improvement only in the selection's sum.
-                if campaign.improvement
+                if campaign.method().is_improvement()
                     && found.summary.lacks_sums(None)
                     && let Err(error) =
                         client.post::<CampaignDetail>(&format!("{path}/fetch"), &serde_json::json!({}))
@@ -200,11 +206,11 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
     Some(match (campaign.stage.as_str(), dataset) {
         ("stopped", _) => return None,
         _ if campaign.kept_nothing() => return None,
-        ("finished", _) if campaign.improvement => format!(
+        ("finished", _) if campaign.method().is_improvement() => format!(
             "See the new version's findings with `fieldmark show {}`, and recompute it with `fieldmark campaign verify {name}`.",
             campaign.result.as_ref()?.name.as_ref()?
         ),
-        ("gathering", None) if campaign.improvement => {
+        ("gathering", None) if campaign.method().is_improvement() => {
             format!("Join with `{}`.", improve::join_command(name, found))
         }
         ("finished", _) if campaign.is_statistics() => format!(
@@ -232,7 +238,7 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     let started = campaign.steps.iter().map(|step| row(found, step));
     let upcoming = campaign.upcoming().map(|round| upcoming_row(campaign, round));
     let mut rows: Vec<Vec<String>> = started.chain(upcoming).collect();
-    if (campaign.is_table() || campaign.improvement) && !is_verbose {
+    if (campaign.is_table() || campaign.method().is_improvement()) && !is_verbose {
         // Dozens of rounds would bury the statistics.
         let current = campaign.steps.last().filter(|_| !campaign.has_ended());
         rows = Vec::from_iter(current.map(|step| row(found, step)));
@@ -260,18 +266,59 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
             campaign.held_out_step()
         ));
     }
-    parts.extend(campaign.selection.as_ref().and_then(improve::selection_text));
+    if let Some((scores, conclusion)) = campaign.selection.as_ref().zip(campaign.conclusion.as_ref()) {
+        // The summary has the first statement.
+        let warnings = conclusion
+            .warnings
+            .iter()
+            .map(|warning| format!("Warning: {warning}"));
+        let lines = Vec::from_iter(conclusion.statements.iter().skip(1).cloned().chain(warnings));
+        parts.extend((!lines.is_empty()).then(|| text::paragraph(&lines)));
+        parts.extend(improve::selection_text(scores));
+    }
     parts.extend(findings(found));
     rows.iter_mut().for_each(|row| row.truncate(header.len()));
     parts.extend(campaign.contract.as_deref().map(contract::describe));
     if !rows.is_empty() {
         parts.push(text::table(&header, &rows));
     }
+    parts.extend(waiting(found));
     parts.extend(found.progress.as_ref().map(progress_text));
     parts.extend(campaign.steps.iter().filter_map(withheld));
     let refusals = campaign.steps.iter().filter_map(CampaignStep::warning);
     parts.extend(refusals.map(|warning| format!("Warning: {}", text::plain(&warning))));
     parts.join("\n\n")
+}
+
+/// What the campaign is waiting for, and until when.
+fn waiting(found: &CampaignDetail) -> Option<String> {
+    let campaign = Some(&found.summary).filter(|campaign| !campaign.has_ended())?;
+    let Some(step) = campaign.steps.last() else {
+        let missing = (campaign.participants_expected as usize).saturating_sub(campaign.participants.len());
+        return (missing > 0).then(|| {
+            format!(
+                "Round 1 is waiting for {} to join. The deadline is {}; after it, {} are enough.",
+                text::plural(missing, "company"),
+                text::when(campaign.gathers_until_ms),
+                campaign.min_batch
+            )
+        });
+    };
+    let expected = u64::from(step.reports_expected);
+    let missing = match found.reports_received {
+        Some(received) => format!(
+            "{} of {expected} reports missing",
+            expected.saturating_sub(received)
+        ),
+        None => format!("{expected} reports expected"),
+    };
+    let deadline = text::when(step.closes_at_ms);
+    (step.phase == "open" && expected > 0).then(|| {
+        format!(
+            "Waiting for {}: {missing}. Its deadline is {deadline}.",
+            step.title()
+        )
+    })
 }
 
 /// Warnings that the verdict lacks, the comparison's forest plots, and the class shares.
@@ -365,26 +412,24 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         Some(unnamed) => unnamed.release.to_string(),
         None => String::new(),
     };
-    let trains = match campaign.head {
-        _ if campaign.is_statistics() => "no model; it releases a histogram of each column".to_owned(),
-        false if campaign.improvement => {
+    let trains = match campaign.method() {
+        CampaignKind::Statistics => "no model; it releases a histogram of each column".to_owned(),
+        CampaignKind::Correction => {
             "a correction of the base model's output, with one effect for each level of each column"
                 .to_owned()
         }
-        _ if campaign.is_table() => {
-            "an additive model, with one effect for each bin of each column".to_owned()
+        CampaignKind::Additive => "an additive model, with one effect for each bin of each column".to_owned(),
+        CampaignKind::Head | CampaignKind::HeadImprovement => {
+            format!("a head with {} parameters, on frozen features", campaign.numbers)
         }
-        true => format!("a head with {} parameters, on frozen features", campaign.numbers),
-        false => format!(
+        CampaignKind::Part => format!(
             "{} ({} parameters)",
             text::joined(&campaign.parameters),
             campaign.numbers
         ),
     };
     let verdict = match campaign.verdict.as_ref().map(Verdict::describe) {
-        None if campaign.improvement => {
-            text::optional(campaign.selection.as_ref().map(|verdict| verdict.describe()))
-        }
+        None if campaign.method().is_improvement() => text::optional(campaign.selection_verdict()),
         None if campaign.stage == "finished" && !campaign.is_statistics() => {
             "too few held-out records for an estimate".to_owned()
         }
@@ -406,7 +451,8 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         (
             "slices",
             text::optional(
-                (!campaign.is_table() && !campaign.improvement).then(|| text::joined(&campaign.slices)),
+                (!campaign.is_table() && !campaign.method().is_improvement())
+                    .then(|| text::joined(&campaign.slices)),
             ),
         ),
         (
@@ -431,20 +477,20 @@ fn training(campaign: &CampaignSummary) -> String {
         unit(campaign)
     );
     let sums = StepKind::Sums.label(&campaign.loss);
-    match (campaign.head, campaign.schedule.len().saturating_sub(1)) {
-        _ if campaign.is_statistics() => String::new(),
-        (_, rounds) if campaign.improvement => format!(
+    match (campaign.method(), campaign.schedule.len().saturating_sub(1)) {
+        (CampaignKind::Statistics, _) => String::new(),
+        (CampaignKind::HeadImprovement | CampaignKind::Correction, rounds) => format!(
             "{}, then a selection on held-out records",
             text::plural(rounds, "training round")
         ),
-        (_, later) if campaign.is_table() => format!(
+        (CampaignKind::Additive, later) => format!(
             "histograms, then {}: {}",
             text::plural(later, "gradient round"),
             campaign.loss
         ),
-        (false, _) => gradients,
-        (true, 0) => format!("one round of {sums}"),
-        (true, later) => format!(
+        (CampaignKind::Part, _) => gradients,
+        (CampaignKind::Head, 0) => format!("one round of {sums}"),
+        (CampaignKind::Head, later) => format!(
             "{sums}, then {}: {gradients}",
             text::plural(later, "gradient round")
         ),

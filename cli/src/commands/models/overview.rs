@@ -58,7 +58,8 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         .leading_findings()
         .map(|(result, _)| result.evidence.leaderboard.id);
     let is_leading = |one: &FieldResult| leading == Some(one.evidence.leaderboard.id);
-    let mut results = Vec::from_iter(&model.results);
+    let mut results = Vec::from_iter(model.results.iter().filter(|one| is_verbose || !is_verdict(one)));
+    let count = results.len();
     results.sort_by_key(|one| !is_leading(one));
     let name = format!("{}@{}", model.release.row.name, model.release.row.version);
     let most = if is_verbose { usize::MAX } else { BRIEF_MAX };
@@ -67,8 +68,14 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         let findings = one
             .weaknesses
             .as_ref()
+            .filter(|_| !is_verdict(one))
             .map(|it| text::paragraph(&it.summary(&name, &board.metric, board.in_production, most)));
-        let mut lines = Vec::from_iter(one.comparison.iter().map(|line| text::plain(line)));
+        let mut lines = Vec::from_iter(
+            one.comparison
+                .iter()
+                .filter(|_| !is_verdict(one))
+                .map(|line| text::plain(line)),
+        );
         lines.extend(findings.clone().filter(|_| is_leading(one)));
         lines.extend([heading(board), score(one)]);
         if is_verbose {
@@ -78,7 +85,7 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         lines.join("\n")
     };
     let mut parts = Vec::from_iter(results.into_iter().take(most).map(described));
-    if let more @ 1.. = model.results.len() - parts.len() {
+    if let more @ 1.. = count - parts.len() {
         parts.push(format!(
             "… and {} (see --verbose)",
             text::plural(more, "more result")
@@ -99,7 +106,7 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
             board.id.short()
         )
     }));
-    if parts.is_empty() {
+    if parts.is_empty() && model.results.is_empty() {
         parts.push(match model.earlier_results.is_empty() {
             true => "No field results yet.".to_owned(),
             false => text::plain(&format!("No field results yet for {name}.")),
@@ -110,7 +117,7 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         .release
         .newest_version
         .as_ref()
-        .filter(|_| leading.is_some())
+        .filter(|_| leading.is_some() || model.verdict().is_some())
     {
         let row = &model.release.row;
         parts.push(text::plain(&format!(
@@ -141,20 +148,50 @@ fn earlier(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         lines.extend([heading(board), score(result)]);
         lines.join("\n")
     };
-    let most = if is_verbose { usize::MAX } else { 1 };
+    // A campaign's verdict has the parent's score and findings.
+    let brief = usize::from(!model.results.iter().any(is_verdict));
+    let most = if is_verbose { usize::MAX } else { brief };
     model.earlier_results.iter().take(most).map(described).collect()
 }
 
-/// The comparison with its parent in the campaign that trained a release.
-pub(super) fn selection(model: &ModelOverview, is_verbose: bool) -> Option<String> {
-    let sentences = model.selection_sentences(if is_verbose { usize::MAX } else { BRIEF_MAX });
-    (!sentences.is_empty()).then(|| text::paragraph(&sentences))
+/// The verdict of the campaign that trained a release, with its source and its warnings.
+pub(super) fn verdict(model: &ModelOverview) -> Option<String> {
+    let (verdict, origin) = model.verdict().zip(model.release.campaign.as_ref())?;
+    let own = model.results.iter().map(|result| &result.evidence.leaderboard);
+    let name = own
+        .filter(|board| Some(board.id) == origin.leaderboard)
+        .map(|board| format!("; leaderboard {}", board.name));
+    let source = format!(
+        "Measured on about {} held-out records of {} companies, with 95% confidence intervals{}.",
+        origin.selection.as_ref()?.records,
+        origin.contributors,
+        String::from_iter(name)
+    );
+    let warnings = verdict
+        .warnings
+        .iter()
+        .map(|warning| format!("Warning: {warning}"));
+    Some(text::paragraph(&Vec::from_iter(
+        verdict.statements.iter().cloned().chain([source]).chain(warnings),
+    )))
+}
+
+/// Whether a result is the one that [`verdict`] states.
+pub(super) fn is_verdict(result: &FieldResult) -> bool {
+    result.weaknesses.as_ref().is_some_and(|own| own.is_held_out)
 }
 
 /// Open challenges, versions and open issues.
 pub(super) fn sections(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
     let most = if is_verbose { ROWS_MAX } else { BRIEF_MAX };
-    let mut parts = Vec::from_iter(challenges(&model.open_challenges, most));
+    let campaigns = model.open_campaigns.iter().take(most).map(|open| {
+        text::plain(&format!(
+            "{} See its terms with `fieldmark campaign show {}`.",
+            open.describe(),
+            open.id.short()
+        ))
+    });
+    let mut parts = Vec::from_iter(campaigns.chain(challenges(&model.open_challenges, most)));
     let version = |row: &VersionRow| {
         let notes = [
             (row.id == model.release.row.id, "shown"),
@@ -275,9 +312,7 @@ pub(super) fn waiting(client: &Client, model: &ModelOverview) -> Option<String> 
         let task = fieldmark_protocol::task::Task::decode(&hex::decode(&found.task_payload).ok()?).ok()?;
         let limit = match task.statistics.extra.version_window {
             0 | 1 => String::new(),
-            number => format!(
-                " A company that scored the earlier versions reports only if it joins with --version-windows {number}."
-            ),
+            _ => " A company that has used up its version windows reports only if it joins again with a higher --version-windows.".to_owned(),
         };
         Some(text::plain(&format!(
             "'{}'{purpose} is waiting for {needs}.{limit}",

@@ -186,3 +186,75 @@ fn an_unbounded_correction_learns_labels_beyond_the_range() {
     // The range ends at 20, and the labels are near 26. Training stops early, which keeps only a part of a shift.
     assert!((24.0..27.0).contains(&corrected[0]), "{corrected:?}");
 }
+
+/// A campaign of three companies with 1,000 customers each, of whom a third have a service that the parent has never seen, as in the
+/// README. Returns whether that finding is fixed, and one under which the parent is already as good as any model.
+fn fixes_findings(draws: &mut Draws) -> [bool; 2] {
+    let flag = |count: usize| ColumnLevels {
+        categories: (0..count).map(|code| code.to_string()).collect(),
+        ..ColumnLevels::default()
+    };
+    let ranges = ColumnLevels {
+        edges_micro: vec![200_000, 400_000, 600_000, 800_000],
+        ..ColumnLevels::default()
+    };
+    let columns = [flag(2), flag(2), ranges.clone(), ranges];
+    let layout = Layout::of_levels(&columns, &["no".into(), "yes".into()], None).unwrap();
+    let layout = layout
+        .unbounded(true)
+        .testing(vec![[0, 2, 2], [0, 0, 0], [1, 1, 1]]);
+    let setup = Scenario {
+        aggregators: 2,
+        ..scenario(3, 1_000)
+    }
+    .setup(&layout, ROUNDS)
+    .unwrap();
+    let mut sides = [Rows::new(&layout), Rows::new(&layout)];
+    for _ in 0..3_000 {
+        let [service, contract, tenure, charges, side, luck] = [(); 6].map(|()| draws.uniform());
+        let (service, is_monthly) = (
+            u16::from(service > 1.0 / 3.0) + u16::from(service > 2.0 / 3.0),
+            contract < 0.5,
+        );
+        let logit = 2.0 * f64::from(is_monthly) - 4.7 * tenure + 2.0 * charges - 1.7;
+        let chance = |logit: f64| 1.0 / (1.0 + libm::exp(-logit));
+        let label = Label::Class(usize::from(luck < chance(logit + 4.0 * f64::from(service == 2))));
+        let [tenure, charges] = [tenure, charges].map(|value| layout.columns()[2].of_number(narrow(value)));
+        let rows = &mut sides[usize::from(side < 0.2)];
+        rows.push(&[service, is_monthly.into(), tenure, charges], Some(label), false);
+        rows.set_parent(
+            &layout,
+            rows.len() - 1,
+            &[1.0 - chance(logit), chance(logit)].map(narrow),
+        );
+    }
+    let setup = Setup {
+        records_max: 3_000,
+        ..setup
+    };
+    let mut release = |report: Vec<i64>, noise: f64| {
+        let noisy = |sum| i128::from(sum + units(draws.normal() * noise * f64::from(setup.steps) / UNITS));
+        Vec::from_iter(report.into_iter().map(noisy))
+    };
+    let mut training = TableTraining::new(&setup, &[]);
+    for round in 0..ROUNDS {
+        let report = training.report(shape(&setup, 1.0), &sides[0]);
+        training.step(&release(report, setup.noise[usize::from(round > 0)]));
+    }
+    let last = Shape::new(holdout::current_length(2, 3), gradient::NORM_MAX, setup.steps).unwrap();
+    let sum = release(training.selection_report(last, &sides[1]), 1.75);
+    let selection = training.selector().unwrap().read(&sum, setup.steps, 1.75);
+    let is_fixed = |own: holdout::Compared| own.change.low > 0.0 && selection.closes_gap(&own);
+    [0, 1].map(|at| selection.kept().is_some() && selection.findings[at].is_some_and(is_fixed))
+}
+
+#[test]
+fn a_corrected_finding_is_usually_fixed_and_an_unchanged_one_is_not() {
+    let mut draws = Draws::seeded(114);
+    let runs = Vec::from_iter((0..200).map(|_| fixes_findings(&mut draws)));
+    let [corrected, unchanged] = [0, 1].map(|at| runs.iter().filter(|run| run[at]).count());
+    assert!(
+        corrected >= 180 && unchanged <= 10,
+        "{corrected} and {unchanged} of 200"
+    );
+}

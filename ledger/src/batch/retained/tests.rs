@@ -82,7 +82,7 @@ fn a_revocation_keeps_the_result_and_its_checkpoint() {
     let before = checkpoint(&world.store(), &world);
     revoke(&mut world, 1);
     for store in readers(&world) {
-        let batch = inputs(&store, &world).batch;
+        let batch = inputs(&store, &world).result.batch;
         assert_eq!(
             (batch.phase, checkpoint(&store, &world)),
             (Phase::Released, before)
@@ -172,7 +172,7 @@ fn a_revoked_key_does_not_advance_an_incomplete_batch() {
     revoke(&mut world, 1);
     world.transcripts();
     world.commitments();
-    let batch = inputs(&world.store(), &world).batch;
+    let batch = inputs(&world.store(), &world).result.batch;
     assert_eq!((batch.phase, batch.agreed), (Phase::Transcripts, None));
 }
 

@@ -2,11 +2,11 @@
 
 use fieldmark_results::{BoardWarning, Conclusion, MetricValue, ModelDifference, RankedModel, Warning};
 
-use super::{Board, ClassShare, Estimate, Fixed, ModelRow, RankingMetric, Unvetted, Weaknesses};
+use super::{Board, ClassShare, Estimate, Fixed, ModelRow, RankingMetric, Unvetted, Weaknesses, held_out};
 
 impl Board {
     /// The metric, ranks, differences, findings and warnings, which every output lays out. The first statement is the best score,
-    /// and the others are about its lead.
+    /// and the others are about its lead; after a selection, they are its verdict.
     #[must_use]
     pub fn conclusion(&self) -> Conclusion {
         let metric = self.metric_label();
@@ -32,13 +32,23 @@ impl Board {
                 .filter_map(|row| Some((row.name.as_str(), row.weaknesses.as_ref()?)))
         };
         let has_findings = weaknesses().all(|(_, own)| !own.findings.is_empty());
+        let searched = || weaknesses().filter(|(_, own)| !own.is_held_out);
         Conclusion {
-            headlines: Weaknesses::headlines(&self.metric, weaknesses()),
-            coverage: weaknesses().find_map(|(_, own)| own.tested.as_ref()?.describe(has_findings)),
+            headlines: Weaknesses::headlines(&self.metric, searched()),
+            coverage: searched().find_map(|(_, own)| own.tested.as_ref()?.describe(has_findings)),
             metric: metric.to_owned(),
             models: models.collect(),
             differences: differences.collect(),
-            statements: self.best_score().into_iter().chain(margin).collect(),
+            statements: match &self.selection {
+                Some(scores) => {
+                    let version = self
+                        .models
+                        .iter()
+                        .find(|row| row.release != scores.parent.release);
+                    held_out::statements(scores, version.map_or("The next version", |row| &row.name))
+                }
+                None => self.best_score().into_iter().chain(margin).collect(),
+            },
             ..Conclusion::default()
         }
         .with_warnings(warnings)
@@ -88,6 +98,17 @@ impl Board {
 
     /// The warning that one company may have made the lead significant, by raising one score and lowering another.
     fn rests_on_honesty(&self) -> Option<BoardWarning> {
+        if let Some(scores) = &self.selection {
+            // A report to a selection proves only its norm.
+            let version = self
+                .models
+                .iter()
+                .find(|row| row.release != scores.parent.release)?;
+            return Some(BoardWarning::RestsOnHonesty {
+                model: version.name.clone(),
+                decisive_influence: None,
+            });
+        }
         let first = self
             .first()
             .filter(|first| first.rank[1] == 1 && self.sites.is_none())?;

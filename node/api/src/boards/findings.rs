@@ -29,6 +29,12 @@ pub struct Weaknesses {
     /// What was tested, and the score under each condition. Absent for the conditions of tasks before version 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<ConditionsTested>,
+    /// Findings of earlier versions or windows that were not shown to be fixed, and are not listed above.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unresolved: Vec<String>,
+    /// Whether it comes from a campaign's held-out records, which test the parent's findings and search for no others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_held_out: bool,
 }
 
 /// The findings of a release and of its parent, by the names of their conditions. If there are `verdicts`, their rules apply.
@@ -93,6 +99,9 @@ impl Weaknesses {
         in_production: bool,
         findings_max: usize,
     ) -> Vec<String> {
+        if self.is_held_out {
+            return Vec::new();
+        }
         let mut sentences = Self::headlines(metric, [(model, self)]);
         sentences.extend(self.sentences(model, in_production, findings_max));
         sentences.extend(
@@ -108,9 +117,13 @@ impl Weaknesses {
         sentences
     }
 
-    /// The verdicts on `model`, its first findings or the absence of any, and any unpaired comparison. There is always a sentence.
+    /// The verdicts on `model`, its first findings or the absence of any, and any unpaired comparison. There is always a sentence,
+    /// except after a selection, whose conclusion states its findings.
     #[must_use]
     pub fn sentences(&self, model: &str, in_production: bool, findings_max: usize) -> Vec<String> {
+        if self.is_held_out {
+            return Vec::new();
+        }
         let whole = if in_production {
             "labelled traffic"
         } else {
@@ -132,6 +145,9 @@ impl Weaknesses {
         }
         let unpaired = self.since_parent.as_ref().filter(|_| self.verdicts.is_none());
         sentences.extend(unpaired.map(WeaknessChanges::sentence));
+        if !self.unresolved.is_empty() {
+            sentences.push(format!("Not shown to be fixed: {}.", self.unresolved.join("; ")));
+        }
         if self.windows_pooled > 1 {
             sentences.push(format!("These figures pool {} windows.", self.windows_pooled));
         }
@@ -154,6 +170,10 @@ impl Weaknesses {
     }
 
     fn absence(&self, model: &str, whole: &str) -> String {
+        let mut verdicts = self.verdicts.iter().flat_map(|all| &all.conditions);
+        if !self.unresolved.is_empty() || verdicts.any(|one| one.verdict != ConditionVerdict::Fixed) {
+            return format!("These records show no further weakness of {model}.");
+        }
         let drop = self.detectable_drop.map(Fixed::to_f64);
         format!(
             "{model} {}.",

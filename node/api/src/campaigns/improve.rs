@@ -67,8 +67,11 @@ pub struct ImprovementForecast {
     pub regression: bool,
     /// About the fall in log-loss, or the relative fall in a regressor's RMSE, that gets a version four times in five.
     pub detectable_gain: Option<f64>,
-    /// The release's findings in that series; absent if it has no scores by condition.
+    /// The release's open findings in that series, including those of its parents that were not shown to be fixed; absent if it has no scores by condition.
     pub findings: Option<Vec<FindingForecast>>,
+    /// Reasons to expect no verdict: the companies have too few records, or no budget left for it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Whether the campaign can help with one finding.

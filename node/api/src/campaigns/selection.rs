@@ -1,6 +1,7 @@
-//! The verdict of an improvement campaign: how much of its correction the held-out records support.
+//! The figures of an improvement campaign's selection. A leaderboard's conclusion puts them into words.
 
 use fieldmark_protocol::RecordId;
+use fieldmark_results::{ConditionVerdict, Warning};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -10,9 +11,13 @@ use crate::boards::{Estimate, RecordShare};
 /// The kept candidate, or else the best one, compared with its parent on held-out records. The 95% confidence intervals are
 /// corrected for the choice of candidate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct SelectionVerdict {
+#[schema(as = SelectionVerdict)]
+pub struct HeldOutScores {
     /// The fraction of the correction in the next version; absent if no version is proposed.
     pub kept: Option<f64>,
+    /// The fraction of the correction in the candidate that the figures describe.
+    #[serde(default)]
+    pub fraction: f64,
     /// `kept`, or the reason why no version is proposed.
     pub decision: SelectionDecision,
     /// Noisy number of held-out records, or persons.
@@ -21,6 +26,12 @@ pub struct SelectionVerdict {
     pub metrics: Vec<MetricChange>,
     /// The recall of each class that has enough records for an estimate.
     pub recalls: Vec<MetricChange>,
+    /// Their mean, if enough classes have one; from task version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balanced_accuracy: Option<MetricChange>,
+    /// What became of the parent's open findings, the most important first; from task version 13.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<FindingChange>,
     /// The held-out records that are not scored, because they have none of the classes; from task version 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmatched: Option<RecordShare>,
@@ -36,6 +47,23 @@ pub struct SelectionVerdict {
     pub task: RecordId,
     /// Whether the reader trusts the whole committee.
     pub trusted: bool,
+    /// The reasons to doubt these figures, as on their leaderboard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+/// What became of one finding of the parent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FindingChange {
+    /// The records on which the parent fails.
+    pub condition: String,
+    /// The true class, if the condition is one. Its recall then decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<String>,
+    /// `fixed`, `remaining` or `worse`.
+    pub verdict: ConditionVerdict,
+    /// The accuracy or MAE under the condition; absent if it was not tested, or has too few records.
+    pub change: Option<MetricChange>,
 }
 
 /// Whether a selection proposes a version, or why not.
@@ -67,9 +95,12 @@ pub struct MetricChange {
     pub difference: Estimate,
     /// `worse`, `no-significant-difference` or `better`.
     pub outcome: Outcome,
+    /// Whether it is a regressor's error. Other metrics with values are from 0 to 1.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_target_units: bool,
 }
 
-impl SelectionVerdict {
+impl HeldOutScores {
     /// What [`Self::rows`] are of.
     #[must_use]
     pub fn caption(&self) -> String {
@@ -92,7 +123,7 @@ impl SelectionVerdict {
         ["metric", "parent", candidate, "difference", "outcome"]
     }
 
-    /// The cells of a table with each metric, and then each class's recall.
+    /// The cells of a table with each metric, each class's recall and each tested finding.
     #[must_use]
     pub fn rows(&self) -> Vec<Vec<String>> {
         let row = |name: String, change: &MetricChange| {
@@ -106,49 +137,17 @@ impl SelectionVerdict {
                 change.outcome.label().to_owned(),
             ]
         };
-        let metrics = self.metrics.iter().map(|metric| row(metric.name.clone(), metric));
+        let metrics = self.metrics.iter().chain(&self.balanced_accuracy);
+        let metrics = metrics.map(|metric| row(metric.name.clone(), metric));
         let recalls = self
             .recalls
             .iter()
             .map(|class| row(format!("recall of '{}'", class.name), class));
-        metrics.chain(recalls).collect()
-    }
-
-    /// `significantly better than its parent with 60% of the correction: clipped log-loss -0.110 [-0.150, -0.070] (95% confidence
-    /// interval)`, or why there is no new version.
-    #[must_use]
-    pub fn describe(&self) -> String {
-        let decision = match self.decision {
-            SelectionDecision::Kept => "significantly better than its parent",
-            SelectionDecision::TooFewRecords => "no new version, because there are too few held-out records",
-            SelectionDecision::NoSignificantGain => {
-                "no new version, because no candidate is significantly better than its parent"
-            }
-            SelectionDecision::LowersRecall => {
-                "no new version, because the correction may lower the recall of a rare class"
-            }
-            SelectionDecision::LowersAccuracy => {
-                "no new version, because the correction makes the model less accurate"
-            }
-        };
-        let kept = self.kept.map_or_else(String::new, |fraction| {
-            format!(" with {:.0}% of the correction", fraction * 100.0)
+        let findings = self.findings.iter().filter(|one| one.class.is_none());
+        let findings = findings.filter_map(|one| {
+            let change = one.change.as_ref()?;
+            Some(row(format!("{} on {}", change.name, one.condition), change))
         });
-        let loss = self.metrics.first().map_or_else(String::new, |loss| {
-            format!(": {} {:+} (95% confidence interval)", loss.name, loss.difference)
-        });
-        let caveat = if self.trusted { "" } else { "; untrusted committee" };
-        let significant = |share: Option<RecordShare>| share.and_then(|share| share.significant());
-        let unmatched = significant(self.unmatched)
-            .map(|share| format!("; {share} of the held-out records have another label, and are not scored"));
-        let clipped = significant(self.clipped).map(|share| {
-            format!("; {share} of the parent's errors are clipped, so each MAE is at least the one shown")
-        });
-        let omitted = unmatched.or(clipped).unwrap_or_default();
-        let chance = match self.is_below_chance {
-            true => "; the parent scores significantly below chance, so the labels may be inverted",
-            false => "",
-        };
-        format!("{decision}{kept}{loss}{omitted}{chance}{caveat}")
+        metrics.chain(recalls).chain(findings).collect()
     }
 }

@@ -5,16 +5,14 @@
 //! changes nothing. The end of an improvement campaign also depends on the sum of its selection.
 
 use fieldmark_fl::gradient;
-use fieldmark_fl::head::{Objective, Start};
 use fieldmark_fl::holdout::Selection;
 use fieldmark_fl::improvement;
-use fieldmark_fl::table::Setup;
 use fieldmark_fl::training::Recipe;
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Phase};
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_protocol::campaign::{CampaignKind, Improvement, Loss, NO_RELEASE, TaskPosition};
+use fieldmark_protocol::campaign::{CampaignKind, Loss, NO_RELEASE, TaskPosition};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Round, Task, Training};
 use fieldmark_protocol::{PublicKey, RecordId};
@@ -24,10 +22,12 @@ use crate::{aggregation::member, aggregation::reveal};
 
 mod selection;
 mod steps;
+mod trainer;
 
-pub(crate) use selection::Selected;
+pub(crate) use selection::{Selected, read_selection};
 pub(crate) use steps::follows;
 pub use steps::{is_step, is_table};
+pub use trainer::Trainer;
 
 /// A round that was released.
 #[derive(Debug, Clone, PartialEq)]
@@ -58,12 +58,8 @@ pub struct Lesson {
     pub norm_max: u32,
     /// The vectors of the training rounds released so far, in their order.
     pub released: Vec<Vec<i128>>,
-    /// How the first round becomes a head; `None` in other kinds of campaign.
-    pub head: Option<Start>,
-    /// The cells and settings of a table campaign.
-    pub table: Option<Setup>,
-    /// Set if the campaign corrects its base.
-    pub improvement: Option<Improvement>,
+    /// What is trained.
+    pub trainer: Trainer,
     /// Whether this round scores the candidates on the held-out records.
     pub is_selection: bool,
 }
@@ -160,7 +156,7 @@ pub fn first_refusal(
 }
 
 /// The sums of `count` rounds that end with `last`, oldest first; `None` while one is missing, or if `last` is another round.
-fn sums(
+pub(crate) fn sums(
     store: &dyn Read,
     campaign: &CampaignView,
     last: Option<RecordId>,
@@ -201,21 +197,19 @@ pub fn lesson(store: &dyn Read, task: &Task) -> Result<Option<Lesson>, StoreErro
         return Ok(None);
     };
     let before = sums(store, &campaign, round.previous, round.number)?;
-    Ok(before.and_then(|before| learnt(&campaign, round, before)))
+    // Readers take a selection's units from its task, so nobody reports to one that misstates them.
+    let is_stated = |before: &Vec<Vec<i128>>| {
+        !task.is_public_selection() || round.units == improvement::units(&campaign.campaign, before)
+    };
+    Ok(before
+        .filter(is_stated)
+        .and_then(|before| learnt(&campaign, round, before)))
 }
 
 /// Length, bound and grid are those of `round`, from which its charge and its proof follow too.
 fn learnt(view: &CampaignView, round: &Round, released: Vec<Vec<i128>>) -> Option<Lesson> {
     let campaign = &view.campaign;
     let micro = |number: u64| number as f64 / 1e6;
-    let objective = match campaign.round.statistics.extra.target_range {
-        Some(range) => {
-            let (low, high) = range.ends();
-            Objective::Value { low, high }
-        }
-        None => Objective::Classes,
-    };
-    let is_table = campaign.kind().is_table();
     Some(Lesson {
         campaign: view.id,
         base: campaign.base().unwrap_or(NO_RELEASE),
@@ -231,14 +225,8 @@ fn learnt(view: &CampaignView, round: &Round, released: Vec<Vec<i128>>) -> Optio
         length: round.length,
         norm_max: round.norm_max,
         released,
-        improvement: campaign.improvement.clone(),
         is_selection: round.is_selection,
-        table: is_table.then(|| Setup::of(campaign)).transpose().ok()?,
-        head: campaign.head.as_ref().filter(|_| !is_table).map(|head| Start {
-            objective,
-            scale: micro(head.scale_micro),
-            prior: micro(head.prior_micro),
-        }),
+        trainer: Trainer::of(campaign)?,
     })
 }
 
@@ -255,7 +243,7 @@ pub fn finished(
     let Some((round, mut sums)) = campaign.campaign.round.round().zip(sums) else {
         return Ok(None);
     };
-    let held_out = sums.pop_if(|_| campaign.campaign.improvement.is_some());
+    let held_out = sums.pop_if(|_| campaign.campaign.kind().is_improvement());
     let selection = held_out.and_then(|sum| improvement::selection(&campaign.campaign, &sums, &sum));
     Ok(learnt(campaign, round, sums).map(|lesson| Finished {
         selection,
@@ -289,7 +277,7 @@ pub(crate) fn awaits_outcome(store: &dyn Read, task: &Task) -> Result<bool, Stor
         return Ok(false);
     };
     let campaign = ledger::campaign(store, &training.campaign)?;
-    Ok(campaign.is_some_and(|view| view.campaign.head.is_some()) && outcome(store, task)?.is_none())
+    Ok(campaign.is_some_and(|view| view.campaign.kind().splits_once()) && outcome(store, task)?.is_none())
 }
 
 /// Where a campaign stands.
@@ -348,11 +336,13 @@ pub(crate) fn final_step(
 ) -> Result<Option<RecordId>, StoreError> {
     for step in steps {
         let is_final = match campaign.campaign.kind() {
-            _ if campaign.campaign.improvement.is_some() => {
+            CampaignKind::HeadImprovement | CampaignKind::Correction => {
                 step.task.is_selection() && follows(campaign, step) && sum(store, step)?.is_some()
             }
             CampaignKind::Statistics => follows(campaign, step) && sum(store, step)?.is_some(),
-            _ => step.task.round().is_none() && is_over(step, &ledger_batch::batch(store, step.batch())?),
+            CampaignKind::Part | CampaignKind::Head | CampaignKind::Additive => {
+                step.task.round().is_none() && is_over(step, &ledger_batch::batch(store, step.batch())?)
+            }
         };
         if is_final {
             return Ok(Some(step.id));
@@ -435,7 +425,7 @@ pub fn progress(store: &dyn Read, campaign: &CampaignView) -> Result<Course, Sto
     let released = released(store, campaign, last)?;
     let is_trained = u32::try_from(released.len()) == Ok(campaign.campaign.rounds());
     let result = match last {
-        _ if campaign.campaign.improvement.is_some() => selected
+        _ if campaign.campaign.kind().is_improvement() => selected
             .filter(|_| is_trained)
             .and_then(|selected| selected.result),
         Some(last) if is_trained && !is_statistics => result(store, campaign, &steps, last)?,

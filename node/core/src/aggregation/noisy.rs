@@ -8,9 +8,10 @@ use fieldmark_protocol::task::Task;
 use super::params::{noises, noises_of, schema_params};
 use super::reveal;
 
-/// `None` before the release, or if the sum does not fit the task or is refused.
+/// `None` for a campaign's round, before the release, or if the sum does not fit the task or is refused.
 pub(crate) fn noisy_sum(task: &Task, batch: &BatchView) -> Option<Release> {
-    let sums = reveal::group_sums(task, batch).filter(|_| batch.phase == Phase::Released)?;
+    let sums = reveal::group_sums(task, batch)
+        .filter(|_| batch.phase == Phase::Released && task.round().is_none())?;
     release(task, &Schema::new(&schema_params(task)).ok()?, &sums).ok()
 }
 

@@ -28,14 +28,16 @@ pub struct Received {
     pub contributors: BTreeSet<PublicKey>,
 }
 
-/// Whether a node belongs to the operator of a feedback window, or to one of the companies that have `reported` to it.
+/// Whether a node belongs to the operator of a feedback window or of a campaign's step, or to one of the companies that have `reported` to it.
 pub(super) fn takes_part(
     store: &dyn Read,
     batch: BatchId,
     reported: &[PublicKey],
     node: &PublicKey,
 ) -> Result<bool, StoreError> {
-    let Some(view) = tasks::task(store, &batch.task)?.filter(|view| view.task.recurrence.is_some()) else {
+    let Some(view) = tasks::task(store, &batch.task)?
+        .filter(|view| view.task.recurrence.is_some() || view.task.training.is_some())
+    else {
         return Ok(false);
     };
     let party = identity::certificate(store, node)?.map(|certified| certified.identity);

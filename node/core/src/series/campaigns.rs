@@ -27,16 +27,17 @@ pub(super) mod tests;
 
 pub(crate) use crate::aggregation::course::awaits_outcome;
 pub use crate::aggregation::course::{
-    Course, Finished, Lesson, Released, Stage, course, finished, first_refusal, is_step, is_table, lesson,
-    outcome, progress, under_way,
+    Course, Finished, Lesson, Released, Stage, Trainer, course, finished, first_refusal, is_step, is_table,
+    lesson, outcome, progress, under_way,
 };
+pub use crate::views::news::open_campaigns;
 pub use crate::views::verdict::{campaign_of, verdict, worse_than_parent};
 pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};
 pub(super) use cost::is_parallel;
 pub use cost::{Cost, epsilon, held_out_needed, is_sampled};
 pub use draft::{Trained, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
-pub(super) use enrolment::{announce, consent_to, is_over, reserve, unable};
+pub(super) use enrolment::{announce, consent_to, is_over, reserve, returned, unable};
 pub use improve::{Improvable, ModelSeries};
 pub(crate) use lead::next_step;
 pub use measures::comparison_metric;

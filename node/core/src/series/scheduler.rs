@@ -35,6 +35,8 @@ const RETRY_MS: u64 = 60_000;
 pub(crate) enum Step {
     /// Sign this task, with a challenge if it has a leaderboard.
     Sign(Box<(Task, Option<Challenge>)>),
+    /// Sign this challenge, whose task is released already.
+    Name(Box<Challenge>),
     /// Nothing before this time, unless a record or a result arrives.
     Wait(u64),
     /// No further task is signed automatically.
@@ -97,6 +99,10 @@ impl Machine for Scheduler {
                     self.due.remove(&id)
                 }
                 Step::Wait(at_ms) => self.due.insert(id, at_ms),
+                Step::Name(challenge) => {
+                    author::say(ctx, Signer::Identity, Kind::Challenge, challenge.encode())?;
+                    self.due.insert(id, ctx.now.saturating_add(RETRY_MS))
+                }
                 Step::Sign(records) => {
                     sign(ctx, &records.0, records.1.as_ref())?;
                     // If the task was signed, its record wakes the series sooner.

@@ -6,8 +6,10 @@ use fieldmark_fl::interval::{self, Micro, Score, Weights};
 use fieldmark_fl::rank::Comparison;
 use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::batch::{BatchView, Phase};
-use fieldmark_ledger::tasks::TaskView;
+use fieldmark_ledger::board::ResultInputs;
+use fieldmark_ledger::tasks::{ChallengeView, TaskView};
 use fieldmark_ledger::{board as ledger_board, cosignatures, log};
+use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
 use fieldmark_protocol::trust::TrustPolicy;
@@ -36,6 +38,7 @@ mod provenance;
 mod ranked;
 mod sampling;
 mod seats;
+mod selection;
 mod sites;
 mod strengths;
 mod trend;
@@ -50,7 +53,6 @@ pub use fieldmark_api::boards::{
     Publication, Range, Seat, Strength, Strengths, Trend, TrendWindow, Verification, Without, WithoutGroups,
 };
 pub(crate) use metrics::context;
-pub(crate) use omissions::record_share;
 pub use origin::scoring;
 pub use provenance::provenance;
 pub use sampling::sampled_epsilon;
@@ -128,7 +130,8 @@ pub(crate) fn released_at_ms(store: &dyn Read, batch: &BatchView) -> Result<Opti
 
 fn publication(
     store: &dyn Read,
-    inputs: &ledger_board::BoardInputs,
+    inputs: &ResultInputs,
+    operator: PublicKey,
     policy: &TrustPolicy,
 ) -> Result<Publication, StoreError> {
     let party = |identity: PublicKey| Party {
@@ -138,7 +141,7 @@ fn publication(
     let authors: std::collections::BTreeSet<_> = inputs.releases.iter().map(|view| view.author).collect();
     let task = &inputs.task.task;
     Ok(Publication {
-        operator: Some(party(inputs.challenge.author)),
+        operator: Some(party(operator)),
         authors: authors.into_iter().map(party).collect(),
         opens_at_ms: task.opens_at_ms,
         closes_at_ms: task.closes_at_ms,
@@ -188,25 +191,35 @@ pub fn weighted(
     weights: &str,
 ) -> Result<Board, BoardError> {
     let inputs = ledger_board::gather(store, challenge)?.ok_or(BoardError::NoChallenge(*challenge))?;
-    of_inputs(store, &inputs, policy, weights)
+    of_inputs(store, (&inputs, Some(&inputs.challenge)), policy, weights)
 }
 
-/// The warnings of a leaderboard, for a view that quotes its scores. One that cannot be read has no scores, and no warnings.
+/// The leaderboard of a task's result, without a name or a scenario. `None` if it cannot be read.
+pub(crate) fn of_result(
+    store: &dyn Read,
+    inputs: &ResultInputs,
+    policy: &TrustPolicy,
+) -> Result<Option<Board>, StoreError> {
+    match of_inputs(store, (inputs, None), policy, "") {
+        Ok(board) => Ok(Some(board)),
+        Err(BoardError::Store(error)) => Err(error),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Its warnings, for a view that quotes its scores. One that cannot be read has no scores, and no warnings.
 pub(crate) fn warnings(
     store: &dyn Read,
-    inputs: &ledger_board::BoardInputs,
+    inputs: &ResultInputs,
     policy: &TrustPolicy,
 ) -> Result<Vec<Warning>, StoreError> {
-    match of_inputs(store, inputs, policy, "") {
-        Ok(board) => Ok(board.conclusion().warnings),
-        Err(BoardError::Store(error)) => Err(error),
-        Err(_) => Ok(Vec::new()),
-    }
+    let board = of_result(store, inputs, policy)?;
+    Ok(board.map(|board| board.conclusion().warnings).unwrap_or_default())
 }
 
 fn of_inputs(
     store: &dyn Read,
-    inputs: &ledger_board::BoardInputs,
+    (inputs, named): (&ResultInputs, Option<&ChallengeView>),
     policy: &TrustPolicy,
     weights: &str,
 ) -> Result<Board, BoardError> {
@@ -216,24 +229,26 @@ fn of_inputs(
     let sums = reveal::group_sums(task, &inputs.batch);
     let sum = noisy_sum(task, &inputs.batch);
     let seats = seats::seats(store, inputs, sums.as_deref(), policy)?;
-    let strengths = sum.as_ref().and_then(strengths::of_models);
-
-    let metrics = sum.as_ref().map(|sum| metrics::of_models(inputs, sum));
-    let sums = sums.filter(|_| inputs.batch.phase == Phase::Released);
+    let (strengths, each) = sum.as_ref().and_then(strengths::of_models).unzip();
+    let metrics = sum.as_ref().map(|sum| metrics::of_models(inputs, named, sum));
+    let sums = sums.filter(|_| inputs.batch.phase == Phase::Released && task.round().is_none());
     let scored = sums.map(|sums| scored(inputs, &schema, sums, &weights));
     let (table, without) = scored.transpose()?.unzip();
-    let records = table.as_ref().map(|table| table.records);
-    let challenge = &inputs.challenge.challenge;
+    let figures = (metrics.unwrap_or_default(), without.unwrap_or_default());
+    let models = rows(inputs, table.as_ref(), figures, each.unwrap_or_default());
+    let author = named.map_or(inputs.task.author, |view| view.author);
+    let (id, challenge) = (named.map(|view| view.id), named.map(|view| &view.challenge));
+    let text = |field: fn(&Challenge) -> &String| challenge.map(field).cloned().unwrap_or_default();
     let mut board = Board {
-        challenge: inputs.challenge.id,
-        name: challenge.name.clone(),
-        scenario: challenge.scenario.clone(),
+        challenge: id.unwrap_or(inputs.task.id),
+        name: text(|it| &it.name),
+        scenario: text(|it| &it.scenario),
         contract: fieldmark_api::contract::DataContract::of(task),
         task: inputs.task.id,
         phase: reveal::result_phase(task, &inputs.batch).to_owned(),
         abort: abort_reason(&inputs.batch),
         refusal: reveal::refusal(task, &inputs.batch).map(|refusal| refusal.to_string()),
-        checkpoint: ledger_board::checkpoint(inputs, policy),
+        checkpoint: inputs.checkpoint(id, policy),
         epsilon: task.privacy.epsilon(),
         delta: task.privacy.delta(),
         unit: unit(task).to_owned(),
@@ -246,49 +261,42 @@ fn of_inputs(
         sites: None,
         class_shares: Vec::new(),
         omissions: None,
-        records: records.map(|count| estimate(count.value, count.interval)),
-        notices: notices(inputs, policy, &seats),
+        records: table
+            .as_ref()
+            .map(|t| estimate(t.records.value, t.records.interval)),
+        notices: notices(inputs, named, policy, &seats),
         committee: seats,
         trusted: ranks(store, policy, &inputs.task, &inputs.batch)?,
         trust_policy: policy.hash(),
         slices: task.statistics.slices.clone(),
-        clean_slice: challenge.clean_slice.clone(),
+        clean_slice: text(|it| &it.clean_slice),
         metric: task.statistics.extra.metric().to_owned(),
         ranking: ranking::describe(&task.statistics.extra),
         majority_share: None,
         prompt: task.statistics.extra.prompt.clone().map(|prompt| prompt.toml),
         weights: shares(&weights, &task.statistics.slices),
         separable: table.as_ref().is_some_and(|t| t.separable),
-        strengths: strengths.as_ref().map(|(all, _)| all.clone()),
+        strengths,
         in_use: in_use::of_task(task, sum.as_ref()),
-        previous: challenge.previous,
+        previous: challenge.and_then(|it| it.previous),
         influence: table.as_ref().and_then(|t| t.influence).map(fixed),
         expected: expectation(task, &schema),
-        models: rows(
-            inputs,
-            table.as_ref(),
-            (metrics.unwrap_or_default(), without.unwrap_or_default()),
-            strengths.map(|(_, each)| each).unwrap_or_default(),
-        ),
-        differences: Vec::new(),
+        differences: differences::of_window(&task.statistics, table.as_ref(), &models),
+        models,
         caveats: caveats(task),
-        inputs: inputs.ids(),
-        publication: publication(store, inputs, policy)?,
+        inputs: inputs.ids_with(id),
+        publication: publication(store, inputs, author, policy)?,
+        selection: None,
     };
-    board.differences = differences::of_window(&task.statistics, table.as_ref(), &board.models);
-    if let Some(release) = sum {
-        complete(&mut board, inputs, release, &weights);
+    match sum {
+        Some(release) => complete(&mut board, inputs, release, &weights),
+        None => selection::complete(store, &mut board, inputs)?,
     }
     Ok(board)
 }
 
 /// Adds what only a released leaderboard has.
-fn complete(
-    board: &mut Board,
-    inputs: &ledger_board::BoardInputs,
-    release: interval::Release,
-    weights: &Weights,
-) {
+fn complete(board: &mut Board, inputs: &ResultInputs, release: interval::Release, weights: &Weights) {
     in_use::complete(board, &inputs.task.task, &release);
     findings::complete(board, inputs, &release);
     let release = release.weighted(weights);
@@ -300,7 +308,7 @@ fn complete(
 
 /// The table of the sum of all groups, and what every model would be without one of them.
 fn scored(
-    inputs: &ledger_board::BoardInputs,
+    inputs: &ResultInputs,
     schema: &Schema,
     sums: Vec<Vec<i128>>,
     weights: &Weights,
@@ -334,7 +342,7 @@ fn shares(weights: &Weights, slices: &[String]) -> Option<std::collections::BTre
     (!weights.equal()).then(|| by_slice.collect())
 }
 
-fn model_name(inputs: &ledger_board::BoardInputs, id: &RecordId) -> String {
+fn model_name(inputs: &ResultInputs, id: &RecordId) -> String {
     let view = inputs.releases.iter().find(|r| r.id == *id);
     let external = inputs.task.task.statistics.external(id);
     view.map_or_else(
@@ -366,7 +374,7 @@ fn cell(score: &Score) -> Cell {
 
 /// Rows, best field score first; models without a score stand in the task's order.
 fn rows(
-    inputs: &ledger_board::BoardInputs,
+    inputs: &ResultInputs,
     table: Option<&ScoreTable>,
     (mut metrics, without): (Vec<Vec<MetricCell>>, Vec<WithoutGroups>),
     strengths: Vec<Strength>,
@@ -416,7 +424,7 @@ fn rows(
 
 /// The model at a place of the task beside its parent, if that stands there too.
 fn against_parent(
-    inputs: &ledger_board::BoardInputs,
+    inputs: &ResultInputs,
     table: &ScoreTable,
     at: usize,
     parent: RecordId,
@@ -481,7 +489,12 @@ fn caveats(task: &Task) -> Vec<String> {
         .into()
 }
 
-fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Seat]) -> Vec<String> {
+fn notices(
+    inputs: &ResultInputs,
+    named: Option<&ChallengeView>,
+    policy: &TrustPolicy,
+    seats: &[Seat],
+) -> Vec<String> {
     let task = &inputs.task.task;
     let mut notices = Vec::new();
     if matches!(task.eligibility, Eligibility::Open) {
@@ -493,13 +506,13 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
                 .to_owned(),
         );
     }
-    if inputs.task.author != inputs.challenge.author {
+    if named.is_some_and(|view| view.author != inputs.task.author) {
         let operator = inputs.task.author.fingerprint();
         notices.push(format!(
             "This challenge only renames a task that another operator, {operator}, signed."
         ));
     }
-    if inputs.task.author_equivocated || inputs.challenge.author_equivocated {
+    if inputs.task.author_equivocated || named.is_some_and(|view| view.author_equivocated) {
         notices.push(
             "The operator's log forked after this challenge: the operator equivocated \
             (signed conflicting records)."
@@ -525,16 +538,16 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
             release.release.runtime.title()
         ));
     }
-    let (said, measured) = (
-        &inputs.challenge.challenge.metric,
-        task.statistics.extra.score.name(),
-    );
-    if said != measured {
+    let measured = task.statistics.extra.score.name();
+    if let Some(said) = named
+        .map(|view| &view.challenge.metric)
+        .filter(|said| *said != measured)
+    {
         notices.push(format!(
             "The challenge declares the metric '{said}', but its task measures '{measured}', which is the metric shown."
         ));
     }
-    if !crate::aggregation::signing::has_same_slices(task, &inputs.challenge.challenge) {
+    if named.is_some_and(|view| !crate::aggregation::signing::has_same_slices(task, &view.challenge)) {
         notices.push(
             "The challenge describes different slices than its task measures. The task's slices are shown."
                 .to_owned(),

@@ -10,6 +10,7 @@
 //! Results of committees that the reader's policy does not accept are told as such, and nothing is concluded
 //! from them: whoever runs a committee of its own could otherwise raise an alarm about any model.
 
+mod campaigns;
 mod comparisons;
 mod findings;
 pub mod results;
@@ -24,6 +25,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 
 use super::listing::is_author_listed;
 pub use crate::registry::news::{News, NewsKind, news_id};
+pub use campaigns::open_campaigns;
 pub use results::{CHALLENGES_READ_MAX, DRIFT_PSI, warning_text};
 
 /// Everything that happened to a model, oldest first.
@@ -42,6 +44,7 @@ pub fn news(store: &dyn Read, model: &Model, policy: &TrustPolicy) -> Result<Vec
     }
     words(store, model, policy, &mut found)?;
     results::results(store, model, &releases, policy, &mut found)?;
+    campaigns::add(store, model, &releases, policy, &mut found)?;
     found.sort_by_key(|news| (news.at_ms, news.id));
     found.dedup_by_key(|news| news.id);
     Ok(found)

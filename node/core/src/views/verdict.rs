@@ -9,21 +9,21 @@
 //! The reader's trust policy never hides a verdict. It only sets [`Verdict::trusted`].
 
 use fieldmark_api::boards::Estimate;
-use fieldmark_api::campaigns::{NamedRelease, Outcome, Verdict};
+use fieldmark_api::campaigns::{HeldOutScores, NamedRelease, Outcome, Verdict};
 use fieldmark_fl::interval::Release as Aggregate;
 use fieldmark_fl::rank;
 use fieldmark_ledger::batch as ledger_batch;
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board as ledger_board;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_results::Conclusion;
 
-use crate::aggregation::course;
+use crate::aggregation::course::{self, Course};
 use crate::views::board;
 
 /// The held-out comparison of a release with its parent. `None`, without any read, unless the release is a campaign's result.
@@ -61,13 +61,45 @@ pub fn worse_than_parent(store: &dyn Read, release: &ReleaseView) -> Result<Opti
     Ok(found.and_then(|found| found.worse_than_parent()))
 }
 
-/// The verdict of a campaign with these steps.
-pub(crate) fn of_campaign(
+/// What a campaign's step on the held-out records shows. All of it is filled from that step's leaderboard.
+#[derive(Debug, Default)]
+pub(crate) struct HeldOut {
+    /// The step's Task record.
+    pub(crate) task: Option<RecordId>,
+    pub(crate) conclusion: Option<Conclusion>,
+    /// Of a comparison.
+    pub(crate) verdict: Option<Verdict>,
+    /// Of a selection.
+    pub(crate) selection: Option<HeldOutScores>,
+}
+
+/// The selection of an improvement campaign, or the least favourable comparison of another.
+pub(crate) fn held_out(
     store: &dyn Read,
-    steps: &[TaskView],
+    view: &CampaignView,
+    course: &Course,
     trust: &TrustPolicy,
-) -> Result<Option<Verdict>, StoreError> {
-    Ok(least_favourable(of_steps(store, steps, trust)?))
+) -> Result<HeldOut, StoreError> {
+    let verdict = least_favourable(of_steps(store, &course.steps, trust)?);
+    let step = match &verdict {
+        Some(verdict) => course.steps.iter().find(|step| step.id == verdict.task),
+        None => course
+            .released
+            .last()
+            .map(|round| &round.task)
+            .filter(|step| step.task.is_selection()),
+    };
+    let Some(step) = step.filter(|step| step.author == view.author) else {
+        return Ok(HeldOut::default());
+    };
+    let board = board::of_result(store, &ledger_board::of_task(store, step.clone(), None)?, trust)?;
+    let board = board.filter(|board| verdict.is_some() || board.selection.is_some());
+    Ok(HeldOut {
+        task: Some(step.id),
+        conclusion: board.as_ref().map(board::Board::conclusion),
+        selection: board.and_then(|board| Some(*board.selection?)),
+        verdict,
+    })
 }
 
 /// The campaign whose last round a release names, if both have the same author.
@@ -144,7 +176,7 @@ fn of_comparison(
     let Some(difference) = difference(&aggregate) else {
         return Ok(None);
     };
-    let warnings = board::warnings(store, &board_inputs(store, step, &batch)?, trust)?;
+    let warnings = board::warnings(store, &ledger_board::of_task(store, step.clone(), None)?, trust)?;
     let ranking = crate::specs::challenges::ranking::describe_under(&step.task.statistics.extra, &warnings);
     // Under these metrics, all constant predictions have the same score.
     let ignores_constants = ranking
@@ -163,45 +195,6 @@ fn of_comparison(
         task: step.id,
         trusted: board::ranks(store, trust, step, &batch)?,
     }))
-}
-
-/// The inputs of a comparison's leaderboard, without its Challenge record: the author could withhold that to hide the warnings.
-fn board_inputs(
-    store: &dyn Read,
-    step: &TaskView,
-    batch: &ledger_batch::BatchView,
-) -> Result<BoardInputs, StoreError> {
-    let mut releases = Vec::new();
-    for id in &step.task.statistics.releases {
-        releases.extend(catalogue::release(store, id)?);
-    }
-    Ok(BoardInputs {
-        challenge: ChallengeView {
-            id: step.id,
-            author: step.author,
-            author_name: None,
-            log: step.log,
-            challenge: Challenge {
-                name: String::new(),
-                scenario: String::new(),
-                task: step.id,
-                slices: Vec::new(),
-                clean_slice: String::new(),
-                metric: String::new(),
-                previous: None,
-                witnesses: Vec::new(),
-                submissions: Default::default(),
-            },
-            created_at_ms: step.created_at_ms,
-            author_equivocated: false,
-        },
-        task: step.clone(),
-        releases,
-        missing: Vec::new(),
-        batch: batch.clone(),
-        forks: Vec::new(),
-        profiles: Default::default(),
-    })
 }
 
 /// The second model's field score minus the first's; `None` if the leaderboard hides the scores.

@@ -16,8 +16,6 @@ use crate::LabelMargins;
 
 /// One tail of the true classes together, and of all other conditions: 5% in all. Many columns then cannot hide a class's loss.
 const TAIL: f64 = 0.0125;
-/// The gap of a larger condition to the few other records is mostly noise.
-const SHARE_MAX: f64 = 0.9;
 
 /// A condition under which a version and its parent were scored on the same records.
 #[derive(Debug, Clone)]
@@ -38,10 +36,7 @@ impl PairedCondition {
         let is_worse = self.gain.is_some_and(|gain| gain.value < -z * gain.deviation);
         let is_better = self.gain.is_some_and(|gain| gain.value > z * gain.deviation);
         // Few records can hide a finding, so its absence is not enough.
-        let has_caught_up = self.gain.is_some_and(|gain| {
-            let gap = gain.shortfall / (1.0 - gain.share.min(SHARE_MAX));
-            is_better && gain.value >= gap
-        });
+        let has_caught_up = is_better && self.gain.is_some_and(|gain| gain.closes_gap());
         match (self.was_finding, self.is_finding) {
             (false, true) if is_worse => Some(ConditionVerdict::New),
             _ if is_worse => Some(ConditionVerdict::Worse),

@@ -192,6 +192,7 @@ fn models() -> Vec<ModelRow> {
 /// Six models, clearly apart at both ends.
 pub(crate) fn board() -> Board {
     Board {
+        selection: None,
         contract: None,
         prompt: None,
         refusal: None,

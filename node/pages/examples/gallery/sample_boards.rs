@@ -183,6 +183,8 @@ pub(crate) fn weaknesses(windows_pooled: usize) -> Weaknesses {
         ..Finding::default()
     };
     Weaknesses {
+        unresolved: Vec::new(),
+        is_held_out: false,
         findings: vec![
             finding("brightness", "dark images", 0.11, 0.61),
             finding("true class", "true class '7'", 0.09, 0.72),

@@ -25,6 +25,8 @@ fn release(name: &str) -> NamedRelease {
 /// A round whose gradient gets shorter from one to the next, while the noise stays.
 fn step(number: u32) -> CampaignStep {
     CampaignStep {
+        reports_expected: 5,
+        closes_at_ms: 0,
         task: id(&format!("round {number}")),
         round: Some(number),
         phase: "released".to_owned(),
@@ -106,6 +108,7 @@ pub(crate) fn campaign(released: u32) -> CampaignSummary {
         eligible: vec![one("chiara")],
         verdict: is_over.then(|| verdict(0.28)),
         improvement: false,
+        conclusion: None,
         selection: None,
     }
 }
@@ -133,6 +136,8 @@ pub(crate) fn head_campaign(is_over: bool) -> CampaignSummary {
     let mut steps: Vec<CampaignStep> = (1..=if is_over { 5 } else { 2 }).map(released).collect();
     let count = steps.len();
     let withheld = CampaignStep {
+        reports_expected: 5,
+        closes_at_ms: 0,
         task: id("round 2, withheld"),
         length: None,
         noise: None,

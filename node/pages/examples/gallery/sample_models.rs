@@ -237,6 +237,7 @@ fn overview() -> ModelOverview {
     };
     let reference = format!("{}/digits-augmented@2.0.0", north(true).fingerprint);
     ModelOverview {
+        open_campaigns: Vec::new(),
         release: release(),
         publisher: north(true),
         card_status: CardStatus::Present,

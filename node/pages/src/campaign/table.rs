@@ -45,7 +45,7 @@ pub(super) fn sections(campaign: &CampaignSummary, table: Option<&JointTable>) -
     html! {
         @if campaign.lacks_sums(table) {
             p.banner {
-                (if campaign.improvement { "The verdict is" } else { "Plots are" })
+                (if campaign.method().is_improvement() { "The verdict is" } else { "Plots are" })
                 " missing, because this node does not have all released sums. Its owner can fetch them with "
                 code { "fieldmark campaign show " (campaign.name) } "."
             }

@@ -51,6 +51,9 @@ fn an_improvement_without_a_version_shows_the_reason_and_each_recall() {
     });
     campaign.selection = serde_json::from_value(selection).unwrap();
     campaign.improvement = true;
+    let mut board = sample::board();
+    board.selection = campaign.selection.clone().map(Box::new);
+    campaign.conclusion = Some(board.conclusion());
     campaign.result = None;
     campaign.verdict = None;
     let page = page_of(&campaign);

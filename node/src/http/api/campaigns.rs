@@ -85,6 +85,7 @@ pub(crate) async fn show(
             notices,
             own: own(node, store, &view)?,
             progress: None,
+            reports_received: None,
             payload: hex::encode(view.campaign.encode()),
             table: crate::training::overview::joint(store, &view)?.map(Box::new),
         })
@@ -92,6 +93,10 @@ pub(crate) async fn show(
     .await?;
     if let Some(step) = shown.summary.steps.last() {
         shown.progress = Box::pin(super::progress::of(&handle, step.task)).await?;
+        shown.reports_received = match &shown.progress {
+            Some(progress) => progress.received,
+            None => Box::pin(super::progress::reports_so_far(&handle, step.task)).await?,
+        };
     }
     Ok(Json(shown))
 }
@@ -311,7 +316,7 @@ pub(crate) async fn verify(
              this node from the aggregators' signed shares"
         )));
     }
-    if view.campaign.improvement.is_some() {
+    if view.campaign.kind().is_improvement() {
         // The selection's sum decides whether there is a result.
         handle.command(Command::FetchShares { campaign: view.id }).await?;
     }
@@ -340,7 +345,7 @@ pub(crate) async fn verify(
     let pull = Command::Pull {
         release: finished.lesson.base,
     };
-    if finished.lesson.table.is_none() || finished.lesson.improvement.is_some() {
+    if view.campaign.runs_model() {
         handle.command(pull).await?;
     }
     let file = improve::trained_file(&base, &finished.lesson).to_owned();

@@ -20,11 +20,13 @@ use crate::services::handle::NodeHandle;
 /// Longest wait for connections to the committee, and for the leader's response.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// How many reports an open feedback window has. Its leader tells the operator, and the companies that have reported.
+/// How many reports an open feedback window or a campaign's step has. Its leader tells the operator, and the companies that have reported.
 pub(crate) async fn reports_so_far(handle: &NodeHandle, task: RecordId) -> Result<Option<u64>, Failure> {
     let own = handle.home.identity.public();
     let found = read(handle, move |store| {
-        let Some(view) = tasks::task(store, &task)?.filter(|view| view.task.recurrence.is_some()) else {
+        let Some(view) = tasks::task(store, &task)?
+            .filter(|view| view.task.recurrence.is_some() || view.task.training.is_some())
+        else {
             return Ok(None);
         };
         let takes_part =

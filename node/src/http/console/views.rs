@@ -260,6 +260,9 @@ async fn operated(visit: &Visit) -> Result<Vec<SeriesProgress>, Failure> {
         .into_iter()
         .filter(|row| row.author == own)
         .map(|row| SeriesProgress {
+            verdict: row
+                .selection_verdict()
+                .map(|text| text.trim_end_matches('.').to_owned()),
             id: row.id,
             name: row.name,
             kind: JoinKind::Campaign,
@@ -269,7 +272,6 @@ async fn operated(visit: &Visit) -> Result<Vec<SeriesProgress>, Failure> {
             reports: row.steps.last().map_or(0, |step| step.contributors),
             min_batch: row.min_batch,
             joined: row.participants,
-            verdict: row.selection.map(|verdict| verdict.describe()),
         });
     Ok(series.chain(campaigns).collect())
 }

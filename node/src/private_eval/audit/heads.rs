@@ -6,7 +6,7 @@ use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::TargetKind;
 
 use super::{Curious, EPSILON, EPSILON_CEILING, TRAINING_TRIGGER, empirical_epsilon, mixes_rows};
-use crate::private_eval::heads::testing::HeadCampaign;
+use crate::private_eval::cached::testing::HeadCampaign;
 use crate::private_eval::independence::Lone;
 
 /// Records of the smaller dataset.

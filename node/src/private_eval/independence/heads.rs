@@ -6,8 +6,8 @@ use fieldmark_node_data::TargetKind;
 
 use super::Lone;
 use crate::private_eval::audit::{TRAINING_TRIGGER, fails_on_it, mixes_rows};
+use crate::private_eval::cached::testing::{HeadCampaign, VALUE, number};
 use crate::private_eval::declared::Declared;
-use crate::private_eval::heads::testing::{HeadCampaign, VALUE, number};
 
 /// The row of a record that trains.
 fn training(label: &str, from: f64) -> String {

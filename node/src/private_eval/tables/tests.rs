@@ -234,6 +234,7 @@ async fn the_planned_time_depends_neither_on_rows_nor_on_an_unreported_step() {
         norm_max: shape.norm_max(),
         steps: shape.steps(),
         is_selection: false,
+        units: None,
     };
     let [small, large] = [1, 150].map(|rows| Step {
         batch: BatchId {

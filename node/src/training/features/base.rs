@@ -82,7 +82,7 @@ impl Base {
             let length = campaign.round.round().map_or(0, |round| round.length);
             Self::new(release, read_head(release, head_path)?, statistics, length)?
         };
-        base.improvement.clone_from(&campaign.improvement);
+        base.improvement = campaign.method.improvement().cloned();
         // As in its series, an improvement may have names for a model's classes 0 and 1.
         let extra = &statistics.extra;
         if base.improvement.is_some()

@@ -67,16 +67,15 @@ pub(super) fn graph(
     node: &NodeHandle,
     base: &Release,
     finished: &Finished,
-    setup: &Setup,
+    (setup, levels): (&Setup, &[ColumnLevels]),
 ) -> Result<Vec<u8>, CommandError> {
     let lesson = &finished.lesson;
     held(node, base, MANIFEST_FILE)?;
     let file = fs::read(held(node, base, &base.entry)?).map_err(storage)?;
     let signature = node.runners.signature(lesson.base)?;
     let correction = TableTraining::new(setup, &lesson.released).correction(kept(finished)?);
-    let levels = lesson.improvement.as_ref().map(|own| own.columns.as_slice());
     Correctable::new(&file, &signature)
-        .and_then(|model| model.encode(levels.unwrap_or_default(), &setup.layout, &correction))
+        .and_then(|model| model.encode(levels, &setup.layout, &correction))
         .map_err(|reason| refused(base, &reason))
 }
 

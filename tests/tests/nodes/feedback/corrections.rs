@@ -1,4 +1,4 @@
-//! How often an improvement campaign proposes a version, and how good it is. A node converts each model and signs its series; the
+//! How often an improvement campaign proposes a version, how good it is, and which findings it calls fixed. A node converts each model and signs its series; the
 //! campaigns are simulated with that task's levels, and the product's reports, noise and reader. Runs where the data lies beside
 //! the project (`../shared/data`).
 
@@ -9,12 +9,13 @@ use fieldmark_fl::holdout::{self, Selection};
 use fieldmark_fl::improvement::{LEARNING_RATE, ROUNDS};
 use fieldmark_fl::rehearsal::{Noise, NoiseSampler};
 use fieldmark_fl::table::{Correction, Layout, RECORD_BOUND, Rows, Scenario, Setup, TableTraining};
+use fieldmark_protocol::campaign::TESTED_FINDINGS_MAX;
 use fieldmark_protocol::task::{ConditionFamily, Task};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng as _, SeedableRng as _};
 use serde_json::Value;
 
-use super::power::{CASES, HELD_OUT, check_each};
+use super::power::{CASES, HELD_OUT, check_each, findings_of};
 
 /// More kinds of model, each with the ε of its series. No constant was tuned on `contract` or on the heart table.
 const FURTHER: [(&str, u32); 4] = [
@@ -30,6 +31,11 @@ const AGGREGATORS: u8 = 2;
 const DELTA: f64 = 1e-6;
 /// The most rows that score a version.
 const SCORED_ROWS_MAX: usize = 10_000;
+
+/// A finding's column, and its first and last level.
+type Levels = [u16; 3];
+/// The customers with a service that the README's model does not know.
+const FIBRE: &str = "rows with another value of 'service'";
 
 struct Row {
     cells: Vec<u16>,
@@ -160,7 +166,10 @@ impl Simulation {
                 .sampler()?,
             })
         };
-        let last = shape(holdout::length(layout.classes().len()), 0.3)?;
+        let last = shape(
+            holdout::current_length(layout.classes().len(), TESTED_FINDINGS_MAX),
+            0.3,
+        )?;
         let variance =
             Noise::calibrated(last.l2_sensitivity_squared(), epsilon, DELTA, AGGREGATORS)?.variance();
         let noise = (variance as f64).sqrt() / f64::from(steps);
@@ -173,8 +182,17 @@ impl Simulation {
         })
     }
 
-    fn campaign(&self, rows: &[&Row], random: &mut ChaCha8Rng) -> Option<(TableTraining, Selection)> {
-        let layout = &self.setup.layout;
+    fn campaign(
+        &self,
+        rows: &[&Row],
+        findings: &[Levels],
+        random: &mut ChaCha8Rng,
+    ) -> Option<(TableTraining, Selection)> {
+        let setup = Setup {
+            layout: self.setup.layout.clone().testing(findings.to_vec()),
+            ..self.setup.clone()
+        };
+        let layout = &setup.layout;
         let sites = Vec::from_iter(rows.chunks(COMPANY_ROWS as usize).map(|rows| {
             let (mut trained, mut held_out) = (Rows::new(layout), Rows::new(layout));
             for row in rows {
@@ -188,7 +206,7 @@ impl Simulation {
             }
             [trained, held_out]
         }));
-        let mut training = TableTraining::new(&self.setup, &[]);
+        let mut training = TableTraining::new(&setup, &[]);
         for number in 0..self.setup.rounds {
             let round = if number == 0 {
                 &self.histograms
@@ -228,9 +246,90 @@ fn draw<'a>(rows: &'a mut [Row], random: &mut ChaCha8Rng) -> (Vec<&'a Row>, &'a 
     }
 }
 
-/// Prints the figures of one case, and returns whether they meet the goals.
+/// Whether a correction is truly better than its parent under a finding.
+fn improves(
+    layout: &Layout,
+    corrections: &[Correction; 2],
+    rows: &[Row],
+    [column, first, last]: Levels,
+) -> bool {
+    let meets = |row: &&Row| {
+        row.cells
+            .get(usize::from(column))
+            .is_some_and(|cell| (first..=last).contains(cell))
+    };
+    let [before, after] = corrections.each_ref().map(|correction| {
+        let loss = |row: &Row| {
+            let outputs = correction.predict(layout, &row.cells, &layout.offsets(&row.outputs));
+            let outputs = Vec::from_iter(outputs.into_iter().map(f64::from));
+            match row.label {
+                Label::Value(value) => outputs.first().map_or(0.0, |own| (own - value).abs()),
+                Label::Class(class) => f64::from(holdout::predicted(&outputs, None) != Some(class)),
+            }
+        };
+        rows.iter()
+            .take(SCORED_ROWS_MAX)
+            .filter(meets)
+            .map(loss)
+            .sum::<f64>()
+    });
+    after < before
+}
+
+/// What the campaigns said about the findings that they tested.
+#[derive(Default)]
+struct Verdicts {
+    fibre_fixed: u32,
+    /// The findings that did not truly improve, and how many of them were called fixed.
+    unimproved: [u32; 2],
+}
+
+impl Verdicts {
+    fn add(
+        &mut self,
+        layout: &Layout,
+        (training, selection): (&TableTraining, &Selection),
+        tested: &[(Levels, String)],
+        others: &[Row],
+    ) {
+        let corrections = [0.0, selection.fraction].map(|fraction| training.correction(fraction));
+        for ((levels, name), figures) in tested.iter().zip(&selection.findings) {
+            let is_fixed = selection.kept().is_some()
+                && figures.is_some_and(|own| {
+                    let is_better = layout
+                        .target_range()
+                        .map_or(own.change.low > 0.0, |_| own.change.high < 0.0);
+                    is_better && selection.closes_gap(&own)
+                });
+            self.fibre_fixed += u32::from(is_fixed && name == FIBRE);
+            if !improves(layout, &corrections, others, *levels) {
+                let [all, fixed] = self.unimproved;
+                self.unimproved = [all + 1, fixed + u32::from(is_fixed)];
+            }
+        }
+    }
+
+    /// Prints them, and returns whether they meet the goals.
+    #[allow(clippy::print_stderr, reason = "the docs quote these figures")]
+    fn meet_goals(&self, name: &str, epsilon: u32) -> bool {
+        let (fibre, [unimproved, fixed]) = (f64::from(self.fibre_fixed) / f64::from(RUNS), self.unimproved);
+        eprintln!(
+            "{name}, ε = {epsilon}: {fixed} of {unimproved} findings without a true gain were called fixed; fibre {fibre:.3}"
+        );
+        // A few such findings give no rate.
+        20 * fixed <= unimproved.max(RUNS / 2) && ((name, epsilon) != ("readme", 4) || fibre >= 0.9)
+    }
+}
+
+/// Prints the figures of one case, and returns whether they meet the goals. Each run has the findings of a window of its own.
 #[allow(clippy::print_stderr, reason = "the docs quote these figures")]
-fn study(name: &str, layout: &Layout, rows: &mut [Row], epsilon: u32) -> Result<bool> {
+fn study(
+    name: &str,
+    layout: &Layout,
+    rows: &mut [Row],
+    findings: &[Vec<(Levels, String)>],
+    epsilon: u32,
+) -> Result<bool> {
     let (simulation, mut random) = (
         Simulation::new(layout, epsilon.into())?,
         ChaCha8Rng::seed_from_u64(102),
@@ -239,10 +338,14 @@ fn study(name: &str, layout: &Layout, rows: &mut [Row], epsilon: u32) -> Result<
     let is_balanced = name.ends_with("weighted");
     let weight = |class| 1.0 / rows.iter().filter(|row| row.label == Label::Class(class)).count() as f64;
     let weights = Vec::from_iter((0..2).filter(|_| is_balanced).map(weight));
-    let mut versions = Vec::new();
-    for _ in 0..RUNS {
+    let (mut versions, mut verdicts) = (Vec::new(), Verdicts::default());
+    for tested in findings {
         let (own, others) = draw(rows, &mut random);
-        let (training, selection) = simulation.campaign(&own, &mut random).context("no selection")?;
+        let levels = Vec::from_iter(tested.iter().map(|(levels, _)| *levels));
+        let (training, selection) = simulation
+            .campaign(&own, &levels, &mut random)
+            .context("no selection")?;
+        verdicts.add(layout, (&training, &selection), tested, others);
         let scores = |fraction| {
             Scores::new(layout, &training.correction(fraction), others, &weights).context("no scores")
         };
@@ -274,7 +377,10 @@ fn study(name: &str, layout: &Layout, rows: &mut [Row], epsilon: u32) -> Result<
         means(|scores| scores.auroc),
         means(|scores| scores.recall),
     );
-    Ok(reached >= goal && worse <= 0.05 && (!is_balanced || loses_recall <= 0.05))
+    Ok(verdicts.meet_goals(name, epsilon)
+        && reached >= goal
+        && worse <= 0.05
+        && (!is_balanced || loses_recall <= 0.05))
 }
 
 fn meets_goals(name: &str, task: &Task, rows: &[Value]) -> Result<bool> {
@@ -298,9 +404,22 @@ fn meets_goals(name: &str, task: &Task, rows: &[Value]) -> Result<bool> {
     classes.dedup();
     let layout = Layout::of_levels(&columns, &classes, extra.target_range.map(|range| range.ends()))?
         .unbounded(extra.counts_omissions);
+    let tested = |finding: &fieldmark_fl::findings::ConditionScore| {
+        let family = extra.conditions.families.get(usize::from(finding.family))?;
+        let column = columns
+            .iter()
+            .position(|own| family.column() == Some(own.name.as_str()))?;
+        let levels = [u16::try_from(column).ok()?, finding.level, finding.last()];
+        Some((
+            levels,
+            family.run_name(finding.level.into(), finding.last().into())?,
+        ))
+    };
+    let leading = |all: &Vec<_>| Vec::from_iter(all.iter().filter_map(tested).take(TESTED_FINDINGS_MAX));
+    let findings = Vec::from_iter(findings_of(task, rows, RUNS)?.iter().map(leading));
     let rows: Option<Vec<Row>> = rows.iter().map(|row| Row::read(row, &layout)).collect();
     let mut rows = rows.context("a row lacks a column")?;
-    Ok(study(name, &layout, &mut rows, 2)? & study(name, &layout, &mut rows, 4)?)
+    Ok(study(name, &layout, &mut rows, &findings, 2)? & study(name, &layout, &mut rows, &findings, 4)?)
 }
 
 #[test]
@@ -309,4 +428,10 @@ fn corrections_help_where_the_field_differs_and_do_no_harm() -> Result<()> {
     check_each("six", &CASES, meets_goals)?;
     check_each("held-out", &HELD_OUT, meets_goals)?;
     check_each("further", &FURTHER, meets_goals)
+}
+
+#[test]
+#[ignore = "slow: simulates 400 campaigns of 3,000 records"]
+fn the_fibre_finding_of_the_readme_is_fixed_in_nine_of_ten_campaigns() -> Result<()> {
+    check_each("readme", &[("readme", 2)], meets_goals)
 }

@@ -81,8 +81,8 @@ fn without_noise(stores: &[RocksStore], challenge: &RecordId) -> Result<Board> {
 fn released(inputs: BoardInputs, total: &[i128]) -> Result<Board> {
     let (mut store, mut operator) = (MemoryStore::new(), Signer::identity(1));
     let mut committee = [2, 3].map(|seed| Signer::aggregator(seed, &mut store));
-    let (mut task, mut challenge) = (inputs.task.task, inputs.challenge.challenge);
-    let releases = inputs.releases.iter().map(|view| view.release.encode());
+    let (mut task, mut challenge) = (inputs.result.task.task, inputs.challenge.challenge);
+    let releases = inputs.result.releases.iter().map(|view| view.release.encode());
     task.statistics.releases = releases
         .map(|release| operator.say(&mut store, Kind::Release, release))
         .collect();

@@ -288,6 +288,21 @@ fn check(group: &str, cases: &[(&str, u32)], meets_goals: fn(&Figures) -> bool) 
     })
 }
 
+/// The findings of so many simulated windows.
+pub(super) fn findings_of(task: &Task, rows: &[Value], windows: u32) -> Result<Vec<Vec<ConditionScore>>> {
+    let rows: Option<Vec<Row>> = rows
+        .iter()
+        .map(|row| Row::read(row, &task.statistics.extra))
+        .collect();
+    let (rows, mut simulation) = (rows.context("a row lacks a column")?, Simulation::new(task)?);
+    let window = |_| {
+        Ok(simulation
+            .window(|random| pick(&rows, random).map(|row| (row, row.view)))?
+            .findings)
+    };
+    (0..windows).map(window).collect()
+}
+
 /// Passes each model's name, its series' task and its rows to `meets_goals`.
 pub(super) fn check_each(
     group: &str,

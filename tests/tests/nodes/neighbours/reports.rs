@@ -84,6 +84,69 @@ fn open(harness: &Harness, task: &Task, report: &Report) -> Result<Vec<i128>> {
     Ok(vdaf.unshard(&shares)?)
 }
 
+/// Waits for the first of a company's reports that is `wanted`.
+fn uploaded(
+    harness: &Harness,
+    company: &str,
+    wanted: impl Fn(&Contribution, &Task) -> bool,
+) -> Result<(Contribution, tasks::TaskView, Report)> {
+    let ledger = harness.person(company)?.data.join("ledger");
+    let (own, view, store) = until("a report", LIMIT, || {
+        // A running node may replace a file while its store is being opened.
+        let Ok(store) = RocksStore::read_only(&ledger) else {
+            return Ok(None);
+        };
+        let mut all = Vec::new();
+        for own in contributor::contributions(&store)? {
+            ensure!(own.state != State::Failed, "{own:?}");
+            let view = tasks::task(&store, &own.task)?.filter(|view| wanted(&own, &view.task));
+            all.extend(view.map(|view| (own, view)));
+        }
+        let first = all.into_iter().min_by_key(|(own, _)| own.schedule.from_ms);
+        Ok(first
+            .filter(|(own, _)| matches!(own.state, State::Uploaded { .. } | State::Counted))
+            .map(|(own, view)| (own, view, store)))
+    })?;
+    let key = [b"o".as_slice(), &view.batch().key()].concat();
+    let stored = store.get(Column::Contributions, &key)?.context("no report")?;
+    Ok((
+        own,
+        view,
+        Report::stored(wire::Report::decode(stored.as_slice())?)?,
+    ))
+}
+
+/// Follows the running improvement campaign to its selection, whose sum becomes public as the next version's result.
+fn compare_selections(harness: &Harness) -> Result<()> {
+    let mut both = together(&COMPANIES, |company| {
+        let (own, view, report) = uploaded(harness, company, |_, task| task.is_public_selection())?;
+        let entries = audit_log(harness.person(company)?)?.into_iter();
+        let charges =
+            entries.filter(|entry| entry["action"] == "charge" && entry["task"] == own.task.to_string());
+        let seen = (
+            Vec::from_iter(charges.map(|entry| entry["rho"].clone())),
+            own.is_sampled,
+            report.sealed.concat().len(),
+        );
+        Ok((seen, open(harness, &view.task, &report)?, view.task))
+    })?;
+    let ((seen, without, _), (same, with, task)) = both.pop().zip(both.pop()).context("no reports")?;
+    let moved: i128 = with
+        .iter()
+        .zip(&without)
+        .map(|(one, other)| (one - other).pow(2))
+        .sum();
+    ensure!(
+        seen == same && without.iter().any(|sum| *sum != 0),
+        "{seen:?} and {same:?}"
+    );
+    ensure!(
+        moved <= i128::from(task.privacy.l2_squared),
+        "the selections differ by {moved}"
+    );
+    Ok(())
+}
+
 /// Runs a company's commands, and waits for the first report after them.
 fn send(harness: &Harness, company: &str, lines: &[String]) -> Result<Sent> {
     let (one, started_ms) = (harness.person(company)?, millis(SystemTime::now())?);
@@ -94,28 +157,7 @@ fn send(harness: &Harness, company: &str, lines: &[String]) -> Result<Sent> {
         .collect::<Result<Vec<_>>>()?;
     let last = outputs.last().context("no command")?.clone().success()?.json()?;
     let reading_ms = fieldmark_fl::cast::to_u64(last["reading_seconds"].as_f64().unwrap_or(0.0) * 1e3);
-    let (own, store) = until("a report", LIMIT, || {
-        // A running node may replace a file while its store is being opened.
-        let Ok(store) = RocksStore::read_only(&one.data.join("ledger")) else {
-            return Ok(None);
-        };
-        let mut all = contributor::contributions(&store)?;
-        let failed = all.iter().find(|own| own.state == State::Failed);
-        ensure!(failed.is_none(), "{failed:?}");
-        all.retain(|own| own.schedule.from_ms >= started_ms);
-        let first = all.into_iter().min_by_key(|own| own.schedule.from_ms);
-        Ok(first
-            .filter(|own| matches!(own.state, State::Uploaded { .. } | State::Counted))
-            .map(|own| (own, store)))
-    })?;
-    let view = tasks::task(&store, &own.task)?.context("no task")?;
-    let stored = store
-        .get(
-            Column::Contributions,
-            &[b"o".as_slice(), &view.batch().key()].concat(),
-        )?
-        .context("no report")?;
-    let report = Report::stored(wire::Report::decode(stored.as_slice())?)?;
+    let (own, view, report) = uploaded(harness, company, |own, _| own.schedule.from_ms >= started_ms)?;
     let entries = audit_log(one)?.split_off(logged);
     let downloaded_ms = stored_since(&one.data.join("blobs/blobs"), started_ms)?;
     let read_from_ms = downloaded_ms.unwrap_or(started_ms);
@@ -320,6 +362,7 @@ fn one_row_or_person_of_a_table_changes_only_bounded_sums() -> Result<()> {
             has_more: false,
         },
     )?;
+    compare_selections(&harness)?;
     stranger::search(&harness)?;
     harness.has_covered("reports")
 }

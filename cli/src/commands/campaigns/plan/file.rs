@@ -181,8 +181,8 @@ fn render(spec: &CampaignSpec) -> anyhow::Result<String> {
     let mut values = toml::Table::try_from(spec)?;
     let unused: &[&str] = match spec.kind() {
         CampaignKind::Part => &[],
-        CampaignKind::Head => &["train"],
-        CampaignKind::Additive => &["train", "clip", "learning_rate"],
+        CampaignKind::Head | CampaignKind::HeadImprovement => &["train"],
+        CampaignKind::Additive | CampaignKind::Correction => &["train", "clip", "learning_rate"],
         CampaignKind::Statistics => &["train", "clip", "learning_rate", "rounds", "comparison_epsilon"],
     };
     values.retain(|key, _| !unused.contains(&key));

@@ -36,7 +36,7 @@ pub(super) fn released(found: &CampaignDetail) -> anyhow::Result<&JointTable> {
     let (campaign, name) = (&found.summary, &found.summary.name);
     let reason = match &found.table {
         Some(table) => return Ok(table),
-        None if campaign.improvement => "improves a published model; omit them".to_owned(),
+        None if campaign.method().is_improvement() => "improves a published model; omit them".to_owned(),
         None if !campaign.is_table() => "is neither a statistics campaign nor an additive one".to_owned(),
         None if campaign.released > 0 => "has released sums that are not on this node yet".to_owned(),
         None if campaign.has_ended() => "ended without releasing any".to_owned(),

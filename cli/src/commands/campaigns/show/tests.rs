@@ -208,8 +208,15 @@ fn an_improvement_without_a_version_shows_the_reason_and_each_recall() {
     let recall = json!({
         "name": "fraud", "parent": estimate(0.5), "candidate": estimate(0.2), "difference": estimate(-0.3), "outcome": "worse",
     });
+    let conclusion = fieldmark_results::Conclusion {
+        statements: vec![
+            "churn@1.0.0 gets no new version.".to_owned(),
+            "Worse: recall of 'fraud'.".to_owned(),
+        ],
+        ..Default::default()
+    };
     let found = campaign(&json!({
-        "stage": "finished", "kind": "additive", "improvement": true,
+        "stage": "finished", "kind": "additive", "improvement": true, "conclusion": conclusion,
         "selection": {
             "decision": "lowers-recall", "records": 600, "metrics": [], "recalls": [recall],
             "parent": { "release": id }, "task": id, "trusted": true,
@@ -217,7 +224,8 @@ fn an_improvement_without_a_version_shows_the_reason_and_each_recall() {
     }));
     let shown = lines(&show_text(&found, false)).join("\n");
     for expected in [
-        "verdict no new version, because the correction may lower the recall",
+        "verdict churn@1.0.0 gets no new version.",
+        "\nWorse: recall of 'fraud'.",
         "recall of 'fraud' 0.500 [0.400, 0.600] 0.200 [0.100, 0.300] -0.300 [-0.400, -0.200] significantly worse",
     ] {
         assert!(shown.contains(expected), "{shown}");

@@ -1,7 +1,8 @@
 //! Which selection round ends an improvement campaign, and whether it has a result.
 //!
-//! Unlike a comparison, a selection is read from blobs. A node without them recognises no result, whatever a release claims.
+//! Before task version 13, a selection is read from blobs. A node without them recognises no result, whatever a release claims.
 
+use fieldmark_fl::holdout::Selection;
 use fieldmark_fl::improvement;
 use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
@@ -9,7 +10,21 @@ use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 
-use super::{follows, sum};
+use super::{finished, follows, sum};
+
+/// The figures of a campaign's selection; `None` until the sums that they need are on this node.
+pub(crate) fn read_selection(
+    store: &dyn Read,
+    view: &CampaignView,
+    step: &TaskView,
+) -> Result<Option<Selection>, StoreError> {
+    if !step.task.is_public_selection() {
+        return Ok(finished(store, view, step.id)?.and_then(|finished| finished.selection));
+    }
+    let units = step.task.round().and_then(|round| round.units);
+    let sum = sum(store, step)?.filter(|_| follows(view, step));
+    Ok(sum.and_then(|sum| improvement::read(&view.campaign, units, &sum)))
+}
 
 /// A selection round whose sum is on this node.
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +50,8 @@ impl Selected {
             let Some(sum) = sum(store, step)? else {
                 continue;
             };
-            let is_kept = improvement::kept(&view.campaign, &sum).is_some();
+            let is_kept =
+                improvement::read(&view.campaign, None, &sum).is_some_and(|read| read.kept().is_some());
             let is_result = |one: &ReleaseView| {
                 is_kept
                     && one.release.trained == Some(step.id)

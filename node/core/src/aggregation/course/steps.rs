@@ -46,10 +46,12 @@ pub(crate) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
     let mut expected = match &training.step {
         Step::Round(round) => {
             (position.number, position.previous) = (round.number, round.previous);
+            // Companies recompute them from the training rounds, which the ledger alone lacks.
+            position.units = round.units;
             campaign.campaign.task(&position)
         }
         Step::Comparison => match task.statistics.releases.as_slice() {
-            [_, result] if campaign.campaign.improvement.is_none() => {
+            [_, result] if !campaign.campaign.kind().is_improvement() => {
                 campaign.campaign.compared(&position, *result)
             }
             _ => return false,

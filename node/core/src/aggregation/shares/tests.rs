@@ -111,6 +111,7 @@ impl Round {
         let joined = Participation {
             campaign: round.campaign.0,
             leaves: false,
+            returns_in: 0,
         };
         let (mut store, key) = (round.node.store().clone(), &round.node.options.keys.identity);
         let last = log::last(&store, &key.public()).unwrap();

@@ -6,7 +6,7 @@ use fieldmark_fl::privacy::{self, PrivacyError, Rho};
 use fieldmark_fl::schema::{Schema, SchemaError};
 use fieldmark_fl::{head, table};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::campaign::{Campaign, HeadPlan, Loss, RoundPlan, TaskPosition};
+use fieldmark_protocol::campaign::{Campaign, HeadPlan, Loss, Method, RoundPlan, TaskPosition};
 use fieldmark_protocol::task::{
     Aggregator, Eligibility, HEAD_VERSION, Privacy, Round, Statistics, Step, TRAINING_VERSION, Task, Training,
 };
@@ -104,6 +104,9 @@ pub enum ComposeError {
         /// Number of trained parameters.
         length: u32,
     },
+    /// Only a head or an additive model can end with a selection.
+    #[error("only a head or a table model can be improved")]
+    NotImprovable,
     /// What the comparison measures does not fit together.
     #[error(transparent)]
     Schema(#[from] SchemaError),
@@ -168,13 +171,17 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
             .rehearsed
             .map(|scores| scores.map(|score| u32::try_from(whole(score.clamp(0.0, 1.0) * 1e6)).unwrap_or(0))),
         counts_held_out: true,
-        improvement: None,
-        head: wishes.head.map(|head| HeadPlan {
-            rounds: terms.plans,
-            scale_micro: whole(head.scale * 1e6),
-            prior_micro: whole(head.prior * 1e6),
-            round_ms: wishes.round_ms,
-            is_table: head.is_table,
+        method: wishes.head.map_or(Method::Part, |head| {
+            let plan = HeadPlan {
+                rounds: terms.plans,
+                scale_micro: whole(head.scale * 1e6),
+                prior_micro: whole(head.prior * 1e6),
+                round_ms: wishes.round_ms,
+            };
+            match head.is_table {
+                true => Method::of_table(plan, wishes.rounds),
+                false => Method::Head(plan),
+            }
         }),
     })
 }
@@ -246,6 +253,7 @@ fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
             length,
             norm_max: first.norm_max,
             is_selection: false,
+            units: None,
             steps,
         },
         training,

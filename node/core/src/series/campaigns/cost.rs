@@ -8,7 +8,7 @@ use fieldmark_fl::rehearsal::Expected;
 use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
+use fieldmark_protocol::campaign::{Campaign, CampaignKind, Loss, TaskPosition};
 use fieldmark_protocol::task::{HEAD_VERSION, Task};
 
 use crate::aggregation::params::{self, ParamsError};
@@ -39,7 +39,7 @@ impl Cost {
         }
         let first = TaskPosition::default();
         let mut rounds: Vec<Rho> = Vec::new();
-        let plan = |number| campaign.head.as_ref().and_then(|head| head.round(number));
+        let plan = |number| campaign.method.plan().and_then(|head| head.round(number));
         for number in 0..campaign.training_rounds() {
             let rho = match rounds.last() {
                 Some(rho) if plan(number) == plan(number - 1) => *rho,
@@ -61,7 +61,7 @@ impl Cost {
             rounds,
             comparison,
             time,
-            is_parallel: campaign.head.is_some(),
+            is_parallel: campaign.kind().splits_once(),
         })
     }
 
@@ -121,7 +121,7 @@ pub(in crate::series) fn is_parallel(campaign: &Campaign, data: &Declaration, mo
         && mode == Mode::Isolated
         && statistics.extra.pixels_max == 0;
     // A TorchScript campaign decodes its records anew in every step. In a sample, a record can displace one of the other side.
-    campaign.head.is_some() && !is_sampled(campaign, data) && !is_rescaled
+    campaign.kind().splits_once() && !is_sampled(campaign, data) && !is_rescaled
 }
 
 /// The selection, or the comparison with a placeholder for the result, if the campaign has one.
@@ -148,17 +148,22 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
     let (label, release) = (base.label(), &base.release);
     let length = campaign.round.round().map_or(0, |round| round.length);
     let outputs = u32::try_from(release.labels.len().max(1)).unwrap_or(u32::MAX);
-    if let Some(terms) = &campaign.improvement
+    if let Some(terms) = campaign.method.improvement()
         && (!release.labels.is_empty() && terms.classes != release.labels
-            || terms.selection_length != fieldmark_fl::holdout::length(terms.classes.len()))
+            || terms.selection_length
+                != fieldmark_fl::improvement::selection_length(terms, campaign.round.version))
     {
         return Some(format!(
             "the campaign's selection does not fit the classes of {label}"
         ));
     }
-    match (campaign.head.is_some(), release.has_head()) {
+    let trains_head = match campaign.kind() {
         // Before each charge, the `Trial` port checks that the base is the constant model, or runs the one that is improved.
-        _ if campaign.kind().is_table() => None,
+        CampaignKind::Additive | CampaignKind::Statistics | CampaignKind::Correction => return None,
+        CampaignKind::Head | CampaignKind::HeadImprovement => true,
+        CampaignKind::Part => false,
+    };
+    match (trains_head, release.has_head()) {
         (false, true) => Some(format!(
             "{label} has a head, so the parameters inside its model cannot be trained"
         )),

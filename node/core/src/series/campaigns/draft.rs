@@ -461,6 +461,7 @@ pub(super) fn refused(error: &ComposeError, outputs: Option<usize>) -> Refused {
             ("records", format!("{error}; lower `records` or `bounds`{other}"))
         }
         (ComposeError::Bound { .. }, None) => ("records", format!("{error}; lower `records`")),
+        (ComposeError::NotImprovable, _) => ("model", error.to_string()),
         (ComposeError::Schema(_), _) => ("slices", error.to_string()),
         (ComposeError::Privacy(_), _) => ("epsilon", error.to_string()),
     };

@@ -11,7 +11,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::campaign::Participation;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{LABEL_VERSION, Task};
 use fieldmark_protocol::{Kind, RecordId};
 use fieldmark_results::Remedy;
 use serde::{Deserialize, Serialize};
@@ -158,7 +158,7 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
         let message = format!("the campaign '{name}' is already {}", course.stage.name());
         return refuse("refused", message);
     }
-    if wish.mode == Mode::Trusted && view.campaign.head.is_none() {
+    if wish.mode == Mode::Trusted && !view.campaign.kind().splits_once() {
         let message =
             format!("'{name}' trains parameters inside its model, which is supported in isolated mode only");
         return refuse_with("refused", message, Remedy::IsolatedMode);
@@ -205,8 +205,39 @@ pub(in crate::series) fn consent_to(
 
 /// Signs that this identity joins or leaves a campaign.
 pub(crate) fn announce(ctx: &mut Context<'_>, campaign: RecordId, leaves: bool) -> CommandResult {
-    let payload = Participation { campaign, leaves }.encode();
+    let payload = Participation {
+        campaign,
+        leaves,
+        returns_in: 0,
+    }
+    .encode();
     author::append(ctx, Signer::Identity, Kind::Participation, payload).map(author::recorded)
+}
+
+/// This node takes part in a step. If it missed the one before, the author has stopped waiting for it, so it signs that it is back.
+pub(crate) fn returned(ctx: &mut Context<'_>, step: &Task) -> Result<(), StoreError> {
+    let Some(training) = step
+        .training
+        .as_ref()
+        .filter(|_| step.version >= LABEL_VERSION && step.window > 0)
+    else {
+        return Ok(());
+    };
+    let campaign = training.campaign;
+    let has_reported = |one: &Contribution| {
+        (one.campaign, one.window.saturating_add(1)) == (Some(campaign), step.window)
+            && matches!(one.state, State::Outbox | State::Uploaded { .. } | State::Counted)
+    };
+    if contributions(&ctx.view)?.iter().any(has_reported) {
+        return Ok(());
+    }
+    let payload = Participation {
+        campaign,
+        leaves: false,
+        returns_in: step.window,
+    }
+    .encode();
+    author::say(ctx, Signer::Identity, Kind::Participation, payload)
 }
 
 /// What a campaign costs, unless its noise breaks its promise or it does not fit its base release.
@@ -286,7 +317,7 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Decl
     if needed > wish.epsilon_max {
         let message = format!(
             "{} epsilon {:.2} per {}{}, but your limit is {}",
-            if cost.comparison == Rho::ZERO || view.campaign.improvement.is_some() {
+            if cost.comparison == Rho::ZERO || view.campaign.kind().is_improvement() {
                 "the campaign costs"
             } else {
                 "the rounds and the comparison cost"
@@ -295,7 +326,7 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Decl
             if data.has_persons { "person" } else { "record" },
             if is_sampled {
                 " for a sample of this dataset, which exceeds records_max"
-            } else if view.campaign.head.is_some() && !cost.is_parallel {
+            } else if view.campaign.kind().splits_once() && !cost.is_parallel {
                 " for images in isolated mode, because the campaign states no pixels_max"
             } else {
                 ""
@@ -312,7 +343,7 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Decl
     let Err(mut refusal) = charged else {
         return Ok(Ok(()));
     };
-    if view.campaign.improvement.is_some()
+    if view.campaign.kind().is_improvement()
         && cost.is_parallel
         && let Ok(Some(filter)) = budgets::filter(&ctx.view, source)
         && filter.remaining() < cost.total()

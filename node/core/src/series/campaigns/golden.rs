@@ -93,7 +93,7 @@ fn a_head_campaign_gets_its_defaults() {
         draft(&spec, &node.store, &node.operator, NOW_MS, trained).unwrap()
     };
     let campaign = drafted(HEAD);
-    let (task, plan) = (&campaign.round, campaign.head.as_ref().unwrap());
+    let (task, plan) = (&campaign.round, campaign.method.plan().unwrap());
     assert_eq!(
         (task.version, task.round().unwrap().length),
         (LABEL_VERSION, 7_469)
@@ -125,10 +125,11 @@ fn a_head_campaign_that_plans_by_size_leaves_a_tenth_for_the_send_time() {
         assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
         Cost::of(&campaign).unwrap();
         let rounds = campaign
-            .head
+            .method
+            .plan()
             .unwrap()
             .rounds
-            .into_iter()
+            .iter()
             .map(|round| round.sigma_squared);
         Vec::from_iter(rounds.chain([campaign.comparison.sigma_squared]))
     };

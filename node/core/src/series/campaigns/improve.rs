@@ -3,11 +3,12 @@
 use fieldmark_api::campaigns::{CampaignSpec, ImproveModel, ImprovementForecast};
 use fieldmark_api::challenges::Mistake;
 use fieldmark_fl::head::{Objective, plan};
-use fieldmark_fl::improvement::{LEARNING_RATE, ROUNDS, detectable_gain};
+use fieldmark_fl::improvement::{LEARNING_RATE, ROUNDS, detectable_gain, records_needed};
 use fieldmark_fl::table::{Layout, Scenario};
 use fieldmark_ledger::campaigns as ledger;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_protocol::campaign::{Campaign, CampaignKind};
+use fieldmark_ledger::tasks;
+use fieldmark_protocol::campaign::{Campaign, CampaignKind, Improvement};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::next_version;
 use fieldmark_protocol::task::{
@@ -92,10 +93,22 @@ impl Improvable {
         {
             wishes.eligibility = series.task.eligibility.clone();
         }
+        let mut terms = Improvement {
+            columns: self.columns.clone(),
+            classes,
+            ..Improvement::default()
+        };
+        terms.findings = series
+            .map(|series| series.parent_findings(&terms))
+            .unwrap_or_default();
         let campaign = compose_for(wishes, IMPROVEMENT_VERSION)
-            .and_then(|campaign| with_selection(campaign, self.columns.clone(), classes))
+            .and_then(|campaign| with_selection(campaign, terms))
             .map_err(|error| refused(&error, self.head.as_ref().map(|_| labels.len().max(1))))?;
-        Ok((campaign, self.forecast(spec, records)))
+        let mut forecast = self.forecast(spec, records);
+        forecast
+            .warnings
+            .extend(series.and_then(|series| series.budget_warning(&campaign)));
+        Ok((campaign, forecast))
     }
 
     /// The range of the campaign that made the base, widened as far as its held-out records were clipped.
@@ -103,7 +116,11 @@ impl Improvable {
         let Some((view, last)) = campaign_of(store, &self.base)?.zip(self.base.release.trained) else {
             return Ok(None);
         };
-        let clipped = course::finished(store, &view, last)?.and_then(|finished| finished.selection?.omitted);
+        let step = tasks::task(store, &last)?.filter(|step| step.task.is_selection());
+        let selection = step
+            .map(|step| course::read_selection(store, &view, &step))
+            .transpose()?;
+        let clipped = selection.flatten().and_then(|selection| selection.omitted);
         let range = view.campaign.round.statistics.extra.target_range;
         Ok(range
             .zip(clipped)
@@ -246,7 +263,23 @@ impl Improvable {
 
     fn forecast(&self, spec: CampaignSpec, records: u32) -> ImprovementForecast {
         let series = self.series.as_ref();
+        let scenario = Scenario {
+            companies: spec.companies,
+            records,
+            aggregators: u32::try_from(spec.committee.len()).unwrap_or(u32::MAX),
+            epsilon: spec.epsilon,
+            delta: spec.delta,
+        };
+        let total = f64::from(spec.companies) * f64::from(records);
+        let needed = records_needed(&scenario, spec.target_range.is_some()).filter(|needed| total < *needed);
+        let too_few = needed.map(|needed| {
+            format!(
+                "the companies have about {total} records together, but any verdict at ε = {} needs about {needed:.0}; they would pay for nothing",
+                spec.epsilon
+            )
+        });
         ImprovementForecast {
+            warnings: Vec::from_iter(too_few),
             model: self.base.label(),
             version: spec.version,
             series: series.map(|series| series.task.name.clone()),
@@ -255,13 +288,7 @@ impl Improvable {
             epsilon: spec.epsilon,
             columns: self.columns.iter().map(|column| column.name.clone()).collect(),
             regression: spec.target_range.is_some(),
-            detectable_gain: detectable_gain(&Scenario {
-                companies: spec.companies,
-                records,
-                aggregators: u32::try_from(spec.committee.len()).unwrap_or(u32::MAX),
-                epsilon: spec.epsilon,
-                delta: spec.delta,
-            }),
+            detectable_gain: detectable_gain(&scenario),
             findings: series.and_then(|series| series.forecasts(self)),
         }
     }

@@ -1,14 +1,15 @@
 //! The author of a campaign: signs it, and tells the scheduler its next step.
 
-use fieldmark_ledger::batch::{self as ledger_batch, Phase};
+use fieldmark_fl::improvement;
+use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Phase};
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
-use fieldmark_ledger::tasks::TaskView;
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::campaign::{Campaign, TaskPosition};
 use fieldmark_protocol::challenge::{Challenge, Slice};
-use fieldmark_protocol::machine::StoreError;
-use fieldmark_protocol::task::SKEW_MS;
-use fieldmark_protocol::{Kind, RecordId};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::{LABEL_VERSION, SKEW_MS};
+use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use super::cost::mismatch;
 use super::{Cost, finished, table};
@@ -17,6 +18,7 @@ use crate::aggregation::{course, reveal, shares};
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Checked, CommandResult, Context, Work, invalid, or_refuse, refuse};
 use crate::registry::access::earned::challenges::untrainable;
+use crate::series::feedback::result_name;
 use crate::series::jobs::ModelJob;
 use crate::series::scheduler::Step;
 
@@ -40,7 +42,7 @@ fn check_base(ctx: &Context<'_>, campaign: &Campaign, base: &RecordId) -> Checke
             "the campaign's base release was not found on this node",
         );
     };
-    let is_own_improvement = campaign.improvement.is_some() && base.author == ctx.identity();
+    let is_own_improvement = campaign.kind().is_improvement() && base.author == ctx.identity();
     if let Some(message) = untrainable(&base).filter(|_| !is_own_improvement) {
         return refuse("refused", message);
     }
@@ -70,10 +72,11 @@ pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, St
     let members = course::members(&ctx.view, &view, ctx.now)?;
     let joined = u32::try_from(members.len()).unwrap_or(u32::MAX);
     let steps = ledger::steps(&ctx.view, &view)?;
-    if let Some(selected) = course::Selected::of(&ctx.view, &view, &steps)?
-        && selected.awaits_result()
-    {
-        return make_result(ctx, &view, selected.task);
+    if let Some(selected) = course::Selected::of(&ctx.view, &view, &steps)? {
+        return match selected.awaits_result() {
+            true => make_result(ctx, &view, selected.task),
+            false => name_result(&ctx.view, &view, selected),
+        };
     }
     // An author who was offline may have repeated a comparison before learning of its release.
     if course::final_step(&ctx.view, &view, &steps)?.is_some() {
@@ -110,6 +113,11 @@ pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, St
             return Ok(Step::Wait(u64::MAX));
         }
     } else if is_over {
+        let reports_expected = present(&ctx.view, &view, &members, (last, &batch))?;
+        let position = TaskPosition {
+            reports_expected,
+            ..position
+        };
         return match last.task.round() {
             None => Ok(Step::Done),
             Some(round) if round.number.saturating_add(1) < round.rounds => {
@@ -118,7 +126,7 @@ pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, St
                     previous: Some(last.id),
                     ..position
                 };
-                Ok(open(&view, &position))
+                open_next(&ctx.view, &view, position)
             }
             Some(_) => conclude(ctx, &view, (&steps, last.id), (&position, false)),
         };
@@ -151,6 +159,7 @@ fn repeat(
             let position = TaskPosition {
                 number: round.number,
                 previous: round.previous,
+                units: round.units,
                 ..position
             };
             Ok(open(view, &position))
@@ -163,6 +172,70 @@ fn repeat(
             }
         }
     }
+}
+
+/// How many reports end the step after a released one: as many as that had, and those of the companies that have returned since. A
+/// company that is offline so delays one step, and not all.
+fn present(
+    store: &dyn Read,
+    view: &CampaignView,
+    members: &[PublicKey],
+    (last, batch): (&TaskView, &BatchView),
+) -> Result<u32, StoreError> {
+    let mut count = members.len() as u64;
+    // A node of an earlier release does not sign that it has returned.
+    if let Some(transcript) = batch.transcript().filter(|_| last.task.version >= LABEL_VERSION) {
+        let words = ledger::participations(store, &view.id)?;
+        let is_back = |one: &&PublicKey| {
+            words
+                .get(*one)
+                .is_some_and(|word| word.returns_in == last.task.window.max(1))
+        };
+        count = count.min(
+            transcript
+                .count
+                .saturating_add(members.iter().filter(is_back).count() as u64),
+        );
+    }
+    Ok(u32::try_from(count).unwrap_or(u32::MAX))
+}
+
+/// Opens the round after a released one. A selection states its units, which need the sums of all training rounds.
+fn open_next(store: &dyn Read, view: &CampaignView, mut position: TaskPosition) -> Result<Step, StoreError> {
+    if view.campaign.task(&position).is_public_selection() {
+        let Some(sums) = course::sums(store, view, position.previous, position.number)? else {
+            return Ok(Step::Wait(u64::MAX));
+        };
+        position.units = improvement::units(&view.campaign, &sums);
+    }
+    Ok(open(view, &position))
+}
+
+/// Gives the selection that chose the next version a leaderboard, under the name of that version's window in the model's series.
+fn name_result(
+    store: &dyn Read,
+    view: &CampaignView,
+    selected: course::Selected,
+) -> Result<Step, StoreError> {
+    let base = view
+        .campaign
+        .base()
+        .map(|id| catalogue::release(store, &id))
+        .transpose()?
+        .flatten();
+    let Some(base) =
+        base.filter(|_| selected.result.is_some() && view.campaign.round.version >= LABEL_VERSION)
+    else {
+        return Ok(Step::Done);
+    };
+    if !tasks::challenges_of(store, &selected.task)?.is_empty() {
+        return Ok(Step::Done);
+    }
+    let name = result_name(store, &base)?.unwrap_or_else(|| view.campaign.result_name());
+    Ok(Step::Name(Box::new(Challenge {
+        task: selected.task,
+        ..comparison(view, &name)
+    })))
 }
 
 fn open(view: &CampaignView, position: &TaskPosition) -> Step {

@@ -8,18 +8,17 @@ use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_ledger::identity;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_protocol::campaign::{Campaign, RoundPlan};
+use fieldmark_protocol::campaign::{Campaign, CampaignKind, RoundPlan};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Eligibility;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::cost::{self, Cost};
-use super::selection;
 use crate::aggregation::course::{self, Course};
 use crate::aggregation::{reveal, shares};
 use crate::registry::lifecycle::phase_name;
-use crate::views::verdict::{campaign_of, named, of_campaign};
+use crate::views::verdict::{HeldOut, campaign_of, held_out, named};
 
 /// The campaign that produced a release; `None` for a release that claims so wrongly.
 ///
@@ -38,6 +37,12 @@ pub fn origin(
     let Some(last) = last.filter(|_| course.result == Some(release.id)) else {
         return Ok(None);
     };
+    let HeldOut {
+        selection,
+        conclusion,
+        task,
+        ..
+    } = held_out(store, &campaign, &course, trust)?;
     Ok(Some(Origin {
         campaign: campaign.id,
         name: campaign.campaign.name().to_owned(),
@@ -46,7 +51,9 @@ pub fn origin(
         epsilon: paid(store, &campaign.campaign, &course)?,
         delta: campaign.campaign.round.privacy.delta(),
         per_person: campaign.campaign.round.statistics.extra.per_person,
-        selection: selection::verdict(store, &campaign, &course, trust)?,
+        selection,
+        conclusion,
+        leaderboard: comparison(store, &course, task)?,
     }))
 }
 
@@ -68,7 +75,7 @@ fn paid(store: &dyn Read, campaign: &Campaign, course: &Course) -> Result<f64, S
             let costs = numbers.iter().filter_map(|number| rounds.get(*number).copied());
             let selections = numbers
                 .iter()
-                .filter(|number| campaign.improvement.is_some() && **number == rounds.len());
+                .filter(|number| campaign.kind().is_improvement() && **number == rounds.len());
             cost::epsilon(
                 campaign,
                 cost::sum(costs).max(cost::sum(selections.map(|_| comparison))),
@@ -93,7 +100,12 @@ pub fn summary(
     let total = Cost::of(campaign).ok().map(|cost| cost.total());
     let last = course.steps.last();
     let as_of_ms = last.map_or(view.created_at_ms, |step| step.task.opens_at_ms);
-    let (verdict, schedule) = (of_campaign(store, &course.steps, trust)?, schedule(campaign));
+    let HeldOut {
+        verdict,
+        selection,
+        conclusion,
+        task,
+    } = held_out(store, view, &course, trust)?;
     // The verdict and the result must be of the same release.
     let result = verdict.as_ref().map(|verdict| verdict.release).or(course.result);
     Ok(CampaignSummary {
@@ -109,7 +121,7 @@ pub fn summary(
         stopped: view.stopped.as_ref().map(|stopped| stopped.reason.clone()),
         base: campaign.base().map(|id| named(store, id)).transpose()?,
         result: result.map(|id| named(store, id)).transpose()?,
-        comparison: comparison(store, &course, verdict.as_ref().map(|verdict| verdict.task))?,
+        comparison: comparison(store, &course, task)?,
         parameters: campaign.parameters.clone(),
         numbers: round.round().map_or(0, |round| round.length),
         loss: campaign.loss.name().to_owned(),
@@ -138,26 +150,31 @@ pub fn summary(
             .rehearsed_micro
             .map(|scores| scores.map(|score| micro(score.into()))),
         influence: influence(campaign),
-        head: campaign.head.as_ref().is_some_and(|head| !head.is_table),
+        head: campaign.kind().trains_head(),
         kind: campaign.kind().name().to_owned(),
-        schedule,
+        schedule: schedule(campaign),
         eligibility: round.eligibility.name().to_owned(),
-        eligible: match &round.eligibility {
-            Eligibility::List(keys) | Eligibility::EndorsedBy(keys) | Eligibility::Invited(keys) => {
-                participants(store, keys.iter().copied())?
-            }
-            _ => Vec::new(),
-        },
+        eligible: eligible(store, &round.eligibility)?,
         verdict,
-        improvement: campaign.improvement.is_some(),
-        selection: selection::verdict(store, view, &course, trust)?,
+        improvement: campaign.kind().is_improvement(),
+        selection,
+        conclusion,
     })
+}
+
+fn eligible(store: &dyn Read, eligibility: &Eligibility) -> Result<Vec<Participant>, StoreError> {
+    match eligibility {
+        Eligibility::List(keys) | Eligibility::EndorsedBy(keys) | Eligibility::Invited(keys) => {
+            participants(store, keys.iter().copied())
+        }
+        _ => Ok(Vec::new()),
+    }
 }
 
 /// The largest bound of a training round.
 fn influence(campaign: &Campaign) -> f64 {
     let first = campaign.round.round().map_or(0, |first| first.norm_max);
-    let plans = campaign.head.iter().flat_map(|head| &head.rounds);
+    let plans = campaign.method.plan().into_iter().flat_map(|head| &head.rounds);
     mean(
         campaign,
         plans.map(|plan| plan.norm_max).fold(first, u32::max).into(),
@@ -175,7 +192,7 @@ fn participants(
     identities.into_iter().map(participant).collect()
 }
 
-/// The challenge of the comparison that gave the verdict, or else of the latest one.
+/// The challenge of the step that gave the verdict, or else of the latest comparison.
 fn comparison(
     store: &dyn Read,
     course: &Course,
@@ -195,8 +212,8 @@ fn schedule(campaign: &Campaign) -> Vec<ScheduledRound> {
         bound: mean(campaign, plan.norm_max.into()),
         noise: noise(campaign, Some(number), plan.sigma_squared),
     };
-    let plans = campaign.head.iter().flat_map(|head| &head.rounds);
-    let selection = campaign.improvement.as_ref().map(|terms| RoundPlan {
+    let plans = campaign.method.plan().into_iter().flat_map(|head| &head.rounds);
+    let selection = campaign.method.improvement().map(|terms| RoundPlan {
         sigma_squared: campaign.comparison.sigma_squared,
         norm_max: terms.selection_norm_max,
     });
@@ -207,11 +224,16 @@ fn schedule(campaign: &Campaign) -> Vec<ScheduledRound> {
 fn kind(campaign: &Campaign, number: Option<u32>) -> StepKind {
     match number {
         None => StepKind::Comparison,
-        Some(number) if campaign.improvement.is_some() && number == campaign.training_rounds() => {
+        Some(number) if campaign.kind().is_improvement() && number == campaign.training_rounds() => {
             StepKind::Selection
         }
-        Some(0) if campaign.kind().is_table() => StepKind::Histograms,
-        Some(0) if campaign.head.is_some() => StepKind::Sums,
+        Some(0) => match campaign.kind() {
+            CampaignKind::Additive | CampaignKind::Statistics | CampaignKind::Correction => {
+                StepKind::Histograms
+            }
+            CampaignKind::Head | CampaignKind::HeadImprovement => StepKind::Sums,
+            CampaignKind::Part => StepKind::Gradients,
+        },
         Some(_) => StepKind::Gradients,
     }
 }
@@ -235,6 +257,8 @@ fn steps(store: &dyn Read, campaign: &Campaign, course: &Course) -> Result<Vec<C
                 .map_or(phase_name(&batch.phase), |_| REFUSED)
                 .to_owned(),
             contributors: batch.transcript().map_or(0, |transcript| transcript.count),
+            reports_expected: step.task.reports_expected,
+            closes_at_ms: step.task.closes_at_ms,
             length: values.map(|values| mean(campaign, norm(values))),
             noise: released.map(|_| noise(campaign, number(step), step.task.privacy.sigma_squared)),
             kind: kind(campaign, number(step)),
@@ -263,7 +287,7 @@ fn mean(campaign: &Campaign, norm: f64) -> f64 {
 fn noise(campaign: &Campaign, number: Option<u32>, sigma_squared: u64) -> f64 {
     let task = &campaign.round;
     let variance = sigma_squared as f64 * task.committee.len() as f64;
-    let length = match &campaign.improvement {
+    let length = match campaign.method.improvement() {
         Some(terms) if kind(campaign, number) == StepKind::Selection => terms.selection_length,
         _ => task.round().map_or(0, |round| round.length),
     };

@@ -9,7 +9,7 @@ use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::task::{Contract, Task};
 
 use super::draft::contract_sections;
-use super::{Lesson, Trained};
+use super::{Lesson, Trained, Trainer};
 use crate::aggregation::params::{noises, schema_params};
 use crate::specs::challenges::{edges, target_range};
 use crate::specs::spec_file::{Checks, Spec as _};
@@ -149,7 +149,9 @@ pub(super) fn check_keys(spec: &CampaignSpec, checks: &mut Checks) {
 
 /// Places the bins of an additive campaign's comparison by the class balance that round 1 released. `None` if it has no bins.
 pub(super) fn place_edges(task: &mut Task, lesson: &Lesson) -> Option<()> {
-    let setup = lesson.table.as_ref()?;
+    let Trainer::Table(setup) = &lesson.trainer else {
+        return None;
+    };
     let training = TableTraining::new(setup, lesson.released.get(..1)?);
     let counts = training.statistics()?.label.get(..setup.layout.classes().len())?;
     let positives = *counts.get(usize::from(task.statistics.extra.positive?))?;

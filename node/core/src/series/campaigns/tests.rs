@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_ledger::campaigns as ledger;
-use fieldmark_protocol::campaign::{Loss, TaskPosition};
+use fieldmark_protocol::campaign::{Improvement, Loss, Method, TaskPosition};
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::{Artifact, Release};
 use fieldmark_protocol::task::{Eligibility, Extra, Statistics, TRAINING_VERSION};
@@ -102,7 +102,14 @@ fn head_campaign(node: &mut Node, rounds: u32) -> Campaign {
 
 /// The same head campaign as an improvement of its base.
 fn improving(campaign: Campaign) -> Campaign {
-    with_selection(campaign, Vec::new(), Release::example().labels).unwrap()
+    with_selection(
+        campaign,
+        Improvement {
+            classes: Release::example().labels,
+            ..Improvement::default()
+        },
+    )
+    .unwrap()
 }
 
 fn recorded(node: &mut Node, command: Command) -> RecordId {

@@ -406,6 +406,9 @@ fn decide(
     if verdict.is_ok() {
         let joined = contributor.join_under(ctx, consent, (&view, &dataset), (mode, None))?;
         verdict = joined.map(drop);
+        if verdict.is_ok() {
+            campaigns::returned(ctx, &view.task)?;
+        }
     }
     if let (Err(error), Some(window)) = (verdict, consent.tracked_mut(&task)) {
         window.skipped = Some(error.message.clone());

@@ -5,7 +5,7 @@
 //! which `fieldmark_prediction::Classifier` finds class scores, as far as they do not need the manifest.
 
 use fieldmark_fl::registry::Needs;
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board::ResultInputs;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::ClassScores;
 
@@ -13,7 +13,7 @@ use super::MetricCell;
 use crate::specs::challenges::ranking::provides;
 
 /// Whether calibration is shown for a model: always, unless its release declares no probabilities.
-pub(super) fn applies(inputs: &BoardInputs, release: &RecordId) -> bool {
+pub(super) fn applies(inputs: &ResultInputs, release: &RecordId) -> bool {
     let view = inputs.releases.iter().find(|view| view.id == *release);
     let statistics = &inputs.task.task.statistics;
     let is_run = statistics.extra.supplied.is_none() && statistics.external(release).is_none();
@@ -22,7 +22,7 @@ pub(super) fn applies(inputs: &BoardInputs, release: &RecordId) -> bool {
 }
 
 /// What a model's release states of its scores.
-pub(super) fn scores(inputs: &BoardInputs, release: &RecordId) -> ClassScores {
+pub(super) fn scores(inputs: &ResultInputs, release: &RecordId) -> ClassScores {
     let view = inputs.releases.iter().find(|view| view.id == *release);
     view.map(|view| view.release.decision.scores).unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use fieldmark_fl::interval::{Micro, Release};
 use fieldmark_fl::registry::KindInfo;
 use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::batch::{self, BatchView};
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board::ResultInputs;
 use fieldmark_ledger::series;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::RecordId;
@@ -21,7 +21,11 @@ use super::{Board, Fixed, covering_slices, model_name, noisy_sum, ranks};
 use crate::aggregation::params::{noises, schema_params};
 use crate::aggregation::reveal;
 
+mod open;
 mod paired;
+
+pub(crate) use open::{OpenFinding, add_unresolved, inherited, open_findings};
+pub(super) use paired::by_name;
 
 /// Most windows that are pooled, so that old traffic does not hide a recent weakness.
 pub(crate) const POOLED_WINDOWS_MAX: usize = 8;
@@ -155,7 +159,7 @@ impl Pool {
                 verdicts = self.verdicts(release, &scores, tested, &parent);
                 verdicts
                     .as_ref()
-                    .map(|verdicts| paired::by_name(verdicts, parent.release))
+                    .map(|verdicts| by_name(verdicts, parent.release))
             }
             _ => self.changes(&scores, parent),
         });
@@ -169,6 +173,8 @@ impl Pool {
                 .map(|drop| Fixed::from_f64(drop.to_f64() * unit)),
             windows_pooled: self.windows,
             since_parent,
+            unresolved: Vec::new(),
+            is_held_out: false,
         })
     }
 
@@ -263,10 +269,12 @@ pub(crate) struct Parent<'p> {
     pub(crate) name: String,
     /// Its latest result without the other.
     pub(crate) pool: Option<&'p Pool>,
+    /// Its findings that were not shown to be fixed, including those of its own parents.
+    pub(crate) open: &'p [OpenFinding],
 }
 
 /// Adds each model's findings to a released leaderboard.
-pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Release) {
+pub(super) fn complete(board: &mut Board, inputs: &ResultInputs, release: &Release) {
     let Some(pool) = Pool::of_window(&inputs.task.task, release) else {
         return;
     };
@@ -276,6 +284,7 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
             release,
             name: model_name(inputs, &release),
             pool: None,
+            open: &[],
         });
         row.weaknesses = pool.weaknesses(&row.release, parent);
     }

@@ -3,14 +3,14 @@
 
 use fieldmark_fl::board::{BoardError, BoardInput, Group, Row, ScoreTable, without_each};
 use fieldmark_fl::interval::{Micro, Weights};
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board::ResultInputs;
 use fieldmark_protocol::groups;
 use fieldmark_protocol::task::Task;
 
 use super::{Groups, Range, Without, WithoutGroups, fixed};
 
 /// The groups of a task that has some, with what is known of its batch.
-pub(super) fn of_batch(inputs: &BoardInputs) -> Option<Groups> {
+pub(super) fn of_batch(inputs: &ResultInputs) -> Option<Groups> {
     let task = &inputs.task.task;
     let transcript = inputs.batch.transcript();
     task.has_groups().then(|| Groups {

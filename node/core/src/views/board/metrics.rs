@@ -2,7 +2,8 @@
 
 use fieldmark_fl::interval::{Micro, Release};
 use fieldmark_fl::metrics::{self, Context, Measured, Metric, MetricValue};
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board::ResultInputs;
+use fieldmark_ledger::tasks::ChallengeView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::{ClassScores, Release as ReleaseManifest};
 use fieldmark_protocol::task::Task;
@@ -10,9 +11,13 @@ use fieldmark_protocol::task::Task;
 use super::{Fixed, MetricCell, calibration, fixed, ranked};
 
 /// The metrics of every model, in the order of the task's releases.
-pub(super) fn of_models(inputs: &BoardInputs, release: &Release) -> Vec<Vec<MetricCell>> {
+pub(super) fn of_models(
+    inputs: &ResultInputs,
+    named: Option<&ChallengeView>,
+    release: &Release,
+) -> Vec<Vec<MetricCell>> {
     let task = &inputs.task.task;
-    let (context, ids) = (context(inputs), task.statistics.models());
+    let (context, ids) = (context(inputs, named), task.statistics.models());
     let cells = |model| {
         let found = metrics::metrics(release, model, &context);
         let id = ids.get(usize::from(model));
@@ -58,10 +63,14 @@ fn with_binning_error(cell: MetricCell, release: &Release, model: u16, slice: Op
 }
 
 /// What the metrics of a board need to know besides its sum.
-pub(crate) fn context(inputs: &BoardInputs) -> Context {
+pub(crate) fn context(inputs: &ResultInputs, named: Option<&ChallengeView>) -> Context {
     let task = &inputs.task.task;
-    let clean = &inputs.challenge.challenge.clean_slice;
-    let clean = task.statistics.slices.iter().position(|slice| slice == clean);
+    let clean = named.map(|view| &view.challenge.clean_slice);
+    let clean = task
+        .statistics
+        .slices
+        .iter()
+        .position(|slice| Some(slice) == clean);
     let statistics = &task.statistics;
     let each = |of: &dyn Fn(&ReleaseManifest) -> Vec<f64>| {
         let release = |id: &RecordId| inputs.releases.iter().find(|view| view.id == *id);

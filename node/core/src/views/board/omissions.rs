@@ -6,7 +6,7 @@ use fieldmark_fl::normal::upper_quantile;
 use fieldmark_fl::omissions::{self as counts, Share};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_fl::registry::released::Reader;
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board::ResultInputs;
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::task::{Extra, ScoreKind};
 use fieldmark_results::number::significant;
@@ -18,7 +18,7 @@ use crate::specs::challenges::ranking;
 const FALSE_ALARM_RATE: f64 = 0.001;
 
 /// A share as the API has it.
-pub(crate) fn record_share(share: Share) -> RecordShare {
+pub(super) fn record_share(share: Share) -> RecordShare {
     let [value, lo, hi] = [share.value, share.low, share.high].map(Fixed::from_f64);
     RecordShare {
         value,
@@ -29,7 +29,7 @@ pub(crate) fn record_share(share: Share) -> RecordShare {
 }
 
 /// Adds them, if the task counts them.
-pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Release) {
+pub(super) fn complete(board: &mut Board, inputs: &ResultInputs, release: &Release) {
     let (task, extra) = (&inputs.task.task, &inputs.task.task.statistics.extra);
     let Some(found) = counts::Omissions::of(release, &covering_slices(task)) else {
         return;
@@ -62,7 +62,7 @@ pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Releas
 }
 
 /// Names the models that have fewer classes than another.
-fn fewer_classes(inputs: &BoardInputs) -> Vec<String> {
+fn fewer_classes(inputs: &ResultInputs) -> Vec<String> {
     let named = inputs
         .releases
         .iter()
@@ -91,7 +91,7 @@ fn states_cap(extra: &Extra) -> bool {
 }
 
 /// The task's classes, or else the most that one of its models has. `None` unless each model predicts one of a known number.
-fn class_count(inputs: &BoardInputs) -> Option<usize> {
+fn class_count(inputs: &ResultInputs) -> Option<usize> {
     let statistics = &inputs.task.task.statistics;
     let extra = &statistics.extra;
     if extra.target_range.is_some() || extra.ranking.as_ref().is_some_and(|ranking| ranking.multi_label) {

@@ -78,9 +78,13 @@ pub fn provenance(
         variance: noise.variance,
         trust_policy: policy.hash(),
     };
-    let metrics = super::noisy_sum(task, &inputs.batch).map(|sum| super::metrics::of_models(&inputs, &sum));
+    let metrics = super::noisy_sum(task, &inputs.batch)
+        .map(|sum| super::metrics::of_models(&inputs, Some(&inputs.challenge), &sum));
     let (mut groups, mut cells) = (Vec::new(), Vec::new());
-    if inputs.batch.phase == Phase::Released && reveal::refusal(task, &inputs.batch).is_none() {
+    if inputs.batch.phase == Phase::Released
+        && task.round().is_none()
+        && reveal::refusal(task, &inputs.batch).is_none()
+    {
         groups = groups_of(&inputs, schema.len());
         cells = maker.cells(&metrics.unwrap_or_default());
     }

@@ -7,7 +7,7 @@ use fieldmark_fl::metrics::score_histogram;
 use fieldmark_fl::normal::Z95;
 use fieldmark_fl::registry::released::Reader;
 use fieldmark_fl::registry::{ACCURACY, Definition};
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board::ResultInputs;
 use fieldmark_protocol::release::ClassScores;
 use fieldmark_protocol::task::{ScoreKind, Statistics};
 use fieldmark_results::{Curves, IMBALANCED_MAJORITY, Warning};
@@ -60,7 +60,7 @@ pub(super) fn metrics(release: &Release, model: u16, statistics: &Statistics) ->
 }
 
 /// Adds the curves, the class balance and the notices to a released leaderboard.
-pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Release) {
+pub(super) fn complete(board: &mut Board, inputs: &ResultInputs, release: &Release) {
     let statistics = &inputs.task.task.statistics;
     for (model, id) in (0..).zip(&statistics.models()) {
         if calibration::scores(inputs, id) != ClassScores::Unusable

@@ -1,7 +1,7 @@
 //! The committee on a board: whom the reader trusts, and who failed it, by name.
 
 use fieldmark_ledger::batch::{BatchView, Phase};
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board::ResultInputs;
 use fieldmark_ledger::identity;
 use fieldmark_protocol::Kind;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -12,7 +12,7 @@ use super::Seat;
 /// The seats, leader first.
 pub(super) fn seats(
     store: &dyn Read,
-    inputs: &BoardInputs,
+    inputs: &ResultInputs,
     sums: Option<&[Vec<i128>]>,
     policy: &TrustPolicy,
 ) -> Result<Vec<Seat>, StoreError> {
@@ -33,7 +33,7 @@ pub(super) fn seats(
     committee.map(seat).collect()
 }
 
-fn faults(inputs: &BoardInputs, at: usize, sum: Option<&[i128]>) -> Vec<String> {
+fn faults(inputs: &ResultInputs, at: usize, sum: Option<&[i128]>) -> Vec<String> {
     let batch = &inputs.batch;
     let mut faults = Vec::new();
     if batch.silent().contains(&at) {
@@ -79,7 +79,7 @@ fn plural(kind: Kind) -> &'static str {
 }
 
 /// What the faults mean for the board, by name.
-pub(super) fn notices(seats: &[Seat], inputs: &BoardInputs) -> Vec<String> {
+pub(super) fn notices(seats: &[Seat], inputs: &ResultInputs) -> Vec<String> {
     let batch = &inputs.batch;
     let mut notices: Vec<String> = seats
         .iter()

@@ -3,7 +3,7 @@
 use fieldmark_api::boards::ClassShare;
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::sites::Sites;
-use fieldmark_ledger::board::BoardInputs;
+use fieldmark_ledger::board::ResultInputs;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ContractClass, PAIRED_VERSION, Task};
 use fieldmark_results::sites::SiteAnalysis;
@@ -14,7 +14,7 @@ use super::{Board, Fixed, estimate, model_name};
 const ORDER_METRICS: [&str; 2] = ["auroc", "average-precision"];
 
 /// Adds the shares, the analysis and their notices to a released leaderboard.
-pub(super) fn complete(board: &mut Board, inputs: &BoardInputs, release: &Release) {
+pub(super) fn complete(board: &mut Board, inputs: &ResultInputs, release: &Release) {
     let task = &inputs.task.task;
     board.class_shares = class_shares(task, release);
     board.sites = analysis(release, &distinct_names(inputs)).map(Box::new);
@@ -74,7 +74,7 @@ fn class_shares(task: &Task, release: &Release) -> Vec<ClassShare> {
 }
 
 /// The models' names, with their author's fingerprint where two are equal.
-fn distinct_names(inputs: &BoardInputs) -> Vec<String> {
+fn distinct_names(inputs: &ResultInputs) -> Vec<String> {
     let ids = inputs.task.task.statistics.models();
     let names = Vec::from_iter(ids.iter().map(|id| model_name(inputs, id)));
     let distinct = |(id, name): (&RecordId, &String)| {

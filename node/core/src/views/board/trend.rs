@@ -127,7 +127,7 @@ impl TrendCache {
         task: &Task,
         batch: &BatchView,
     ) -> Result<(), BoardError> {
-        let Some(aggregate) = reveal::sum(task, batch) else {
+        let Some(aggregate) = reveal::sum(task, batch).filter(|_| task.round().is_none()) else {
             return Ok(());
         };
         let statistics = &task.statistics;

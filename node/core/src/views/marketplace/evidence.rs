@@ -22,7 +22,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::{MetricInfo, ModelDifference, Warning};
 
 use super::{Directory, Reader};
-use crate::views::board::findings::{Parent, Pool};
+use crate::views::board::findings::{Parent, Pool, add_unresolved, inherited};
 use crate::views::board::{self, BoardError, TrendCache};
 use crate::views::listing::is_listed;
 use crate::views::news::results::before;
@@ -46,6 +46,8 @@ struct Scores {
     warnings: Vec<Warning>,
     refusal: Option<String>,
     differences: Vec<ModelDifference>,
+    /// The verdict, if it is a campaign's selection.
+    verdict: Option<Vec<String>>,
     /// Best first.
     rows: Vec<ModelRow>,
     /// The sorted records from which they follow.
@@ -66,7 +68,7 @@ struct Leaderboard {
     window: (usize, usize),
     /// Whether no later window of its series has scores.
     is_latest: bool,
-    /// The parent, if this is a version window.
+    /// The parent, if this is a version window or a selection.
     parent: Option<RecordId>,
     scores: Arc<Scores>,
     /// The models whose latest result in the series is here.
@@ -131,6 +133,7 @@ impl Scores {
             unvetted: board.unvetted(),
             warnings: conclusion.warnings,
             differences: conclusion.differences,
+            verdict: board.selection.is_some().then_some(conclusion.statements),
             refusal: board.refusal,
             metric: board.metric,
             contributors: board.contributors,
@@ -200,8 +203,11 @@ impl Leaderboard {
         })
     }
 
-    /// The paired difference of a vetted version window, in words.
+    /// The verdict of a selection, or the paired difference of a vetted version window, in words.
     fn comparison(&self) -> Vec<String> {
+        if let Some(verdict) = &self.scores.verdict {
+            return verdict.clone();
+        }
         let shown = self
             .scores
             .differences
@@ -343,7 +349,10 @@ impl Evidence {
             };
             let is_latest = covered.is_empty();
             let scored = scores.scored().map(|row| row.release);
-            let parent = models.first().copied().filter(|_| task.is_version_window());
+            let parent = models
+                .first()
+                .copied()
+                .filter(|_| task.is_version_window() || task.is_selection());
             let current = scored
                 .filter(|model| Some(*model) != parent && covered.insert(*model))
                 .collect();
@@ -366,7 +375,13 @@ impl Evidence {
                 scores,
             });
         }
-        for board in self.leaderboards.iter_mut().skip(start) {
+        // A selection is the result of the next version alone.
+        for board in self
+            .leaderboards
+            .iter_mut()
+            .skip(start)
+            .filter(|board| board.scores.verdict.is_none())
+        {
             let scored = board.scores.scored().map(|row| row.release);
             board
                 .current
@@ -526,6 +541,7 @@ impl Evidence {
             history.retain(|point| !repeats(point.challenge));
             // A finding quotes names that the operator chose, so an unvetted result has none here.
             let weaknesses = match (&row.weaknesses, board.unvetted) {
+                (Some(own), _) if own.is_held_out => Some(own.clone()),
                 (Some(_), None) => self.weaknesses(directory, board, release)?,
                 _ => None,
             };
@@ -557,7 +573,8 @@ impl Evidence {
             return Ok(None);
         };
         let releases = catalogue::of_model(store, &view.model())?;
-        let Some(parent) = before(&releases, &view) else {
+        let (Some(parent), Some(window)) = (before(&releases, &view), series::window(store, &board.id)?)
+        else {
             return Ok(pool.weaknesses(release, None));
         };
         let is_comparable =
@@ -567,12 +584,18 @@ impl Evidence {
             Some(other) => Pool::read(store, trust, &other.id)?,
             None => None,
         };
+        let open = inherited(store, trust, parent, &window.task)?;
         let parent = Parent {
+            open: &open,
             release: parent.id,
             name: parent.label(),
             pool: elsewhere.as_ref(),
         };
-        Ok(pool.weaknesses(release, Some(parent)))
+        let mut found = pool.weaknesses(release, Some(parent));
+        if let Some(found) = found.as_mut().filter(|_| board.operator == view.author) {
+            add_unresolved(store, trust, &view, found)?;
+        }
+        Ok(found)
     }
 
     /// The leaderboards with one of these releases that were left out.

@@ -5,7 +5,7 @@ use fieldmark_ledger::catalogue::ReleaseView;
 
 use super::News;
 use super::results::Measured;
-use crate::views::board::findings::{POOLED_WINDOWS_MAX, Parent, Pool};
+use crate::views::board::findings::{OpenFinding, POOLED_WINDOWS_MAX, Parent, Pool};
 
 /// Puts a release's first headline or finding into the title of the news of its result, and everything else before the detail.
 pub(super) fn lead(news: &mut News, release: &ReleaseView, weaknesses: &Weaknesses, board: &Measured) {
@@ -45,7 +45,7 @@ pub(super) fn pool(board: &Measured, boards: &[Measured]) -> Option<Pool> {
 /// eligibility. `pools` has the results that have conditions, newest first.
 pub(super) fn weaknesses(
     release: &ReleaseView,
-    parent: Option<&ReleaseView>,
+    parent: Option<(&ReleaseView, &[OpenFinding])>,
     board: &Measured,
     pools: &[(&Measured, Pool)],
 ) -> Option<Weaknesses> {
@@ -53,7 +53,7 @@ pub(super) fn weaknesses(
     let (_, own) = pools
         .iter()
         .find(|(other, _)| other.inputs.challenge.id == board.inputs.challenge.id)?;
-    let parent = parent.map(|parent| {
+    let parent = parent.map(|(parent, open)| {
         let elsewhere = pools.iter().find(|(other, pool)| {
             let theirs = &other.inputs.task;
             let is_comparable =
@@ -65,6 +65,7 @@ pub(super) fn weaknesses(
             release: parent.id,
             name: parent.label(),
             pool: elsewhere.map(|(_, pool)| pool),
+            open,
         }
     });
     own.weaknesses(&release.id, parent)

@@ -17,6 +17,7 @@ use fieldmark_results::Warning;
 
 use super::{News, NewsKind, comparisons, findings, news_id, published};
 use crate::specs::challenges::ranking;
+use crate::views::board::findings::inherited;
 use crate::views::board::{context, contributor_change, estimate, noisy_sum, warnings};
 use crate::views::listing::is_listed;
 
@@ -179,8 +180,17 @@ pub(super) fn results(
             .find(|other| Some(other.inputs.challenge.id) == previous);
         for release in standing {
             let mut news = aggregate(model, release, board, previous);
-            if let Some(weaknesses) = findings::weaknesses(release, before(releases, release), board, &pools)
-            {
+            let parent = before(releases, release).filter(|parent| board.place(&parent.id).is_some());
+            let carried = parent
+                .map(|parent| inherited(store, policy, parent, &board.inputs.task))
+                .transpose()?
+                .unwrap_or_default();
+            if let Some(weaknesses) = findings::weaknesses(
+                release,
+                before(releases, release).map(|parent| (parent, carried.as_slice())),
+                board,
+                &pools,
+            ) {
                 findings::lead(&mut news, release, &weaknesses, board);
             }
             found.push(news);
@@ -344,7 +354,7 @@ fn drift(model: &Model, release: &ReleaseView, board: &Measured) -> Vec<News> {
     let Some(at) = board.place(&release.id) else {
         return Vec::new();
     };
-    let context = context(&board.inputs);
+    let context = context(&board.inputs, Some(&board.inputs.challenge));
     let found = metrics::metrics(&board.aggregate, at, &context);
     let slices = board.inputs.task.task.statistics.slices.len();
     // Inputs of the other slices are meant to be unlike the author's.

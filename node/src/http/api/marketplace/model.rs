@@ -108,6 +108,7 @@ fn build(
         // The shortest reference depends on what this node holds.
         release.reference.clone_from(&fetch.reference);
     }
+    let releases = catalogue::of_model(store, &view.model())?;
     Ok(ModelOverview {
         card_status: match (texts::card(view), &release.card_text) {
             (_, Some(_)) => CardStatus::Present,
@@ -127,7 +128,8 @@ fn build(
             reader,
             &evidence.open_challenges(&view.id, reader.now_ms),
         )?,
-        versions: versions(store, &catalogue::of_model(store, &view.model())?)?,
+        open_campaigns: campaigns::open_campaigns(store, &releases)?,
+        versions: versions(store, &releases)?,
         open_issues,
         closed_issues: closed.len(),
         fetch,

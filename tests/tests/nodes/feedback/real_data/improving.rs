@@ -122,15 +122,14 @@ fn a_churn_model_that_lacked_fibre_customers_is_improved_in_five_commands() -> R
     terminals.improve("churn", "")?;
     result_of(&network, "churn@1.1.0")?;
     let shown = terminals.enter(OPERATOR, "show churn")?;
-    for phrase in [
-        "held-out records: significantly better",
-        "Weaknesses of churn@1.1.0 against churn@1.0.0",
-        "Earlier version churn@1.0.0",
-    ] {
-        ensure!(shown.contains(phrase), "no '{phrase}' in {shown}");
-    }
     ensure!(
-        shown.contains("Fixed:") || shown.contains("Remaining:"),
+        shown.contains("churn@1.1.0 is significantly better than churn@1.0.0"),
+        "{shown}"
+    );
+    ensure!(
+        ["Fixed:", "Remaining", "Better, but remaining:"]
+            .iter()
+            .any(|verdict| shown.contains(verdict)),
         "{shown}"
     );
     for (who, count) in terminals.commands {

@@ -66,7 +66,7 @@ pub fn objection(
         if let Some(training) = &task.training {
             // The rounds of an improvement publish only a correction, which the vendor may choose to do.
             let campaign = campaigns::campaign(store, &training.campaign)?;
-            if view.author == *operator && campaign.is_some_and(|own| own.campaign.improvement.is_some()) {
+            if view.author == *operator && campaign.is_some_and(|own| own.campaign.kind().is_improvement()) {
                 continue;
             }
             return Ok(untrainable(&view).map(refused));

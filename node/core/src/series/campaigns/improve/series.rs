@@ -1,23 +1,25 @@
 //! What a model's feedback series shows to the campaign that improves it: its terms, its size and its findings.
 
 use fieldmark_api::campaigns::FindingForecast;
-use fieldmark_eval::named_score;
 use fieldmark_fl::cast::to_u32;
-use fieldmark_fl::findings::{self, ConditionScore};
 use fieldmark_fl::improvement::{Reach, reach};
+use fieldmark_fl::privacy::{Delta, Epsilon, Rho, epsilon_of, rho_limit};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::series::{self, Window};
-use fieldmark_ledger::{batch, tasks};
+use fieldmark_ledger::{batch, campaigns, tasks};
+use fieldmark_protocol::campaign::{Campaign, FINDINGS_MAX, Improvement, ParentFinding};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, Eligibility, Extra, Task};
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, Eligibility, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{COMPANIES_DEFAULT, Improvable};
+use crate::aggregation::params;
 use crate::registry::participation::eligible;
 use crate::replication::membership::invites;
-use crate::series::feedback::RECORDS_DEFAULT;
+use crate::series::campaigns::Cost;
+use crate::series::feedback::{RECORDS_DEFAULT, VERSION_WINDOWS_DEFAULT, loop_budget};
 use crate::specs::challenges::omissions;
-use crate::views::board::findings::Pool;
+use crate::views::board::findings::{OpenFinding, open_findings};
 use crate::views::board::noisy_sum;
 
 /// The newest feedback series in which an author measures their own model, or else their newest such challenge.
@@ -29,8 +31,10 @@ pub struct ModelSeries {
     pub(super) companies: u32,
     /// Their mean number of records, or else the usual number.
     pub(super) records: u32,
-    /// The release's findings in its latest result, and the conditions of that.
-    findings: Option<(Vec<ConditionScore>, Extra)>,
+    /// The release's open findings; `None` if no version has scores by condition.
+    findings: Option<Vec<OpenFinding>>,
+    /// What the records of its latest scheduled result have paid since, if their company took part in everything.
+    spent: Rho,
 }
 
 impl ModelSeries {
@@ -67,7 +71,8 @@ impl ModelSeries {
             companies: companies.max(task.min_batch),
             records: task.statistics.records_max.min(RECORDS_DEFAULT),
             task,
-            findings: None,
+            findings: open_findings(store, trust, base)?,
+            spent: spent(store, base, &windows)?,
         };
         let mut largest = 0.0;
         for window in windows.iter().rev() {
@@ -80,17 +85,6 @@ impl ModelSeries {
                 found.companies = u32::try_from(transcript.count).unwrap_or(u32::MAX);
                 let mean = to_u32((largest / f64::from(found.companies)).round());
                 found.records = mean.min(found.task.statistics.records_max).max(1);
-            }
-            let statistics = &window.task.task.statistics;
-            if found.findings.is_none()
-                && let Some((model, _)) = (0..=u16::MAX)
-                    .zip(&statistics.releases)
-                    .find(|(_, id)| **id == base.id)
-            {
-                let pooled =
-                    Pool::read(store, trust, &window.challenge.id)?.and_then(|pool| pool.scores(&base.id));
-                let scores = pooled.or_else(|| findings::of_release(&sum, model));
-                found.findings = scores.map(|scores| (scores.findings, statistics.extra.clone()));
             }
         }
         Ok(Some(found))
@@ -106,14 +100,57 @@ impl ModelSeries {
         }))
     }
 
+    /// The open findings, as a campaign with these columns and classes lists them.
+    pub(super) fn parent_findings(&self, terms: &Improvement) -> Vec<ParentFinding> {
+        let listed = |open: &OpenFinding| {
+            let (first, last) = (open.score.level, open.score.last());
+            let columns = (0..=u16::MAX).zip(&terms.columns);
+            let mut columns = columns
+                .filter(|(_, own)| matches!(&open.family, ConditionFamily::Column(levels) if levels == *own));
+            let levels = columns
+                .next()
+                .map(|(column, _)| ParentFinding::Levels { column, first, last });
+            let mut classes = (0..=u16::MAX).take(terms.classes.len()).map(ParentFinding::Class);
+            let found =
+                levels.or_else(|| classes.find(|class| terms.condition(class).as_ref() == Some(&open.name)));
+            found.unwrap_or_else(|| ParentFinding::Other(open.name.clone()))
+        };
+        self.findings
+            .iter()
+            .flatten()
+            .take(FINDINGS_MAX)
+            .map(listed)
+            .collect()
+    }
+
+    /// Warns if the budget that the series advises cannot pay for a campaign too. Real budgets are private, so it may.
+    pub(super) fn budget_warning(&self, campaign: &Campaign) -> Option<String> {
+        let privacy = self.task.privacy;
+        let budget = loop_budget(privacy.epsilon(), privacy.delta(), VERSION_WINDOWS_DEFAULT)?;
+        let delta = Delta::new(campaign.round.privacy.delta()).ok()?;
+        let limit = rho_limit(Epsilon::new(budget).ok()?, delta);
+        let left = Rho::from_units(limit.units().saturating_sub(self.spent.units()));
+        let affordable = (epsilon_of(left, delta) * 10.0).floor() / 10.0;
+        let remedy = match affordable >= 1.0 {
+            true => format!("wait for a window with new records, or choose an ε of at most {affordable}"),
+            false => "wait for a window with new records".to_owned(),
+        };
+        (Cost::of(campaign).ok()?.total() > left).then(|| {
+            format!(
+                "with the advised budget of ε = {budget}, the records that took part in '{}' and its campaigns cannot pay for this campaign; {remedy}",
+                self.task.name
+            )
+        })
+    }
+
     /// What the model's correction can do about each finding.
     pub(super) fn forecasts(&self, model: &Improvable) -> Option<Vec<FindingForecast>> {
-        let (findings, extra) = self.findings.as_ref()?;
+        let findings = self.findings.as_ref()?;
         let is_table = model.head.is_none();
         let is_left_out = |name: &str| is_table && model.columns.iter().all(|column| column.name != name);
-        let forecast = |finding: &ConditionScore| {
-            let family = extra.conditions.families.get(usize::from(finding.family))?;
-            let expected = match reach(finding, family, is_table) {
+        let forecast = |finding: &OpenFinding| {
+            let family = &finding.family;
+            let expected = match reach(&finding.score, family, is_table) {
                 _ if family.column().is_some_and(is_left_out) => Reach::Unreachable,
                 // No direction is measured for more classes.
                 Reach::Hard if model.base.release.labels.len() > 2 => Reach::Possible,
@@ -142,14 +179,41 @@ impl ModelSeries {
                     "no correction reaches it; a head cannot teach its backbone an unknown vocabulary",
                 ),
             };
-            Some(FindingForecast {
-                condition: named_score(finding, extra)?.condition,
+            FindingForecast {
+                condition: finding.name.clone(),
                 reach: reach.to_owned(),
                 explanation: explanation.to_owned(),
-            })
+            }
         };
-        Some(findings.iter().filter_map(forecast).collect())
+        Some(findings.iter().map(forecast).collect())
     }
+}
+
+/// The cost of the latest scheduled window with a result, and of the version windows and the author's campaigns on the model since.
+fn spent(store: &dyn Read, base: &ReleaseView, windows: &[Window]) -> Result<Rho, StoreError> {
+    let (mut units, mut since_ms) = (0_u64, 0);
+    for Window { task, .. } in windows.iter().rev() {
+        if batch::batch(store, task.batch())?.any_share() {
+            units = units.saturating_add(params::check(&task.task).map_or(0, Rho::units));
+            if !task.task.is_version_window() {
+                since_ms = task.task.opens_at_ms;
+                break;
+            }
+        }
+    }
+    let releases = catalogue::of_model(store, &base.model())?;
+    for view in campaigns::campaigns(store)? {
+        if view.author == base.author
+            && view.created_at_ms >= since_ms
+            && releases
+                .iter()
+                .any(|release| view.campaign.base() == Some(release.id))
+            && !campaigns::steps(store, &view)?.is_empty()
+        {
+            units = units.saturating_add(Cost::of(&view.campaign).map_or(0, |cost| cost.total().units()));
+        }
+    }
+    Ok(Rho::from_units(units))
 }
 
 /// Anyone can measure a model, so the terms of other operators are never taken.

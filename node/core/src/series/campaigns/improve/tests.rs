@@ -79,8 +79,11 @@ fn a_head_starts_from_the_published_one() {
         ..table_model(&field, model)
     };
     let (campaign, _) = drafted(&field, &model);
-    assert_eq!((campaign.kind(), campaign.records), (CampaignKind::Head, 1_600));
-    assert!(campaign.head.unwrap().prior_micro > 0);
+    assert_eq!(
+        (campaign.kind(), campaign.records),
+        (CampaignKind::HeadImprovement, 1_600)
+    );
+    assert!(campaign.method.plan().unwrap().prior_micro > 0);
 }
 
 #[test]

@@ -140,6 +140,7 @@ fn an_author_builds_on_a_round_only_with_its_sum_and_repeats_it_if_a_blob_is_wit
         let word = Participation {
             campaign: id,
             leaves: false,
+            returns_in: 0,
         };
         node.learn(
             &SecretKey::from_seed(&[seed; 32]),

@@ -110,7 +110,7 @@ fn the_rounds_of_a_head_campaign_share_its_epsilon_unequally() {
     wishes.length = 77 * 97;
     let campaign = compose(wishes).unwrap();
     assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
-    let (task, plan) = (&campaign.round, campaign.head.as_ref().unwrap());
+    let (task, plan) = (&campaign.round, campaign.method.plan().unwrap());
     assert_eq!((task.version, task.round().unwrap().steps), (HEAD_VERSION, 4_096));
     assert_eq!(task.privacy.l2_squared, 4_184 * 4_184);
     assert_eq!((task.closes_at_ms, plan.round_ms), (3_600_000, 60_000));
@@ -196,7 +196,10 @@ fn a_round_must_state_the_sensitivity_of_its_length_and_grid() {
 #[test]
 fn nobody_reports_to_rounds_that_together_exceed_the_promise() {
     let mut company = Company::new(|campaign| {
-        let rounds = &mut campaign.head.as_mut().unwrap().rounds;
+        let Method::Head(plan) = &mut campaign.method else {
+            panic!()
+        };
+        let rounds = &mut plan.rounds;
         rounds[2].sigma_squared = rounds[0].sigma_squared;
     });
     let round = company.round(0);
@@ -227,7 +230,7 @@ fn a_campaign_that_does_not_fit_its_base_is_refused() {
         odd.contains("11 parameters, which does not fit the 2 outputs"),
         "{odd}"
     );
-    let inside = refusal(&|campaign| campaign.head = None);
+    let inside = refusal(&|campaign| campaign.method = Method::Part);
     assert!(inside.contains("has a head"), "{inside}");
 }
 
@@ -262,6 +265,7 @@ fn a_later_round_may_differ_in_noise_but_a_window_comes_once() {
             previous: Some(first),
             reports_expected: 2,
             opens_at_ms: company.node.now + 10_000,
+            units: None,
         });
         assert_ne!(task.privacy, company.campaign.round.privacy);
         let (task, trial) = company.open(&task);
@@ -306,7 +310,7 @@ fn a_trusted_enrolment_is_contributed_and_audited_in_trusted_mode() {
         scale: 20.0,
         prior: 0.5,
     };
-    assert_eq!(lesson.head, Some(start));
+    assert_eq!(lesson.trainer, Trainer::Head(start));
     assert_eq!(lesson.shape().unwrap().norm_max(), 25_600);
 }
 

@@ -7,7 +7,7 @@ use fieldmark_fl::table::Layout;
 use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::TaskView;
-use fieldmark_protocol::campaign::Participation;
+use fieldmark_protocol::campaign::{ParentFinding, Participation};
 use fieldmark_protocol::machine::{Batch, Column, Store as _};
 use fieldmark_protocol::task::ColumnLevels;
 use fieldmark_protocol::trust::TrustPolicy;
@@ -17,7 +17,7 @@ use super::*;
 use crate::views::simulated::Signer;
 
 /// An improvement of a table model or a head, with two training rounds. Its base is published.
-fn improvement(node: &mut Node, is_table: bool) -> Campaign {
+fn improvement(node: &mut Node, is_table: bool, is_current: bool) -> Campaign {
     let base = if is_table {
         node.release
     } else {
@@ -27,6 +27,7 @@ fn improvement(node: &mut Node, is_table: bool) -> Campaign {
     wishes.statistics.records_max = 10_000;
     wishes.statistics.slices = vec!["clean".into()];
     wishes.statistics.extra.missing_views = true;
+    wishes.statistics.extra.counts_omissions = is_current;
     if !is_table {
         return improving(compose(wishes).unwrap());
     }
@@ -41,7 +42,22 @@ fn improvement(node: &mut Node, is_table: bool) -> Campaign {
         .length(2)
         .unwrap();
     wishes.head.as_mut().unwrap().is_table = true;
-    with_selection(compose(wishes).unwrap(), columns, classes).unwrap()
+    let findings = vec![
+        ParentFinding::Levels {
+            column: 0,
+            first: 1,
+            last: 2,
+        },
+        ParentFinding::Class(1),
+        ParentFinding::Other("rainy days".into()),
+    ];
+    let terms = Improvement {
+        columns,
+        classes,
+        findings,
+        ..Improvement::default()
+    };
+    with_selection(compose(wishes).unwrap(), terms).unwrap()
 }
 
 /// The author of a campaign whose selection is open.
@@ -53,13 +69,18 @@ struct Author {
 
 impl Author {
     fn new(is_table: bool) -> Self {
+        Self::of_version(is_table, false)
+    }
+
+    fn of_version(is_table: bool, is_current: bool) -> Self {
         let mut node = Node::keeping(0, 1_000_000);
-        let create = Request::Create(Box::new(improvement(&mut node, is_table)));
+        let create = Request::Create(Box::new(improvement(&mut node, is_table, is_current)));
         let campaign = recorded(&mut node, Command::Campaign(create));
         for seed in [60, 61] {
             let joined = Participation {
                 campaign,
                 leaves: false,
+                returns_in: 0,
             };
             node.learn(
                 &SecretKey::from_seed(&[seed; 32]),
@@ -108,9 +129,13 @@ impl Author {
                 label: Some(Label::Class(at % 2)),
                 parent: vec![0.1, 0.0],
                 corrected,
+                findings: u8::from(at % 4 == 1),
             }]
         };
-        let report = Selector::new(2, None).report(lesson.shape().unwrap(), (0..1_000).map(person));
+        let mut selector = Selector::new(2, None);
+        selector.counts_omissions = self.latest().task.is_public_selection();
+        selector.findings = self.view.campaign.method.improvement().unwrap().tested().count();
+        let report = selector.report(lesson.shape().unwrap(), (0..1_000).map(person));
         self.release(&Vec::from_iter(report.into_iter().map(i128::from)))
     }
 
@@ -172,16 +197,119 @@ fn a_kept_correction_becomes_the_next_version_without_a_comparison() {
         assert_eq!((shown.stage.as_str(), shown.comparison), ("finished", None));
         assert_eq!((shown.steps.len(), shown.steps[2].kind), (3, StepKind::Selection));
         assert!((1.99..=2.0).contains(&shown.epsilon_total), "{shown:?}");
-        let origin = author.origin(shown.result.unwrap().release).unwrap();
+        let origin = author.origin(shown.result.as_ref().unwrap().release).unwrap();
         assert_eq!(
             (origin.epsilon, &origin.selection),
             (shown.epsilon_total, &shown.selection)
         );
+        assert!(
+            shown
+                .selection_verdict()
+                .unwrap()
+                .contains("is significantly better")
+        );
         let verdict = shown.selection.unwrap();
         assert_eq!(verdict.kept, finished.selection.unwrap().kept());
-        assert!(verdict.describe().starts_with("significantly better"));
+        assert!(
+            verdict
+                .warnings
+                .iter()
+                .any(|warning| warning.code == "open-to-anyone")
+        );
         assert_eq!(verdict.metrics[0].outcome, Outcome::Better);
         assert_eq!(verdict.recalls[1].outcome, Outcome::Better);
+    }
+}
+
+#[test]
+fn a_current_selection_is_the_next_versions_leaderboard_with_a_proof() {
+    use crate::views::board::{self, Requirements};
+    let mut author = Author::of_version(true, true);
+    let step = author.latest();
+    assert!(step.task.round().unwrap().units.is_some() && !step.task.has_share_blobs());
+    let mut misstated = step.task.clone();
+    if let Some(fieldmark_protocol::task::Step::Round(round)) =
+        misstated.training.as_mut().map(|own| &mut own.step)
+    {
+        round.units = None;
+    }
+    assert_eq!(lesson(author.node.store(), &misstated).unwrap(), None);
+    let writes = author.select(1.0);
+    author.restart(&writes).unwrap();
+    let result = author.claim();
+    author.restart(&Batch::new());
+
+    let origin = author.origin(result).unwrap();
+    let (store, trust) = (author.node.store(), TrustPolicy::default());
+    let id = origin.leaderboard.unwrap();
+    let shown = board::board(store, &id, &trust).unwrap();
+    assert_eq!((shown.models[0].release, shown.models[0].rank), (result, [1, 1]));
+    assert_eq!(Some(shown.conclusion()), origin.conclusion);
+    let text = shown.conclusion().statements.join("\n");
+    for expected in [
+        "accuracy 50.0% → 100.0%",
+        "Fixed: rows with 'age'",
+        "Fixed: recall of",
+        "Remaining, not measured: rainy days.",
+    ] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+    let verified = board::verify(
+        &board::proof(store, &id, &trust).unwrap(),
+        &Requirements::default(),
+    )
+    .unwrap();
+    assert!(verified.verified, "{:?}", verified.unmet);
+    assert_eq!(
+        verified.board.conclusion().statements,
+        shown.conclusion().statements
+    );
+
+    let model = catalogue::release(store, &result).unwrap().unwrap().model();
+    let news = crate::views::news::news(store, &model, &trust).unwrap();
+    let kinds = Vec::from_iter(news.iter().map(|item| item.kind.name()));
+    assert!(
+        kinds.contains(&"campaign") && kinds.contains(&"aggregate"),
+        "{kinds:?}"
+    );
+}
+
+#[test]
+fn a_company_that_missed_a_round_is_awaited_only_after_it_has_returned() {
+    for (is_current, returns, expected) in [(true, false, 2), (true, true, 3), (false, false, 3)] {
+        let mut node = Node::keeping(0, 1_000_000);
+        let create = Request::Create(Box::new(improvement(&mut node, true, is_current)));
+        let campaign = recorded(&mut node, Command::Campaign(create));
+        let join = |node: &mut Node, seed: u8, returns_in| {
+            let word = Participation {
+                campaign,
+                leaves: false,
+                returns_in,
+            };
+            node.learn(
+                &SecretKey::from_seed(&[seed; 32]),
+                Kind::Participation,
+                word.encode(),
+            );
+        };
+        join(&mut node, 60, 0);
+        join(&mut node, 61, 0);
+        let view = ledger::campaign(node.store(), &campaign).unwrap().unwrap();
+        let mut author = Author {
+            node,
+            view,
+            committee: aggregators(),
+        };
+        for round in 0..2 {
+            if round == 1 {
+                join(&mut author.node, 62, returns.into());
+            }
+            // Every round is released with two reports.
+            let length = author.latest().task.round().unwrap().length;
+            let blob = author.release(&vec![100_000; length as usize]);
+            author.restart(&blob);
+        }
+        assert_eq!(author.latest().task.reports_expected, expected);
     }
 }
 
@@ -234,7 +362,7 @@ fn a_withheld_selection_is_repeated_and_still_counts_if_it_kept_nothing() {
 fn a_company_chooses_the_mode_needs_no_slice_and_checks_the_classes() {
     let joined = |change: fn(&mut Campaign)| {
         let mut node = with_data();
-        let mut campaign = improvement(&mut node, true);
+        let mut campaign = improvement(&mut node, true, false);
         change(&mut campaign);
         let campaign = node.learn(&author(), Kind::Campaign, campaign.encode());
         let wish = Enrolment {
@@ -251,7 +379,11 @@ fn a_company_chooses_the_mode_needs_no_slice_and_checks_the_classes() {
         reply.map(|_| enrolment(node.store(), &campaign).unwrap().unwrap().mode)
     };
     assert_eq!(joined(|_| {}), Ok(Mode::Trusted));
-    let swapped = joined(|it| it.improvement.as_mut().unwrap().classes.reverse());
+    let swapped = joined(|it| {
+        if let Method::Correction(_, terms) = &mut it.method {
+            terms.classes.reverse();
+        }
+    });
     assert!(swapped.unwrap_err().contains("does not fit the classes"));
     let quiet = joined(|it| it.comparison.sigma_squared /= 2);
     assert!(quiet.unwrap_err().contains("but its noise gives"));

@@ -120,10 +120,7 @@ fn a_company_needs_no_sandbox_trust_or_download() {
         node.now = OPENS_AT_MS;
         assert!(join(&mut node, &[step]).contains_key(&step));
         let lesson = lesson(node.store(), &task).unwrap().unwrap();
-        assert_eq!(
-            (lesson.head, lesson.table.unwrap().layout.columns().len()),
-            (None, 2)
-        );
+        assert!(matches!(lesson.trainer, Trainer::Table(setup) if setup.layout.columns().len() == 2));
     }
 }
 

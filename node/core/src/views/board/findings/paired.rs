@@ -30,7 +30,8 @@ impl Pool {
             findings.iter().any(|own| own.overlaps(score))
         };
         let mut former = self.earlier_findings(parent).unwrap_or_default();
-        for finding in &theirs.findings {
+        let carried = Vec::from_iter(parent.open.iter().filter_map(|open| open.in_pool(self)));
+        for finding in carried.iter().chain(&theirs.findings) {
             if !fails(&former, finding) {
                 former.push(*finding);
             }
@@ -55,6 +56,14 @@ impl Pool {
                 .iter()
                 .filter_map(|own| paired(own, false, !fails(&former, own))),
         );
+        let unmeasured = parent.open.iter().filter(|open| open.in_pool(self).is_none());
+        conditions.extend(unmeasured.map(|open| PairedCondition {
+            name: open.name.clone(),
+            is_class: open.family.is_class(),
+            gain: None,
+            was_finding: true,
+            is_finding: false,
+        }));
         // Two tables together can measure a change under a level that has no score in either.
         for (family, own) in (0..=u8::MAX).zip(&self.extra.conditions.families) {
             for level in 0..own.level_count() {
@@ -94,7 +103,7 @@ impl Pool {
 }
 
 /// The verdicts without their figures.
-pub(super) fn by_name(verdicts: &Verdicts, parent: RecordId) -> WeaknessChanges {
+pub(in crate::views::board) fn by_name(verdicts: &Verdicts, parent: RecordId) -> WeaknessChanges {
     let names = |verdict| Vec::from_iter(verdicts.with(verdict).map(|one| one.condition.clone()));
     WeaknessChanges {
         parent,

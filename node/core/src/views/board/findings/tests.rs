@@ -334,6 +334,7 @@ fn a_parent_s_earlier_finding_gets_a_verdict_in_a_small_window_and_no_fix_on_oth
             release: first,
             name: "old".to_owned(),
             pool: Some(&earlier),
+            open: &[],
         };
         let weaknesses = pool(&models, records).weaknesses(&second, Some(parent)).unwrap();
         let text = weaknesses.sentences("new", false, 3).join(" ");

@@ -89,7 +89,7 @@ impl Trained {
             opens_at_ms: self.company.node.now + 10_000,
             ..TaskPosition::default()
         };
-        if self.company.campaign.improvement.is_some() {
+        if self.company.campaign.kind().is_improvement() {
             return self.company.campaign.task(&TaskPosition {
                 number: 1,
                 previous: Some(self.round),

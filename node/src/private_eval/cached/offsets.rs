@@ -6,6 +6,7 @@ mod frozen;
 use fieldmark_fl::holdout;
 use fieldmark_fl::table::{Layout, Setup};
 use fieldmark_fl::training::Recipe;
+use fieldmark_node_core::series::campaigns::Trainer;
 use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
 use fieldmark_pipeline::Entrant;
 use fieldmark_prediction::LabelRules;
@@ -80,7 +81,8 @@ impl Company {
                 &improvement.classes,
                 is_regression.then_some((0.0, 4.0)),
             )
-            .unwrap(),
+            .unwrap()
+            .testing(vec![[0, 2, 2], [0, 1, 2]]),
             rounds: 2,
             steps: GRID_STEPS,
             records_max: RECORDS_MAX,
@@ -168,14 +170,12 @@ impl Company {
                     steps: GRID_STEPS,
                 },
                 length: match is_selection {
-                    true => holdout::length(self.base.labels.len()),
+                    true => holdout::current_length(self.base.labels.len(), 2),
                     false => self.setup.layout.length(2).unwrap(),
                 },
                 norm_max: RECORDS_MAX * GRID_STEPS,
                 released: released.clone(),
-                table: Some(self.setup.clone()),
-                head: None,
-                improvement: self.base.improvement.clone(),
+                trainer: Trainer::Correction(self.setup.clone(), self.base.improvement.clone().unwrap()),
                 is_selection,
             };
             released.push(Vec::from_iter(

@@ -1,4 +1,5 @@
-//! The ports of a head or improvement campaign. Its steps are computed from cached features, without model code.
+//! The ports of a campaign that runs its base release once: a head, or the correction of a table model. Its steps are computed from
+//! the cached outputs, without model code.
 //!
 //! In isolated mode, the first step that finds no cache computes the features, after its charge and within its planned time. In
 //! trusted mode, `campaign join` has already filled the cache. The worst case depends only on public sizes and on whether the cache
@@ -24,6 +25,7 @@ use fieldmark_node_core::series::contributor::{self, Sample};
 use fieldmark_prediction::Decoder;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::task::Task;
 
@@ -31,7 +33,7 @@ use super::comparison::{self, Comparison};
 use super::declared::Declared;
 use super::plan::Prepared;
 use super::trial::{Tried, prepare as prepare_model, prepare_backbone};
-use super::{blocking, campaign_of, invalid, joined, pace, storage, task_of};
+use super::{blocking, invalid, joined, pace, storage};
 use crate::datasets::sample;
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
@@ -50,32 +52,29 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The step of a batch; `None` unless it belongs to such a campaign. Fails if that does not match its base release.
-    pub(super) async fn find(
+    /// The step of a batch. Fails if its campaign does not match its base release.
+    pub(super) async fn new(
         node: &NodeHandle,
-        batch: BatchId,
+        (batch, task): (BatchId, Task),
+        campaign: Campaign,
         dataset: &Pinned,
-    ) -> Result<Option<Self>, CommandError> {
-        let task = task_of(node, batch)?;
-        let Some(campaign) = campaign_of(node, &task)?.map(|view| view.campaign) else {
-            return Ok(None);
-        };
-        let Some(id) = campaign.base().filter(|_| campaign.head.is_some()) else {
-            return Ok(None);
-        };
+    ) -> Result<Self, CommandError> {
+        let id = campaign
+            .base()
+            .ok_or_else(|| invalid("the campaign has no base release"))?;
         let name = campaign.name().to_owned();
         let release = node.runners.release(id)?;
         let path = node.runners.file_of(&release, HEAD_FILE);
         let base = blocking(move || Base::of(&campaign, &release, path)).await?;
         let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
-        Ok(Some(Self {
+        Ok(Self {
             batch,
             task,
             name,
             data: joined(node, dataset)?,
             mode: contribution.map_or(Mode::Isolated, |contribution| contribution.mode),
             base: Arc::new(base),
-        }))
+        })
     }
 
     /// The `Trial` port.

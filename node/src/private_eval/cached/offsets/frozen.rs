@@ -3,7 +3,7 @@
 
 use fieldmark_fl::{gradient, improvement};
 use fieldmark_node_core::series::campaigns::Finished;
-use fieldmark_protocol::campaign::{Campaign, HeadPlan, RoundPlan};
+use fieldmark_protocol::campaign::{Campaign, HeadPlan, Method, RoundPlan};
 use fieldmark_protocol::task::{self, Round, Training};
 
 use super::*;
@@ -121,6 +121,7 @@ fn campaign(base: RecordId, classes: &[String]) -> Campaign {
             norm_max: plan.norm_max,
             steps: GRID_STEPS,
             is_selection: false,
+            units: None,
         }),
     });
     Campaign {
@@ -136,19 +137,21 @@ fn campaign(base: RecordId, classes: &[String]) -> Campaign {
         version: "1.1.0".to_owned(),
         rehearsed_micro: None,
         counts_held_out: true,
-        head: Some(HeadPlan {
-            rounds: vec![plan; TRAINING_ROUNDS as usize],
-            scale_micro: 1_000_000,
-            prior_micro: 0,
-            round_ms: 60_000,
-            is_table: true,
-        }),
-        improvement: Some(Improvement {
-            columns,
-            classes: classes.to_vec(),
-            selection_length: holdout::length(classes.len()),
-            selection_norm_max: plan.norm_max,
-        }),
+        method: Method::Correction(
+            HeadPlan {
+                rounds: vec![plan; TRAINING_ROUNDS as usize],
+                scale_micro: 1_000_000,
+                prior_micro: 0,
+                round_ms: 60_000,
+            },
+            Improvement {
+                columns,
+                classes: classes.to_vec(),
+                selection_length: holdout::length(classes.len()),
+                selection_norm_max: plan.norm_max,
+                findings: Vec::new(),
+            },
+        ),
     }
 }
 
@@ -177,9 +180,7 @@ fn lesson(company: &Company, released: &[Vec<i128>]) -> Lesson {
         },
         norm_max: round.norm_max,
         released: released.to_vec(),
-        table: Some(company.setup.clone()),
-        head: None,
-        improvement: improvement.clone(),
+        trainer: Trainer::Correction(company.setup.clone(), improvement.clone().unwrap()),
         is_selection,
     }
 }

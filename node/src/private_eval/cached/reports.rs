@@ -4,9 +4,9 @@ use fieldmark_fl::gradient::Shape;
 use fieldmark_fl::head::{Example, Head, HeadTraining};
 use fieldmark_fl::holdout::{FRACTIONS, Outcome, Selector};
 use fieldmark_fl::table::{Setup, TableTraining};
-use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_node_core::series::campaigns::{Lesson, Trainer};
 
-use crate::training::features::{self, Base, OwnGain, Record, Scores, Trainable};
+use crate::training::features::{self, Base, OwnGain, Record, Scores};
 
 /// The public inputs of a report, and what the owner's own scores need.
 pub(super) struct Round<'a> {
@@ -22,15 +22,17 @@ pub(super) struct Round<'a> {
 type Report = (Vec<i64>, Vec<OwnGain>);
 
 impl Round<'_> {
-    /// `None` if the lesson is not that of a head.
+    /// `None` if the lesson is not that of a head or a correction.
     pub(super) fn report(&self, mut records: Vec<Record>) -> Option<Report> {
         records.retain(|record| record.held_out == self.lesson.is_selection);
         records.sort_by_key(|record| record.person);
-        let head = match &self.base.trainable {
-            Trainable::Correction(setup) => return Some(self.correct(setup, &records)),
-            Trainable::Head(head) => head,
+        let start = match &self.lesson.trainer {
+            Trainer::Correction(setup, _) => return Some(self.correct(setup, &records)),
+            Trainer::Head(start) | Trainer::HeadImprovement(start) => *start,
+            Trainer::Part | Trainer::Table(_) => return None,
         };
-        let training = features::replay(self.lesson, self.lesson.head?, &head.linear);
+        let head = self.base.head()?;
+        let training = features::replay(self.lesson, start, &head.linear);
         if self.lesson.is_selection {
             return Some(self.select(head, &training, &records));
         }
@@ -70,6 +72,7 @@ impl Round<'_> {
                 label: record.label,
                 parent: head.linear.apply(features),
                 corrected: trained.apply(features),
+                findings: 0,
             })
         };
         let persons = Vec::from_iter(

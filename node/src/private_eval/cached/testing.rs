@@ -159,10 +159,8 @@ impl HeadCampaign {
             length: u32::try_from(self.base.length()).unwrap(),
             norm_max: RECORDS_MAX * GRID_STEPS,
             released,
-            table: None,
-            improvement: None,
             is_selection: false,
-            head: Some(Start {
+            trainer: fieldmark_node_core::series::campaigns::Trainer::Head(Start {
                 objective: self.objective,
                 scale: 0.25,
                 prior: 1.0,
@@ -180,6 +178,7 @@ impl HeadCampaign {
             norm_max: RECORDS_MAX * GRID_STEPS,
             steps: GRID_STEPS,
             is_selection: false,
+            units: None,
         };
         self.step_of(&[self.id], task::Step::Round(round), (data, mode))
     }

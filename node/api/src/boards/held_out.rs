@@ -1,0 +1,162 @@
+//! The statements about a selection: what got better, what got worse, and what became of each finding.
+//!
+//! Every metric and every finding is stated once, and its label follows from the interval that is printed beside it.
+
+use fieldmark_results::ConditionVerdict;
+
+use crate::campaigns::{FindingChange, HeldOutScores, MetricChange, Outcome, SelectionDecision};
+
+/// Most recalls that are put into words.
+const RECALLS_MAX: usize = 3;
+/// Most findings without figures that are named.
+const NAMED_MAX: usize = 3;
+
+/// The statements about a `candidate`, the verdict first.
+pub(super) fn statements(scores: &HeldOutScores, candidate: &str) -> Vec<String> {
+    let headline = scores.metrics.get(1);
+    let is_better = |metric: &&MetricChange| metric.outcome == Outcome::Better;
+    let balanced = scores.balanced_accuracy.as_ref();
+    let leading = headline.filter(is_better).or(balanced.filter(is_better));
+    let leading = leading.filter(|_| scores.kept.is_some());
+    let mut lines = vec![verdict(scores, candidate, leading)];
+    let others = headline.filter(|metric| Some(*metric) != leading);
+    lines.extend(others.map(|metric| line(None, &metric.name, metric)));
+    let unnamed = recalls(scores, &mut lines);
+    if let Some(balanced) = balanced
+        .filter(is_better)
+        .filter(|metric| Some(*metric) != leading)
+        && scores
+            .recalls
+            .iter()
+            .any(|recall| recall.outcome == Outcome::Worse)
+    {
+        lines.push(format!(
+            "The trade between the recalls raises the balanced accuracy: {}.",
+            figures(balanced)
+        ));
+    }
+    for finding in scores.findings.iter().filter(|one| one.class.is_none()) {
+        if let Some(change) = &finding.change {
+            let subject = format!("{}: {}", finding.condition, change.name);
+            lines.push(line(Some(finding), &subject, change));
+        }
+    }
+    let untested = scores.findings.iter().filter(|one| one.change.is_none());
+    lines.extend(listed(
+        "Remaining, not measured",
+        untested.map(|one| one.condition.clone()).collect(),
+    ));
+    lines.extend(unnamed);
+    lines
+}
+
+/// Whether there is a new version, and why. `leading` is the metric in which it is significantly better.
+fn verdict(scores: &HeldOutScores, candidate: &str, leading: Option<&MetricChange>) -> String {
+    let parent = scores.parent.name.as_deref().unwrap_or("its parent");
+    let reason = match scores.decision {
+        SelectionDecision::Kept => {
+            let start = format!("{candidate} is significantly better than {parent}");
+            return match (leading, scores.metrics.first()) {
+                (Some(metric), _) => format!("{start}: {} {}.", metric.name, figures(metric)),
+                (None, Some(loss)) if loss.name.contains("log-loss") => {
+                    format!(
+                        "{start} only in its probabilities: {} {:+}.",
+                        loss.name, loss.difference
+                    )
+                }
+                (None, _) => format!("{start} only in its squared error, which weighs large errors most."),
+            };
+        }
+        SelectionDecision::TooFewRecords => "there are too few held-out records",
+        SelectionDecision::NoSignificantGain => "no candidate has a significantly lower loss",
+        SelectionDecision::LowersRecall => "the correction may lower the recall of a rare class",
+        SelectionDecision::LowersAccuracy => "the correction makes the model less accurate",
+    };
+    let figures = if scores.metrics.len() > 1 {
+        " These figures are the best candidate's."
+    } else {
+        ""
+    };
+    format!("{parent} gets no new version, because {reason}.{figures}")
+}
+
+/// Adds the recalls that fell, those of findings and those that rose, in that order. Returns a line for the significant others.
+fn recalls(scores: &HeldOutScores, lines: &mut Vec<String>) -> Option<String> {
+    let finding = |recall: &MetricChange| {
+        scores
+            .findings
+            .iter()
+            .find(|one| one.class.as_ref() == Some(&recall.name))
+    };
+    let mut all = Vec::from_iter(scores.recalls.iter().map(|recall| (recall, finding(recall))));
+    all.sort_by_key(|(recall, finding)| {
+        (
+            recall.outcome != Outcome::Worse,
+            finding.is_none(),
+            recall.outcome != Outcome::Better,
+        )
+    });
+    let described = all.iter().take(RECALLS_MAX);
+    lines.extend(
+        described.map(|(recall, finding)| line(*finding, &format!("recall of '{}'", recall.name), recall)),
+    );
+    let others = all.iter().skip(RECALLS_MAX);
+    let others = others
+        .filter(|(recall, finding)| finding.is_some() || recall.outcome != Outcome::NoSignificantDifference);
+    let named = others
+        .map(|(recall, finding)| format!("'{}' ({})", recall.name, label(*finding, recall).to_lowercase()));
+    listed("Further recalls", named.collect())
+}
+
+fn listed(title: &str, names: Vec<String>) -> Option<String> {
+    let more = match names.len().saturating_sub(NAMED_MAX) {
+        0 => String::new(),
+        count => format!("; and {count} more"),
+    };
+    let named = Vec::from_iter(names.into_iter().take(NAMED_MAX));
+    (!named.is_empty()).then(|| format!("{title}: {}{more}.", named.join("; ")))
+}
+
+fn label(finding: Option<&FindingChange>, change: &MetricChange) -> &'static str {
+    match (change.outcome, finding.map(|one| one.verdict)) {
+        (Outcome::Worse, _) => "Worse",
+        (Outcome::Better, Some(ConditionVerdict::Fixed)) => "Fixed",
+        (Outcome::Better, Some(_)) => "Better, but remaining",
+        (Outcome::Better, None) => "Better",
+        (Outcome::NoSignificantDifference, Some(_)) => "Remaining, no significant change",
+        (Outcome::NoSignificantDifference, None) => "No significant change",
+    }
+}
+
+fn line(finding: Option<&FindingChange>, subject: &str, change: &MetricChange) -> String {
+    format!("{}: {subject} {}.", label(finding, change), figures(change))
+}
+
+/// `68.7% → 77.7%, +9.0 points [+4.0, +14.0]`, or the same in the target's units. The difference is that of the rounded values.
+fn figures(metric: &MetricChange) -> String {
+    let [parent, candidate] =
+        [metric.parent, metric.candidate].map(|own| own.map_or(0.0, |own| own.value.to_f64()));
+    let (factor, decimals, sign, unit) = match metric.in_target_units {
+        true => (
+            1.0,
+            (0..6)
+                .find(|decimals| parent.max(candidate) * 10_f64.powi(*decimals) >= 100.0)
+                .unwrap_or(6),
+            "",
+            "",
+        ),
+        false => (100.0, 1, "%", " points"),
+    };
+    let step = 10_f64.powi(decimals);
+    let rounded = |value: f64| (value * factor * step).round() / step;
+    let (parent, candidate, decimals) = (
+        rounded(parent),
+        rounded(candidate),
+        decimals.unsigned_abs() as usize,
+    );
+    let [lo, hi] = [metric.difference.lo, metric.difference.hi].map(|end| end.to_f64() * factor);
+    format!(
+        "{parent:.decimals$}{sign} → {candidate:.decimals$}{sign}, {:+.decimals$}{unit} [{lo:+.decimals$}, {hi:+.decimals$}]",
+        candidate - parent
+    )
+}

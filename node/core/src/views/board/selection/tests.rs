@@ -1,0 +1,185 @@
+//! No output of a selection contradicts itself about a finding or a metric.
+
+use fieldmark_fl::gradient::{NORM_MAX, STEPS, Shape};
+use fieldmark_fl::head::Label;
+use fieldmark_fl::holdout::{self, Selector};
+use fieldmark_protocol::task::ColumnLevels;
+use proptest::prelude::*;
+
+use super::*;
+use crate::testing::Field;
+
+const NOISE: f64 = 1.8;
+
+/// Three tested findings, one that is not, and for a classifier one of a class.
+fn terms(classes: usize) -> Improvement {
+    let level = |first| ParentFinding::Levels {
+        column: 0,
+        first,
+        last: first,
+    };
+    Improvement {
+        columns: vec![ColumnLevels {
+            name: "plan".into(),
+            categories: ["a", "b", "c", "d"].map(String::from).into(),
+            edges_micro: Vec::new(),
+        }],
+        classes: (0..classes).map(|class| format!("k{class}")).collect(),
+        findings: (0..4)
+            .map(level)
+            .chain((classes > 0).then_some(ParentFinding::Class(0)))
+            .collect(),
+        ..Improvement::default()
+    }
+}
+
+/// Groups of equal records: their number, their class, their level, and how good the parent and the corrected model are on them.
+type Group = (usize, usize, u8, f32, f32);
+
+fn select(classes: usize, groups: &[Group], noise: &[i16]) -> Selection {
+    let mut selector = Selector::new(classes, (classes == 0).then_some((0.0, 20.0)));
+    (selector.counts_omissions, selector.findings) = (true, 3);
+    let persons = groups
+        .iter()
+        .flat_map(|&(count, class, level, parent, corrected)| {
+            let class = class % classes.max(1);
+            let outputs = |merit: f32| match classes {
+                0 => vec![3.0 - merit],
+                _ => (0..classes)
+                    .map(|own| if own == class { merit } else { 0.0 })
+                    .collect(),
+            };
+            let outcome = holdout::Outcome {
+                label: Some(if classes == 0 {
+                    Label::Value(0.0)
+                } else {
+                    Label::Class(class)
+                }),
+                parent: outputs(parent),
+                corrected: outputs(corrected),
+                findings: 1 << level,
+            };
+            vec![vec![outcome]; count]
+        });
+    let shape = Shape::new(holdout::current_length(classes, 3), NORM_MAX, STEPS).unwrap();
+    let report = selector.report(shape, persons).into_iter().zip(noise);
+    selector.read(
+        &Vec::from_iter(report.map(|(sum, noise)| i128::from(sum + i64::from(*noise)))),
+        STEPS,
+        NOISE,
+    )
+}
+
+/// The parent's value, the candidate's, the difference and its interval in a statement.
+fn printed(line: &str) -> Option<Vec<f64>> {
+    let (before, after) = line.split_once(" → ")?;
+    let words = before.rsplit(' ').take(1).chain(after.split(' '));
+    Some(
+        words
+            .filter_map(|word| word.trim_matches(['%', ',', '[', ']', '.']).parse().ok())
+            .collect(),
+    )
+}
+
+fn check_line(line: &str, sign: f64) {
+    let Some([parent, candidate, difference, lo, hi]) =
+        printed(line).map(|all| <[f64; 5]>::try_from(all).unwrap())
+    else {
+        return;
+    };
+    assert!((candidate - parent - difference).abs() < 1e-5, "{line}");
+    let [worst, best] = if sign > 0.0 { [lo, hi] } else { [-hi, -lo] };
+    match line.split(':').next().unwrap() {
+        "Worse" => assert!(best <= 0.0, "{line}"),
+        "No significant change" | "Remaining, no significant change" => {
+            assert!(worst <= 0.0 && best >= 0.0, "{line}")
+        }
+        _ => assert!(worst >= 0.0, "{line}"),
+    }
+}
+
+fn check(mut board: Board, classes: usize, selection: &Selection) {
+    let (terms, [version, parent]) = (terms(classes), [0, 1].map(|at| board.models[at].clone()));
+    let named = NamedRelease {
+        release: parent.release,
+        name: Some(parent.name.clone()),
+    };
+    let scores = scores(selection, &terms, named, (board.task, true));
+    let found = weaknesses(selection, &scores, &terms, &parent.name);
+    let (id, is_kept) = (version.release, scores.kept.is_some());
+    if let Some(headline) = scores.metrics.get(1) {
+        add_scores(&mut board, headline, parent, is_kept.then_some(version));
+    }
+    board.selection = Some(Box::new(scores.clone()));
+    let lines = board.conclusion().statements;
+    let sign = if classes == 0 { -1.0 } else { 1.0 };
+    lines.iter().for_each(|line| check_line(line, sign));
+    assert_eq!(lines[0].contains("significantly better"), is_kept, "{lines:?}");
+    assert!(found.summary("new", "accuracy", false, 9).is_empty());
+
+    for (finding, listed) in scores
+        .findings
+        .iter()
+        .map(|one| (one, found.verdicts.as_ref().unwrap()))
+    {
+        let measured = finding.class.as_ref().filter(|_| finding.change.is_some());
+        let subject = measured.map_or(finding.condition.clone(), |class| format!("recall of '{class}'"));
+        let stated = Vec::from_iter(lines.iter().filter(|line| line.contains(&subject)));
+        assert!(
+            stated.len() == 1 || stated.is_empty() && finding.change.is_none(),
+            "{subject}: {lines:?}"
+        );
+        for (label, verdict) in [
+            ("Fixed", ConditionVerdict::Fixed),
+            ("Worse", ConditionVerdict::Worse),
+        ] {
+            assert_eq!(
+                stated.iter().any(|line| line.starts_with(label)),
+                finding.verdict == verdict,
+                "{lines:?}"
+            );
+        }
+        let same = Vec::from_iter(
+            listed
+                .conditions
+                .iter()
+                .filter(|one| one.condition == finding.condition),
+        );
+        assert!(
+            same.len() == 1 && same[0].verdict == finding.verdict,
+            "{listed:?}"
+        );
+        assert!(is_kept || finding.verdict != ConditionVerdict::Fixed);
+    }
+    let Some(headline) = scores.metrics.get(1) else {
+        return;
+    };
+    if classes > 0 && scores.recalls.len() == classes {
+        let changes = || scores.recalls.iter().map(|recall| recall.difference.value.0);
+        let range = changes().min().unwrap() - 1..=changes().max().unwrap() + 1;
+        assert!(range.contains(&headline.difference.value.0), "{lines:?}");
+    }
+    if let Some(row) = board.models.iter().find(|row| row.release == id) {
+        assert_eq!(row.field.estimate(), headline.candidate);
+        assert_eq!(
+            row.rank == [1, 1],
+            lines[0].contains(&format!(": {} ", headline.name)),
+            "{lines:?}"
+        );
+    }
+}
+
+#[test]
+fn no_output_contradicts_itself_about_a_finding_or_a_metric() {
+    let mut field = Field::new();
+    let releases = ["1.1.0", "1.0.0"].map(|version| field.ada.release(&mut field.store, version));
+    let id = field.challenge("tills", &releases, &["clean"], &[&[90], &[80]]);
+    let board = crate::views::board::board(&field.store, &id, &field.policy()).unwrap();
+    let groups = prop::collection::vec(
+        (0_usize..250, 0_usize..3, 0_u8..4, -3_f32..3.0, -1.5_f32..3.0),
+        1..14,
+    );
+    proptest!(|(classes in prop::sample::select(&[0_usize, 2, 3][..]), groups in groups, noise in prop::collection::vec(-5_000_i16..5_000, 48))| {
+        check(board.clone(), classes, &select(classes, &groups, &noise));
+    });
+}
