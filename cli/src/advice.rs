@@ -49,6 +49,15 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::KeepIdentifiers => {
             "write each person's identifier as before or, if these are other persons, pass --distinct-persons"
         }
+        Remedy::KeepIdColumn { column } => {
+            &format!("keep that column, and pass --id '{column}' without --in-place")
+        }
+        Remedy::RenewUnderName { dataset } => {
+            &format!("run `fieldmark data add FILE --name {dataset} --new-budget`")
+        }
+        Remedy::StateDistinct => {
+            "if none of these records was in a version with an earlier budget, pass --distinct-records"
+        }
         Remedy::NamePersons { column } => &format!(
             "add the data with --person '{column}' or, to give its records a separate budget, with --no-population"
         ),

@@ -20,6 +20,8 @@ class Datasets(Connection):
         epsilon: float | None = None,
         delta: float | None = None,
         source: str | None = None,
+        new_budget: bool = False,
+        distinct_records: bool = False,
         for_challenge: str | None = None,
         label: str | None = None,
         id: str | None = None,
@@ -39,7 +41,8 @@ class Datasets(Connection):
         """Registers a DataFrame, an Arrow table or a file as a private dataset, which `join` then takes by `name`.
 
         It needs a column "id", or the one that `id` names. The node keeps a copy of a table, and uploads nothing. To update it,
-        repeat the call.
+        repeat the call. With `new_budget`, the records whose id no earlier version had get their own budget, and the others are
+        left out. If ids cannot show that, `distinct_records` states that no record was in a version with an earlier budget.
 
         `epsilon` (default 4) and `delta` are the lifetime privacy budget of new records, and `source` names a data source
         whose budget they share. `for_challenge` reads the data under the contract of that challenge or campaign. The
@@ -47,6 +50,7 @@ class Datasets(Connection):
         """
         words = [
             *options(name=name, budget=epsilon, delta=delta, source=source),
+            *options(new_budget=new_budget, distinct_records=distinct_records),
             *option("for", for_challenge),
             *options(label=label, id=id, text=text, target=target, attributes=attributes, fill=fill),
             *option("range", None if range is None else "..".join(map(str, range))),

@@ -93,6 +93,8 @@ class Series(Connection):
         label: str | None = None,
         person: str | None = None,
         new_records: bool = False,
+        new_budget: bool = False,
+        distinct_records: bool = False,
         version_windows: int | None = None,
         source: str | None = None,
         epsilon: float | None = None,
@@ -111,7 +113,8 @@ class Series(Connection):
         set of releases; `new_records` states that it has other records than your earlier reports, and allows one more. The node
         must run until the report is sent; `list_reports` shows its state. `source` names a data source that has the same
         records, whose budget they then share. `version_windows` (default 1) limits how many new versions the dataset scores at
-        once beside their parents, each at the full cost.
+        once beside their parents, each at the full cost. `new_budget` and `distinct_records` are as in `add_dataset`, and
+        `new_budget` implies `new_records`.
 
         `epsilon` (default 4) and `delta` limit what all series together may cost one request. `trust_models` is required for
         ratings and for logs without inputs; privacy then assumes that the model scores each record from that record alone.
@@ -122,7 +125,7 @@ class Series(Connection):
         """
         words = options(budget=epsilon, delta=delta, population=population, no_population=no_population)
         words += options(dataset=dataset, label=label, person=person, new_records=new_records, source=source)
-        words += options(version_windows=version_windows)
+        words += options(version_windows=version_windows, new_budget=new_budget, distinct_records=distinct_records)
         words += options(trust_models=trust_models, model=model, dry_run=dry_run, force=force)
         with sandboxed(isolation):
             return warned(self._ask("feedback", "join", *words, "--", series))

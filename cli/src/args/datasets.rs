@@ -33,6 +33,9 @@ pub(crate) enum DatasetAction {
     Refresh {
         /// Dataset name
         name: String,
+        /// State that no record was in a version with an earlier budget, if ids cannot show that
+        #[arg(long)]
+        distinct_records: bool,
     },
     /// Unregister a dataset and erase its snapshot; its file and its privacy spending remain
     #[command(after_help = "Example:\n  fieldmark data remove ward-7")]
@@ -218,6 +221,15 @@ pub(crate) struct DatasetAdd {
     /// ε (epsilon) of the privacy budget of a new source, or of each person in a new population [default: 4]
     #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
+    /// Give the records that no earlier version of the dataset had their own budget, and leave the others out
+    ///
+    /// A record is new if no earlier version had its id. A record must keep its id in every export; row numbers are not ids. The
+    /// budget has the ε of --budget, or else that of the previous one.
+    #[arg(long)]
+    pub(crate) new_budget: bool,
+    /// State that no record was in a version with an earlier budget, if ids cannot show that
+    #[arg(long, hide_short_help = true)]
+    pub(crate) distinct_records: bool,
     /// Read the file under the data contract of this challenge, series or campaign
     #[arg(long = "for", value_name = "NAME")]
     pub(crate) task: Option<String>,

@@ -465,6 +465,7 @@ fn in_join(argument: clap::Arg) -> clap::Arg {
 
 #[derive(Debug, Args)]
 #[command(mut_args(in_join))]
+#[command(group(clap::ArgGroup::new("later").args(["new_records", "new_budget"]).multiple(true)))]
 pub(crate) struct JoinWindows {
     /// Name of the series, or ID prefix of one of its windows
     #[arg(value_name = "SERIES")]
@@ -477,9 +478,18 @@ pub(crate) struct JoinWindows {
     pub(crate) dataset: Option<String>,
     /// State that no earlier report to the series had these records, and report them on the same releases
     ///
-    /// A registered file that has changed is read again.
+    /// A registered file that has changed is read again, and keeps its budget.
     #[arg(long, requires = "dataset")]
     pub(crate) new_records: bool,
+    /// Give the new records of a changed file their own budget, and report only them; implies --new-records
+    ///
+    /// A record is new if no earlier version had its id. A record must keep its id in every export; row numbers are not ids. The
+    /// budget has the ε of --budget, or else that of the previous one.
+    #[arg(long, requires = "dataset")]
+    pub(crate) new_budget: bool,
+    /// State that no record was in a version with an earlier budget, if ids cannot show that
+    #[arg(long, requires = "later", hide_short_help = true)]
+    pub(crate) distinct_records: bool,
     /// How many new versions the dataset scores at once beside their parents, each at the full cost [default: 1]
     ///
     /// The limit is for the whole series. Further versions wait for the next scheduled window.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fieldmark_api::datasets::{AddedDataset, Dataset as Row, Datasets};
+use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset as Row, Datasets, RefreshDataset};
 use fieldmark_api::persons::Period;
 use fieldmark_node::datasets::model_inputs::with_missing;
 use fieldmark_node::home::Home;
@@ -43,7 +43,10 @@ pub(crate) fn dataset(global: &Global, args: &Dataset, out: &Output) -> anyhow::
         DatasetAction::Add(args) => add(global, args, out),
         DatasetAction::Check(args) => check(global, args, out),
         DatasetAction::List => list(global, out),
-        DatasetAction::Refresh { name } => refresh(global, name, out),
+        DatasetAction::Refresh {
+            name,
+            distinct_records,
+        } => refresh(global, name, *distinct_records, out),
         DatasetAction::Remove { name } => remove(global, name, out),
         DatasetAction::Views(args) => make_views(global, args, out),
     }
@@ -72,9 +75,13 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     }
     let copies = piped_copies(&client, &kept)?;
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
-    let body = args
-        .registration
-        .request(path, &args.name, args.epsilon, &options)?;
+    let body = AddDataset {
+        new_budget: args.new_budget,
+        distinct_records: args.distinct_records,
+        ..args
+            .registration
+            .request(path, &args.name, args.epsilon, &options)?
+    };
     let added = waiting::explained(client.home(), out, || {
         client.post::<AddedDataset>("datasets", &body)
     })?;
@@ -116,7 +123,7 @@ fn check_for(
         has_scores: false,
         may_remap: false,
         models,
-        refreshes: false,
+        refresh: None,
     };
     let found = review.bind(&joining::Named::File(path.to_owned(), args.name.clone()), &choice)?;
     contract::confirm(&found, true, review.out)?;
@@ -124,9 +131,28 @@ fn check_for(
 }
 
 /// Reads a dataset's file again, and prints the warnings.
-pub(super) fn refreshed(client: &Client, name: &str, out: &Output) -> anyhow::Result<Answer<AddedDataset>> {
+pub(super) fn refreshed(
+    client: &Client,
+    name: &str,
+    asked: RefreshDataset,
+    out: &Output,
+) -> anyhow::Result<Answer<AddedDataset>> {
+    let mut query = format!(
+        "new_budget={}&distinct_records={}",
+        asked.new_budget, asked.distinct_records
+    );
+    let numbers = [
+        ("epsilon", asked.epsilon),
+        ("delta", asked.delta),
+        ("order", asked.order),
+    ];
+    query.extend(
+        numbers
+            .into_iter()
+            .filter_map(|(key, number)| Some(format!("&{key}={}", number?))),
+    );
     let added = out.during(&format!("refreshing {name}"), || {
-        let path = format!("datasets/{}/refresh", encoded(name));
+        let path = format!("datasets/{}/refresh?{query}", encoded(name));
         waiting::explained(client.home(), out, || {
             client.post::<AddedDataset>(&path, &json!({}))
         })
@@ -140,8 +166,12 @@ pub(super) fn refreshed(client: &Client, name: &str, out: &Output) -> anyhow::Re
     Ok(added)
 }
 
-fn refresh(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
-    let added = refreshed(&Client::connect(global)?, name, out)?;
+fn refresh(global: &Global, name: &str, distinct_records: bool, out: &Output) -> anyhow::Result<()> {
+    let asked = RefreshDataset {
+        distinct_records,
+        ..RefreshDataset::default()
+    };
+    let added = refreshed(&Client::connect(global)?, name, asked, out)?;
     let dataset = &added.dataset;
     out.result(&added, || {
         text::plain(&format!(

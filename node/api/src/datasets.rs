@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use fieldmark_results::Profile;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::persons::{DatasetPersons, Period};
 
@@ -162,6 +162,13 @@ pub struct AddDataset {
     /// Accept new identifiers as new persons, although their spelling or rows resemble known ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub distinct_persons: bool,
+    /// Give the records that no earlier version of the dataset had their own source and budget, and leave the others out. Its ε is
+    /// `epsilon`, or that of the previous one. A record must keep its id in every version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_budget: bool,
+    /// States that no record was in a version with an earlier budget, except for those that are left out by their id.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub distinct_records: bool,
     /// The period of a new population's budget. Default: all time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<Period>,
@@ -178,6 +185,24 @@ pub struct AddDataset {
     /// The data reader's options by name, in the same form as in a registered dataset.
     #[serde(default)]
     pub reading: Map<String, Value>,
+}
+
+/// Options of a refresh, with the meaning that they have when a dataset is registered.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RefreshDataset {
+    /// Give the records that no earlier version had their own budget.
+    #[serde(default)]
+    pub new_budget: bool,
+    /// States that no record was in a version with an earlier budget, except for those that are left out by their id.
+    #[serde(default)]
+    pub distinct_records: bool,
+    /// ε of that budget. Default: that of the previous one.
+    pub epsilon: Option<f64>,
+    /// Its δ, which must be that of the previous one.
+    pub delta: Option<f64>,
+    /// Its Rényi order, which must be that of the previous one.
+    pub order: Option<f64>,
 }
 
 /// A newly registered dataset.

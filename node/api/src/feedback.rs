@@ -272,6 +272,12 @@ pub struct EnrolRelease {
     /// States that no earlier report to the series had the records of `dataset`, so that it is reported on the same releases again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_records: bool,
+    /// In a dry run with `new_records`: the changed file of `dataset` will be refreshed with this option before the join.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_budget: bool,
+    /// Likewise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub distinct_records: bool,
     /// How many version windows `dataset` enters in all. Each compares a new version with its parent, at the full cost. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version_windows: Option<u32>,

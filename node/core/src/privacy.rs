@@ -4,6 +4,7 @@ pub mod attack;
 pub mod budgets;
 pub mod datasets;
 pub mod exposure;
+pub mod generations;
 pub mod identities;
 pub(crate) mod own_sums;
 pub mod persons;
@@ -30,6 +31,19 @@ pub enum PrivacyCommand {
         sketch: DatasetSketch,
         /// The privacy filter of a new source; a known source keeps its own.
         budget: SourceBudget,
+    },
+    /// The same with what its owner says about its records, which can open a generation.
+    AddVersion {
+        dataset: Dataset,
+        sketch: DatasetSketch,
+        budget: SourceBudget,
+        renewal: generations::Renewal,
+    },
+    /// Record that a generation of the dataset whose first source this is has some ids.
+    RememberIds {
+        first_source: String,
+        generation: u32,
+        ids: Vec<PersonId>,
     },
     /// Prepare for adding a dataset with persons: create its population, and close the sources that join it. Replies with whether
     /// the population existed, and the sources whose spending must be carried over first.
@@ -89,6 +103,17 @@ impl PrivacyCommand {
                 sketch,
                 budget,
             } => datasets::add(ctx, &dataset, &sketch, &budget),
+            Self::AddVersion {
+                dataset,
+                sketch,
+                budget,
+                renewal,
+            } => datasets::add_version(ctx, &dataset, &sketch, &budget, renewal),
+            Self::RememberIds {
+                first_source,
+                generation,
+                ids,
+            } => generations::remember_ids(ctx, &first_source, generation, ids),
             Self::OpenPopulation {
                 dataset,
                 sketch,

@@ -281,6 +281,11 @@ impl DatasetFile {
         options: &ReadOptions,
         decoding: Decoding<&ImageLimits>,
     ) -> Result<Self, DataError> {
+        if options.generation.is_some() {
+            let detail =
+                "the dataset has only the new records of this file, so it is read only from its snapshot";
+            return Err(DataError::options(path, detail.to_owned()));
+        }
         let stamp = stamp(path);
         let (mut scanned, options) = inferred::examine(path, options, decoding)?;
         if !scanned.errors.is_empty() {

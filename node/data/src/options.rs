@@ -131,6 +131,10 @@ pub struct ReadOptions {
     /// know, makes it refuse the dataset instead of giving models the wrong columns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reordered_in_place: bool,
+    /// In a snapshot without the records of a dataset's earlier generations, the number of its own. No file is opened with
+    /// it, because the file has those records. Release 0.5.0 does not know this field, and so refuses the dataset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub generation: Option<u32>,
     /// The schema of a data contract, which replaces detection; see [`Self::under`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contract: Option<Box<ContractSchema>>,
@@ -252,10 +256,11 @@ impl ReadOptions {
         self.layout.as_ref().map_or(&[], |layout| &layout.types)
     }
 
-    /// These options without what notes of old releases imply: the file is looked at anew.
+    /// These options without what notes of old releases imply, and without a generation: the whole file is looked at anew.
     #[must_use]
     pub fn fresh(mut self) -> Self {
         self.layout = self.layout.filter(|layout| !layout.is_released());
+        self.generation = None;
         self
     }
 

@@ -19,6 +19,7 @@ use crate::columns::Columns;
 use crate::error::{DataError, io_error};
 use crate::fields::cells::{self, CellColumns, StoredCells, Visit};
 use crate::options::ReadOptions;
+use crate::persons::RecordSet;
 use crate::profile::Profile;
 use crate::row::{Buffers, Row};
 use crate::rows::Rows;
@@ -34,7 +35,7 @@ mod blocks;
 use blocks::{BlockFile, BlockWriter, Section};
 
 /// What the check of the source found.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Header {
     /// The path of the source, for messages.
     pub(crate) source: String,
@@ -170,6 +171,30 @@ impl Snapshot {
         rows.columns.person = Some(0);
         rows.cells = Some(Section::default());
         Some(rows)
+    }
+
+    /// Copies the rows of some records to `to`, atomically. `header` describes them, except for their number.
+    pub(crate) fn write_subset(
+        self: &Arc<Self>,
+        keep: &RecordSet,
+        mut header: Header,
+        to: &Path,
+    ) -> Result<(), DataError> {
+        let failed = |error| io_error(to, "write", error);
+        let mut writer = BlockWriter::create(to).map_err(failed)?;
+        let mut bytes = Vec::new();
+        header.summary.rows = 0;
+        self.read_cells(&mut |row, cells| {
+            if !keep.contains(&row.record_id) {
+                return Ok(());
+            }
+            header.summary.rows += 1;
+            bytes.clear();
+            spool::encode(row, &mut bytes);
+            writer.push(&bytes, cells).map_err(failed)
+        })?;
+        let header = serde_json::to_vec(&header).map_err(|error| failed(error.into()))?;
+        writer.finish(&header, to).map_err(failed)
     }
 
     /// As [`cells::read`].

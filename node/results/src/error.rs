@@ -77,6 +77,9 @@ pub enum Remedy {
     AvoidQueue,
     ChooseAccess,
     ChoosePopulation,
+    KeepIdColumn {
+        column: String,
+    },
     KeepIdentifiers,
     NamePersons {
         column: String,
@@ -95,8 +98,14 @@ pub enum Remedy {
     RaiseBudget {
         epsilon: Option<String>,
     },
+    /// Ask for the new budget under the name of the dataset with the earlier records.
+    RenewUnderName {
+        dataset: String,
+    },
     RestrictAccess,
     RestrictForMirrors,
+    /// State that no record was in an earlier generation.
+    StateDistinct,
     SupplyScores,
     TrustedMode,
     TrustPrompt,

@@ -31,7 +31,8 @@ pub fn warning(data: &Dataset) -> Option<String> {
     let Dataset { name, path, .. } = data;
     (data.snapshot.is_some() && has_changed(data)).then(|| match Path::new(path).exists() {
         true => format!(
-            "{path} has changed since dataset '{name}' was registered; its snapshot is read instead, and `fieldmark data refresh {name}` updates it"
+            "{path} has changed since dataset '{name}' was registered; its snapshot is read instead, and `fieldmark data refresh {name}` updates it \
+             on the same budget. To give new records their own, pass --new-budget to `data add` or `feedback join` instead"
         ),
         false => format!("{path} no longer exists; dataset '{name}' is read from its snapshot"),
     })

@@ -1,12 +1,13 @@
 //! The records on which a release is judged if this node's data trained it: those that its campaign held out.
 //!
 //! The rule applies to every dataset of the node, because finding out whether one overlaps the training data would let a record
-//! decide about the others.
+//! decide about the others. Only a later generation that did not train the release is exempt, which follows from the owner's commands.
 
 use std::collections::BTreeSet;
 
 use fieldmark_ledger::{campaigns as ledger, catalogue};
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::privacy::generations;
 use fieldmark_node_core::series::{campaigns, contributor};
 use fieldmark_node_data::{Source, is_gap};
 use fieldmark_pipeline::Fit;
@@ -33,6 +34,8 @@ pub struct Split {
     pub release: RecordId,
     /// The names of the datasets that trained it.
     pub datasets: BTreeSet<String>,
+    /// The sources that paid for that. An unreadable contribution has an empty one.
+    pub(crate) sources: BTreeSet<String>,
     pub(crate) is_table: bool,
     pub(crate) is_improvement: bool,
 }
@@ -46,6 +49,7 @@ impl Split {
         let mut split = Self {
             release: *release,
             datasets: BTreeSet::new(),
+            sources: BTreeSet::new(),
             is_table: false,
             is_improvement: false,
         };
@@ -58,6 +62,7 @@ impl Split {
             {
                 for step in ledger::steps(store, &view).map_err(storage)? {
                     let own = contributor::kept(store, step.batch()).map_err(storage)?;
+                    split.sources.extend(own.iter().map(|own| own.source.clone()));
                     split.datasets.extend(own.map(|own| own.dataset));
                 }
                 split.is_table |= view.campaign.kind().is_table();
@@ -68,11 +73,17 @@ impl Split {
         Ok((!split.datasets.is_empty()).then_some(split))
     }
 
-    /// The splits that apply to a task. One of an earlier version scores the result of an ordinary campaign on all records.
+    /// Whether the records of a source may have trained the release.
+    pub(crate) fn applies_to(&self, store: &dyn Read, source: &str) -> Result<bool, CommandError> {
+        let has_trained = self.sources.contains(source) || self.sources.contains("");
+        Ok(has_trained || !generations::is_later(store, source).map_err(storage)?)
+    }
+
+    /// The splits that apply to a task with a dataset of this source. One of an earlier version scores the result of an ordinary campaign on all records.
     ///
     /// # Errors
     /// The store fails.
-    pub fn of_task(store: &dyn Read, task: &Task) -> Result<Vec<Self>, CommandError> {
+    pub fn of_task(store: &dyn Read, task: &Task, source: &str) -> Result<Vec<Self>, CommandError> {
         let mut splits = Vec::new();
         for id in task
             .statistics
@@ -80,7 +91,11 @@ impl Split {
             .iter()
             .filter(|_| task.training.is_none())
         {
-            splits.extend(Self::of(store, id)?);
+            if let Some(split) = Self::of(store, id)?
+                && split.applies_to(store, source)?
+            {
+                splits.push(split);
+            }
         }
         splits.retain(|split| split.is_improvement || task.version >= IMPROVEMENT_VERSION);
         Ok(splits)

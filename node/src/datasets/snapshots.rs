@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use fieldmark_api::datasets::DatasetSnapshot;
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{DataError, DatasetFile, open_with};
+use fieldmark_node_data::{DataError, DatasetFile, ReadOptions, RecordSet, open_with};
 use serde_json::json;
 
 use crate::support::{invalid, storage};
@@ -29,18 +29,41 @@ pub(crate) fn create(
     data: &mut Dataset,
     source: &DatasetFile,
 ) -> Result<DatasetFile, CommandError> {
-    let identity = json!([data.name, data.version, data.reading]).to_string();
-    let file = format!("{DIRECTORY}/{}", blake3::hash(identity.as_bytes()));
+    let file = name(data);
     let copy = write(home, &home.join(&file), source)?;
     let dropped = copy.dropped().to_vec();
     data.snapshot = Some(DatasetSnapshot { file, dropped });
     Ok(copy)
 }
 
+/// Replaces the snapshot of `data`, which is `whole`, by one with the records to `keep` for a generation, and opens that.
+pub(crate) fn create_subset(
+    home: &Path,
+    data: &mut Dataset,
+    whole: &DatasetFile,
+    (keep, generation): (&RecordSet, u32),
+    secret: &[u8; 32],
+) -> Result<DatasetFile, CommandError> {
+    let options = ReadOptions {
+        generation: Some(generation),
+        ..whole.reading().clone()
+    };
+    data.reading = serde_json::to_string(&options).map_err(storage)?;
+    let file = name(data);
+    let subset = whole
+        .write_subset(keep, generation, secret, &home.join(&file))
+        .map_err(storage)?;
+    let dropped = subset.dropped().to_vec();
+    data.snapshot = Some(DatasetSnapshot { file, dropped });
+    data.records = subset.summary().records;
+    data.slice_records.clone_from(&subset.summary().slice_records);
+    Ok(subset)
+}
+
 /// Rebuilds a snapshot that is missing or fails `check`, and returns whether it did.
 ///
 /// # Errors
-/// `conflict` if the dataset's file no longer has the registered version.
+/// `conflict` if the dataset's file no longer has the registered version, or the snapshot had only its new records.
 pub(crate) fn repair(
     home: &Path,
     data: &Dataset,
@@ -53,6 +76,13 @@ pub(crate) fn repair(
         return Ok(false);
     };
     let options = super::locate(home, data)?.options;
+    if options.generation.is_some() {
+        let message = format!(
+            "the snapshot of dataset '{0}' is missing or damaged; rebuild it with `fieldmark data refresh {0}`",
+            data.name
+        );
+        return Err(CommandError::new("conflict", message));
+    }
     let Some(source) = open_with(&data.path, &options).ok().filter(is_same) else {
         let message = format!(
             "the snapshot of dataset '{0}' is missing or damaged, and {1} has changed or cannot be read; restore that file, or \
@@ -81,6 +111,12 @@ pub(crate) fn keep_only(home: &Path, needed: &[Dataset], grace: Duration) {
             tracing::warn!(%error, path = %entry.path().display(), "cannot erase an unused snapshot");
         }
     }
+}
+
+/// The path of a version's snapshot in the data directory.
+fn name(data: &Dataset) -> String {
+    let identity = json!([data.name, data.version, data.reading]).to_string();
+    format!("{DIRECTORY}/{}", blake3::hash(identity.as_bytes()))
 }
 
 fn write(home: &Path, path: &Path, source: &DatasetFile) -> Result<DatasetFile, CommandError> {

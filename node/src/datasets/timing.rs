@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fieldmark_fl::table::Setup;
 use fieldmark_node_core::io::Declaration;
+use fieldmark_node_core::privacy::generations;
 use fieldmark_node_data::{DataKind, LABELS_MAX, TargetKind};
 use tokio::time::Instant;
 
@@ -98,7 +99,7 @@ pub fn joining(data: &Declaration, registers: bool) -> Duration {
     } else {
         1
     };
-    Duration::from_nanos(checking) * passes * JOIN_SLOWDOWN
+    Duration::from_nanos(checking) * passes * JOIN_SLOWDOWN + filtering(data) * u32::from(registers)
 }
 
 /// The rows that a join plans for. The default bound would take minutes for a small table with thousands of columns, so such a table gets
@@ -119,7 +120,13 @@ fn joined_rows(data: &Declaration, columns: u64) -> u64 {
 /// Registering a new version of about the same size.
 #[must_use]
 pub fn refresh(data: &Declaration) -> Duration {
-    check(data) * 40
+    check(data) * 40 + filtering(data)
+}
+
+/// Looking up and recording the ids of a later generation's file.
+fn filtering(data: &Declaration) -> Duration {
+    let rows = generations::filtered_for(&data.reading).map_or(0, |_| data.rows_max);
+    Duration::from_nanos(rows.saturating_mul(3 * nanos::PERSON)) * JOIN_SLOWDOWN
 }
 
 /// What is left of a `planned` time or, if that has passed, of its next multiple by a power of two.

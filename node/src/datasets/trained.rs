@@ -48,7 +48,9 @@ pub fn split(
     };
     let mut known = Vec::new();
     for name in &split.datasets {
-        if let Some(dataset) = datasets::dataset(store, name).map_err(storage)? {
+        if let Some(dataset) = datasets::dataset(store, name).map_err(storage)?
+            && split.applies_to(store, &dataset.source)?
+        {
             known.push(super::locate(home, &dataset)?);
         }
     }

@@ -117,7 +117,7 @@ async fn prepare_report(
     prepared.add_fixed(pace::members(&scored) + pace::shares(task));
     prepared.add_fixed(data.map_or(0, |data| drawing_ms(task, data, size)));
     if let Some(data) = data.filter(|_| scored.recurrence.is_none()) {
-        prepared.splits = Split::of_task(&node.store, task)?;
+        prepared.splits = Split::of_task(&node.store, task, &data.source)?;
         prepared
             .add_fixed(pace::held_out(&data.declaration(), &task.statistics) * prepared.splits.len() as u64);
     }

@@ -62,6 +62,20 @@ pub fn admit(
     })
 }
 
+/// Records that a generation of a dataset has the ids of a roster. It blocks.
+pub(crate) fn remember_ids(
+    node: &NodeHandle,
+    roster: &Roster,
+    first_source: &str,
+    generation: u32,
+) -> Result<(), CommandError> {
+    send(node, roster, |records| PrivacyCommand::RememberIds {
+        first_source: first_source.to_owned(),
+        generation,
+        ids: records.into_iter().map(|record| record.id).collect(),
+    })
+}
+
 /// Charges all of a roster for what a source spent before it joined their population. It blocks.
 pub(crate) fn carry(
     node: &NodeHandle,

@@ -21,6 +21,7 @@ mod invited;
 mod issues_and_news;
 mod join_over_https;
 mod labelling_in_a_browser;
+mod later_exports;
 mod leaderboard_attacks;
 mod life_of_a_model;
 mod live_page_in_a_browser;

@@ -176,7 +176,7 @@ impl Route for Joining<'_> {
             } else {
                 &[]
             },
-            refreshes: false,
+            refresh: None,
         }
     }
 

@@ -402,7 +402,7 @@ impl<'a> Joining<'a> {
             has_scores: !self.args.scores.is_empty(),
             may_remap: self.is_new(),
             models: self.models.get().map_or(&[], Vec::as_slice),
-            refreshes: false,
+            refresh: None,
         }
     }
 
@@ -499,7 +499,11 @@ impl<'a> Joining<'a> {
         let titles: Vec<String> = entries
             .map(|entry| entry.name.clone().unwrap_or_else(|| entry.release.short()))
             .collect();
-        let splits = Split::of_task(&*Home::open(self.session.client.home())?.snapshot()?, &self.task)?;
+        let splits = Split::of_task(
+            &*Home::open(self.session.client.home())?.snapshot()?,
+            &self.task,
+            &dataset.source,
+        )?;
         let trusted = Trusted {
             splits: &splits,
             id: self.challenge.row.task,

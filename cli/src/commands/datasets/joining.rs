@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use fieldmark_api::budgets::Budgets;
-use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
+use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets, RefreshDataset};
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::{bound_refusal, fingerprint, has_media, model_inputs, reading};
 use fieldmark_node::private_eval::binding::takes_label_map;
@@ -44,9 +44,21 @@ pub(in crate::commands) struct DataChoice<'a> {
     pub(in crate::commands) may_remap: bool,
     /// For a feedback series or an improvement campaign: the models under whose inputs a file is read.
     pub(in crate::commands) models: &'a [Signature],
-    /// Whether the join reads a registered file again if it has changed.
-    pub(in crate::commands) refreshes: bool,
+    /// How the join reads a registered file again if it has changed; `None` if it does not.
+    pub(in crate::commands) refresh: Option<Refresh>,
 }
+
+/// What the owner says about the records of a join that are new.
+#[derive(Clone, Copy, Default)]
+pub(in crate::commands) struct Refresh {
+    pub(in crate::commands) new_budget: bool,
+    pub(in crate::commands) distinct_records: bool,
+    /// ε of the budget of a file under a new name, unless one is stated.
+    pub(in crate::commands) default_budget: Option<f64>,
+}
+
+/// For a join that would spend, or has exhausted, the budget of earlier records.
+pub(in crate::commands) const NEW_BUDGET_HINT: &str = "to give the new records of a later export their own budget, pass --new-budget instead of refreshing the dataset";
 
 impl DataChoice<'_> {
     /// Warns if `--budget` exceeds the ε of an existing budget.
@@ -60,7 +72,18 @@ impl DataChoice<'_> {
 
     /// Whether the join reads a registered file again: it has changed, and its owner says that the records are new.
     fn finds_stale(&self, data: &Dataset) -> bool {
-        self.refreshes && fingerprint::has_changed(data)
+        self.refresh.is_some() && fingerprint::has_changed(data)
+    }
+
+    /// Whether the owner asks for a new budget for the records of a registered dataset. Persons have their own already.
+    fn renews(&self, data: &Dataset) -> bool {
+        data.persons.is_none() && self.refresh.is_some_and(|refresh| refresh.new_budget)
+    }
+
+    /// ε of the budget that a file gets when it is registered, unless that is the default.
+    fn first_budget(&self) -> Option<f64> {
+        self.budget
+            .or(self.refresh.and_then(|refresh| refresh.default_budget))
     }
 
     /// The entries of `--label-map` that belong to the join.
@@ -199,14 +222,7 @@ impl Named {
             _ => None,
         };
         let dataset = match self {
-            Self::Registered(data) if args.finds_stale(data) => {
-                let data = super::refreshed(client, &data.name, out)?.into_read().dataset;
-                out.note(&format!(
-                    "refreshed dataset '{}': {} records",
-                    data.name, data.records
-                ));
-                data
-            }
+            Self::Registered(data) if args.finds_stale(data) => read_again(client, data, args, out)?,
             Self::Registered(data) => bounded.unwrap_or_else(|| Dataset::clone(data)),
             Self::Remapped(known, options) => remap(client, known, options, out)?,
             Self::File(path, name) => register(client, (path, name), found, args, out)?,
@@ -243,10 +259,22 @@ pub(in crate::commands) fn find(
     };
     if let Some(dataset) = registered {
         out.observe(&[(Fact::Registered, true)]);
-        if let Some(warning) = fingerprint::warning(dataset).filter(|_| !args.refreshes) {
+        if let Some(warning) = fingerprint::warning(dataset).filter(|_| args.refresh.is_none()) {
             out.warning(&warning);
         }
+        let (is_stale, renews) = (args.finds_stale(dataset), args.renews(dataset));
+        if is_stale && !renews && dataset.persons.is_none() {
+            out.note(&format!(
+                "the new version shares its budget with the last one; {NEW_BUDGET_HINT}"
+            ));
+        } else if renews && !is_stale {
+            out.note(&format!(
+                "the file has not changed, so it keeps the budget of source '{}'",
+                dataset.source
+            ));
+        }
         if args.budget.is_some()
+            && !(is_stale && renews)
             && let Ok(found) = client.get::<Budgets>("budgets")
             && let Some(own) = found.budgets.iter().find(|it| it.source == dataset.source)
         {
@@ -254,7 +282,8 @@ pub(in crate::commands) fn find(
         }
         let is_idle = in_use.is_some_and(|names| !names.contains(&dataset.name));
         let is_by_path = path.as_deref() == Some(dataset.path.as_ref());
-        let may_change = args.may_remap && is_idle;
+        // Other options would register the changed file on the old budget.
+        let may_change = args.may_remap && is_idle && !(is_stale && renews);
         let takes_bounds = may_change && args.task.training.is_some() && has_new_bounds(dataset, args);
         return reuse(dataset, args, may_change && is_by_path, takes_bounds);
     }
@@ -336,6 +365,38 @@ fn reuse(
     }
     let next = options.clone().fresh().following(&options);
     Ok(Named::Remapped(dataset, Box::new(next)))
+}
+
+/// Registers the current content of a dataset's file, with a new budget if its owner asks for one.
+fn read_again(
+    client: &Client,
+    before: &Dataset,
+    args: &DataChoice<'_>,
+    out: &Output,
+) -> anyhow::Result<Dataset> {
+    let asked = RefreshDataset {
+        new_budget: args.renews(before),
+        distinct_records: args.refresh.unwrap_or_default().distinct_records,
+        epsilon: args.budget,
+        delta: args.registration.delta,
+        order: args.registration.order,
+    };
+    let added = super::refreshed(client, &before.name, asked, out)?.into_read();
+    let Dataset {
+        name,
+        records,
+        source,
+        ..
+    } = &added.dataset;
+    out.note(&match added.known_source {
+        true => format!("refreshed dataset '{name}': {records} records"),
+        false => format!(
+            "dataset '{name}' has {records} new records, with their own budget of ε = {} (source '{source}'); earlier records are \
+             no longer reported",
+            added.epsilon
+        ),
+    });
+    Ok(added.dataset)
 }
 
 /// Registers a dataset again under its name, so it keeps its source or population, and what that has spent.
@@ -643,7 +704,7 @@ fn check_options(task: &Task, args: &DataChoice<'_>) -> anyhow::Result<()> {
         );
         return Err(Failure::usage(message).into());
     }
-    let (needed, budget) = (args.cost, args.budget.unwrap_or(EPSILON_DEFAULT));
+    let (needed, budget) = (args.cost, args.first_budget().unwrap_or(EPSILON_DEFAULT));
     // A budget is fixed once its source exists.
     if budget < needed {
         let message = format!(
@@ -667,12 +728,17 @@ fn register(
     check_options(task, args)?;
     let add = |options: &ReadOptions| {
         let post = |epsilon| {
-            let body = args.registration.request(path.clone(), name, epsilon, options)?;
+            let refresh = args.refresh.unwrap_or_default();
+            let body = AddDataset {
+                new_budget: refresh.new_budget,
+                distinct_records: refresh.distinct_records,
+                ..args.registration.request(path.clone(), name, epsilon, options)?
+            };
             waiting::explained(client.home(), out, || {
                 client.post::<AddedDataset>("datasets", &body)
             })
         };
-        match post(args.budget) {
+        match post(args.first_budget()) {
             // An existing source or population keeps its budget, and --budget only limits this join.
             Err(error) if args.budget.is_some() && classify(&error).1 == "conflict" => post(None),
             added => added,

@@ -88,6 +88,7 @@ impl Registration {
             rows_max: self.rows_max,
             in_place: self.in_place,
             reading: fields(options)?,
+            ..AddDataset::default()
         })
     }
 }

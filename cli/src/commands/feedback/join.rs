@@ -6,7 +6,10 @@ use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, JoinStep, Mode, 
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
 use fieldmark_api::series::JoinKind;
+use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
+use fieldmark_node_core::series::consent::earlier_choice;
 use fieldmark_pipeline::binding::describe_map;
 use fieldmark_protocol::task::Task;
 
@@ -20,12 +23,12 @@ use crate::client::{Client, encoded};
 use crate::commands::binding::Review;
 use crate::commands::challenges::run_time;
 use crate::commands::contract::{self, Check};
-use crate::commands::datasets::joining::{self as dataset, DataChoice, Named};
+use crate::commands::datasets::joining::{self as dataset, DataChoice, NEW_BUDGET_HINT, Named, Refresh};
 use crate::commands::invite::quoted;
 use crate::commands::joining::{Prepared, Route, Session, query};
 use crate::commands::terms::Terms;
 use crate::commands::{approvers, isolation, preview, pull, series};
-use crate::failure::Failure;
+use crate::failure::{Failure, classify};
 use crate::output::{Output, add_field};
 use crate::text;
 
@@ -37,6 +40,8 @@ struct Joining<'a> {
     session: Session<'a>,
     challenge: ChallengeDetail,
     task: Task,
+    /// Present if the owner says that the dataset has new records.
+    refresh: Option<Refresh>,
 }
 
 /// `feedback join`
@@ -93,13 +98,13 @@ impl Route for Joining<'_> {
             has_scores: false,
             may_remap: true,
             models: check.models(),
-            refreshes: self.args.new_records,
+            refresh: self.refresh,
         }
     }
 
     fn terms(&self, named: Option<&Named>, step: JoinStep) -> anyhow::Result<Terms<'_>> {
         let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named, true, step)?)?;
-        terms::of(&self.task, self.args, &enrolled)
+        self.terms_of(named, &enrolled)
     }
 
     /// The node has refused the terms themselves if it would refuse the join.
@@ -148,6 +153,16 @@ impl<'a> Joining<'a> {
             .into());
         }
         isolation::check_node(&client, None)?;
+        let mut refresh = Refresh {
+            new_budget: args.new_budget,
+            distinct_records: args.distinct_records,
+            default_budget: None,
+        };
+        if args.new_budget && args.epsilon.is_none() && args.registration.reading.person.is_none() {
+            let earlier = earlier_choice(&*Home::open(client.home())?.snapshot()?, &challenge.row.task)?;
+            let earlier = earlier.map(|earlier| earlier.choice);
+            refresh.default_budget = earlier.and_then(|choice| choice.dataset.and(choice.budget));
+        }
         Ok(Self {
             global,
             args,
@@ -155,7 +170,28 @@ impl<'a> Joining<'a> {
             session: Session::new(client, args.yes, out),
             challenge,
             task,
+            refresh: (args.new_records || args.new_budget).then_some(refresh),
         })
+    }
+
+    /// The terms, with the budget that new records get.
+    fn terms_of(&self, named: Option<&Named>, enrolled: &EnrolledRelease) -> anyhow::Result<Terms<'_>> {
+        let mut terms = terms::of(&self.task, self.args, enrolled)?;
+        if let Some(refresh) = self
+            .refresh
+            .filter(|refresh| refresh.new_budget && terms.unit != "person")
+        {
+            let stated = self.args.epsilon;
+            let price = enrolled.preview.as_ref().and_then(|found| found.costs.as_ref());
+            let epsilon = match named {
+                Some(Named::File(..)) => Some(stated.or(refresh.default_budget).unwrap_or(EPSILON_DEFAULT)),
+                _ => price.map(|price| price.epsilon_limit).or(stated),
+            };
+            terms
+                .more
+                .insert(0, terms::new_budget(epsilon, refresh.distinct_records));
+        }
+        Ok(terms)
     }
 
     /// What `--dataset` names.
@@ -197,7 +233,9 @@ impl<'a> Joining<'a> {
         let body = match named.map(Named::name) {
             Some(name) => EnrolRelease {
                 dataset: Some(name.to_owned()),
-                new_records: args.new_records,
+                new_records: self.refresh.is_some(),
+                new_budget: args.new_budget && dry_run,
+                distinct_records: args.distinct_records && dry_run,
                 version_windows: args.version_windows,
                 ..common
             },
@@ -214,7 +252,13 @@ impl<'a> Joining<'a> {
         };
         let path = format!("challenges/{}/enrol?{}", encoded(&args.reference), query(step));
         let post = || self.session.client.post_text(&path, &body);
-        self.out.during("checking the series and timing its models", post)
+        let response = self.out.during("checking the series and timing its models", post);
+        response.inspect_err(|error| {
+            let has_records = matches!(named, Some(Named::Registered(data)) if data.persons.is_none());
+            if has_records && !args.new_budget && classify(error).1 == "budget" {
+                self.out.note(NEW_BUDGET_HINT);
+            }
+        })
     }
 
     /// Asks if the budgets leave persons out of the report. Returns that warning.
@@ -233,7 +277,7 @@ impl<'a> Joining<'a> {
             .map(|_| fetch())
             .transpose()?
             .and_then(|found| found.sample);
-        let is_new = self.args.new_records
+        let is_new = self.refresh.is_some()
             || self
                 .challenge
                 .contribution
@@ -250,7 +294,7 @@ impl<'a> Joining<'a> {
     /// `--dry-run`
     fn preview(&self, named: Option<&Named>) -> anyhow::Result<()> {
         let enrolled = Answer::<EnrolledRelease>::parse(&self.post(named, true, JoinStep::default())?)?;
-        let (terms, mut prepared) = (terms::of(&self.task, self.args, &enrolled)?, Prepared::default());
+        let (terms, mut prepared) = (self.terms_of(named, &enrolled)?, Prepared::default());
         if let Some(named) = named {
             let check = self.check()?.with_models(self.global, self.out);
             prepared.found = self.review(named, &check)?;
@@ -332,7 +376,7 @@ impl<'a> Joining<'a> {
             }
             Some(DatasetPlan::Reported) => format!(
                 "{joined}. This node has already reported on the current releases, so it waits for a new one. If these are \
-                 other records, repeat the command with --new-records."
+                 other records, repeat the command with --new-records, or with --new-budget to give them their own budget."
             ),
             None => format!(
                 "Joined '{name}': requests served or logged from now on are sampled for its windows. Track them with `fieldmark feedback windows`."

@@ -32,7 +32,7 @@ pub(super) fn of<'t>(
     // The preview prices the latest window, which says nothing of a later report if this node has reported to it.
     let is_later = match enrolled.dataset_plan {
         Some(DatasetPlan::Reported) => true,
-        Some(DatasetPlan::NextWindow { .. }) => args.new_records,
+        Some(DatasetPlan::NextWindow { .. }) => args.new_records || args.new_budget,
         // Only a version window is open to it, if the latest scheduled one is already paid for.
         Some(DatasetPlan::OpenWindow) => found.costs.iter().any(|price| price.rho_cost <= 0.0),
         None => false,
@@ -59,6 +59,22 @@ pub(super) fn of<'t>(
     })
 }
 
+/// The budget that new records get, whose ε is that of the previous one unless it is known, and what that relies on.
+pub(super) fn new_budget(epsilon: Option<f64>, is_distinct: bool) -> Row {
+    let size = epsilon.map_or_else(
+        || ", as large as the last".to_owned(),
+        |epsilon| format!(" of ε = {epsilon}"),
+    );
+    let basis = match is_distinct {
+        true => "You state that none of them was in an earlier version",
+        false => "A record must keep its id in every export; row numbers are not ids",
+    };
+    (
+        "new budget",
+        format!("new records get their own budget{size}, and earlier ones are no longer reported. {basis}"),
+    )
+}
+
 /// What a dataset does for new versions, and the budget that it needs if it also trains one.
 fn versions(task: &Task, found: &JoinPreview, choice: &JoinChoice) -> Vec<Row> {
     let count = choice.version_windows.filter(|_| task.has_version_windows());
@@ -68,7 +84,9 @@ fn versions(task: &Task, found: &JoinPreview, choice: &JoinChoice) -> Vec<Row> {
     };
     let advice = match found.costs.as_ref().map(|price| price.epsilon_limit) {
         Some(limit) if limit < needed => {
-            format!("; this dataset's is fixed at {limit}, so it can join only a cheaper campaign")
+            format!(
+                "; this dataset's is fixed at {limit}, so such a campaign may leave nothing for these reports"
+            )
         }
         None if choice.budget.is_some_and(|budget| budget < needed) => {
             format!(

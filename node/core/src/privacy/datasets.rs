@@ -12,6 +12,8 @@
 //! the answer names the known one. Data that belongs to several sources is refused: its owner divides it. That is also
 //! how to deal with sources that overlap by design, such as departments that see the same people.
 //!
+//! The owner can give a dataset's new records a source of their own; see [`crate::privacy::generations`].
+//!
 //! `datasets/copies.rs` compares, and says what each source keeps for that. While any of it cannot be read, no data is
 //! added: it could be that source's.
 
@@ -31,15 +33,19 @@ use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse
 use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::budgets::{self, SourceBudget};
+use crate::privacy::generations::Renewal;
 use crate::privacy::{own_sums, populations};
 
 mod copies;
 mod narrow;
+mod placement;
 
 pub(super) use copies::overlapping_sources;
 pub use copies::{SHARED_MIN, overlapping_source, source_with_any_row};
 pub(crate) use copies::{is_sketch, unreadable};
 pub use narrow::{NarrowSketch, NarrowSketcher};
+pub use placement::Addition;
+use placement::Placement;
 
 /// A dataset as it was when this node joined a task with it. What its source is charged for is read from this version of it
 /// alone.
@@ -192,21 +198,34 @@ pub(crate) fn add(
     sketch: &DatasetSketch,
     budget: &SourceBudget,
 ) -> CommandResult {
+    add_version(ctx, dataset, sketch, budget, Renewal::default())
+}
+
+/// The same, unless the owner asks for a new generation.
+pub(super) fn add_version(
+    ctx: &mut Context<'_>,
+    dataset: &Dataset,
+    sketch: &DatasetSketch,
+    budget: &SourceBudget,
+    renewal: Renewal,
+) -> CommandResult {
     or_refuse!(text::name("the dataset name", &dataset.name).map_err(invalid));
     or_refuse!(text::name("the data source name", &dataset.source).map_err(invalid));
     let known = datasets(&ctx.view)?;
-    let (copies::Owner { source, mut warnings }, left) =
-        or_refuse!(owner(&ctx.view, &known, dataset, sketch)?);
-    let (filter, known_source) = match budgets::of_source(&ctx.view, &source, budget)? {
-        Err(error) if source != dataset.source => {
-            let message = format!(
-                "the data shares records with source '{source}': {}",
-                error.message
-            );
-            return refuse(error.code, message);
-        }
-        found => or_refuse!(found),
+    let addition = Addition {
+        dataset,
+        sketch,
+        budget: *budget,
+        renewal,
     };
+    let Placement {
+        source,
+        filter,
+        known_source,
+        left,
+        generation,
+        mut warnings,
+    } = or_refuse!(addition.place(&ctx.view, &known)?);
     let mut batch = Batch::new();
     if let Some(left) = &left {
         budgets::delete_filter(&mut batch, left);
@@ -215,9 +234,17 @@ pub(crate) fn add(
     if !known_source {
         budgets::put_filter(&mut batch, &source, &filter);
     }
+    if let Some(generation) = generation {
+        generation.save(&mut batch, dataset);
+    }
     copies::remember(&ctx.view, &mut batch, &source, sketch)?;
     copies::remember_persons(&ctx.view, &mut batch, &source, sketch)?;
     let stored_warnings = copies::stored_warnings(&known, dataset, &source, &warnings);
+    if renewal.opens && known_source && dataset.persons.is_none() {
+        warnings.push(format!(
+            "this version is already registered, so it keeps the budget of source '{source}'"
+        ));
+    }
     if let Some(before) = known.iter().find(|known| known.name == dataset.name)
         && before.path != dataset.path
     {
@@ -256,7 +283,7 @@ fn owner(
                 format!("population '{source}' is not ready; add the data again"),
             );
         }
-        let mut warnings = or_refuse!(budgets::closed(copies::few_shared(store, &source, sketch))?);
+        let mut warnings = or_refuse!(budgets::closed(copies::few_shared(store, &source, sketch, &[]))?);
         warnings.extend(or_refuse!(budgets::closed(copies::of_persons(
             store,
             (&dataset.name, &source),

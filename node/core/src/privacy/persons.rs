@@ -535,7 +535,7 @@ impl Gate {
 
 /// Asks `entering` for the admission of each person, and returns whether it named one. With `writes`, that is entered in their
 /// history; the persons of a page must then be adjacent.
-fn visit(
+pub(super) fn visit(
     store: &dyn Read,
     population: &str,
     persons: &[PersonId],

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::budgets::{self, SourceBudget};
 use super::datasets::{self, Dataset, DatasetSketch, Declaration};
+use super::generations;
 use super::identities::Identities;
 use super::persons::{LEDGER_PREFIX, Period, Population};
 use crate::kernel::audit::{Action, Entry};
@@ -257,7 +258,9 @@ impl Entering<'_> {
             kept.extend((!is_population(store, source)?).then_some(source));
         }
         sources.retain(|source| !kept.contains(&source));
-        sources.extend(related.iter().map(|known| known.source.clone()));
+        let own = Vec::from_iter(related.iter().map(|known| known.source.clone()));
+        sources.extend(or_refuse!(generations::related(store, name, &own)?));
+        sources.extend(own);
         let mut open = BTreeSet::new();
         for source in sources {
             let own = is_population(store, &source)?.then(|| source.clone());

@@ -8,7 +8,7 @@ use crate::error::DataError;
 use crate::fields::cells::{self, CellColumns, Visit};
 use crate::images::Decoding;
 use crate::options::ReadOptions;
-use crate::persons::Roster;
+use crate::persons::{RecordSet, Roster};
 use crate::scan::Scanned;
 use crate::snapshot::{self, Snapshot};
 use crate::summary::DataKind;
@@ -57,6 +57,38 @@ impl DatasetFile {
             return Err(DataError::options(&self.path, detail.to_owned()));
         }
         snapshot::write(&self.path, &self.options, &self.scanned, to)?;
+        Self::open_snapshot(to)
+    }
+
+    /// Copies some records of a snapshot to another one for a [`ReadOptions::generation`], and opens that. It counts only these records,
+    /// but keeps the version, the labels and the profile of the whole file.
+    ///
+    /// # Errors
+    /// It is not a snapshot or is damaged, or `to` cannot be written.
+    pub fn write_subset(
+        &self,
+        keep: &RecordSet,
+        generation: u32,
+        secret: &[u8; 32],
+        to: &Path,
+    ) -> Result<Self, DataError> {
+        let Some((snapshot, again)) = self.snapshot.as_ref().zip(self.again()) else {
+            let detail = "only a snapshot can be filtered";
+            return Err(DataError::options(&self.path, detail.to_owned()));
+        };
+        let mut header = snapshot.header.clone();
+        header.options.generation = Some(generation);
+        let summary = &mut header.summary;
+        summary.records = 0;
+        summary.slice_records.fill(0);
+        for source in again.restricted_to(keep.clone()).records_with(secret)? {
+            let views = source?.views;
+            summary.records += 1;
+            for (slice, count) in summary.slices.iter().zip(&mut summary.slice_records) {
+                *count += u64::from(views.get(slice.as_str()).is_some());
+            }
+        }
+        snapshot.write_subset(keep, header, to)?;
         Self::open_snapshot(to)
     }
 

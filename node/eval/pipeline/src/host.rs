@@ -119,9 +119,13 @@ impl Registered {
     }
 
     /// Its cells, for prompts. They come from its file if `options` need what a snapshot lacks: another sheet or mapping. A
-    /// snapshot has no unlabelled rows either, so these are read from the file while that is unchanged.
+    /// snapshot has no unlabelled rows either, so these are read from the file while that is unchanged. The file of a later
+    /// generation is never read, because it may have the records of earlier ones.
     pub(crate) fn load(&self, options: &ReadOptions) -> Result<RawTable, DataError> {
         let known = &self.options;
+        if let Some(path) = self.snapshot.as_ref().filter(|_| known.generation.is_some()) {
+            return DatasetFile::open_snapshot(path)?.load();
+        }
         let is_copied =
             known.target.kind().is_none() && options.sheet == known.sheet && options.mapping == known.mapping;
         let source = || TableFile::new(&self.path, options).load();

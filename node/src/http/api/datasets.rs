@@ -1,6 +1,7 @@
 //! Registers, lists and removes private datasets.
 
 pub(crate) mod refresh;
+mod renewal;
 #[cfg(test)]
 mod tests;
 
@@ -8,9 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::approvals::ApprovalState;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetColumn, DatasetViews, Datasets};
-use fieldmark_node_core::io::{
-    Command, CommandError, Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget,
-};
+use fieldmark_node_core::io::{CommandError, Dataset, DatasetSketch, PrivacyCommand, SourceBudget};
 use fieldmark_node_core::privacy::persons::Population;
 use fieldmark_node_core::series::{approval, consent, contributor};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
@@ -169,6 +168,7 @@ struct Noted {
     profile: Profile,
     views: DatasetViews,
     warnings: Vec<String>,
+    renewing: renewal::Renewing,
 }
 
 /// Checks a file, and returns what tasks will read: its snapshot, unless it stays in place.
@@ -206,20 +206,26 @@ fn import(
 
 fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<Noted, Failure> {
     let (file, mut dataset) = import(node, add, reading)?;
+    let (file, mut renewing) = renewal::filter(node, add, file, &mut dataset)?;
     let secret = &node.home.dataset_secret;
-    let (summary, profile) = (file.summary().clone(), file.profile().clone());
+    let (summary, mut profile) = (file.summary().clone(), file.profile().clone());
+    profile.notes.extend(renewing.note.take());
     let roster = reading.person.as_ref().map(|_| file.roster(secret)).transpose()?;
     super::populations::declare(node, add, &mut dataset, roster.as_ref())?;
     let mut identifiers = Identifiers::of(&file);
     let options = file.reading().clone();
     let mut served = super::populations::ServedIds::new(node, &dataset);
-    let all_keys = crate::datasets::sketch::of_all_keys(&file)?;
-    let in_file_order = crate::datasets::sketch::in_file_order(&file, secret)?;
+    let mut others = Vec::new();
+    // These read the whole file, which may have the records of earlier generations.
+    if options.generation.is_none() {
+        others.push(crate::datasets::sketch::of_all_keys(&file)?);
+        others.push(crate::datasets::sketch::in_file_order(&file, secret)?);
+    }
     let mut sketch = crate::datasets::sketch::visiting(file, secret, |source| {
         identifiers.add(source);
         served.add(&source.record_id);
     })?;
-    for other in [all_keys, in_file_order].iter().filter(|other| !other.is_empty()) {
+    for other in others.iter().filter(|other| !other.is_empty()) {
         // The counts cover only the rows as they are read.
         if sketch.records.holds(other).share() < 1.0 {
             sketch.narrow = None;
@@ -252,6 +258,7 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
         },
         warnings: [warnings, served.warnings()].concat(),
         dataset,
+        renewing,
     })
 }
 
@@ -341,6 +348,7 @@ async fn register(
         profile,
         views,
         mut warnings,
+        renewing,
     } = super::blocking(move || noted(&node, &add, &reading)).await?;
     accepts(&dataset)?;
     let mut was_known = None;
@@ -350,21 +358,11 @@ async fn register(
         was_known = Some(is_known);
         warnings.extend(notes);
     }
-    let command = Command::Privacy(PrivacyCommand::AddDataset {
-        dataset: Dataset {
-            warnings: warnings.clone(),
-            ..dataset.clone()
-        },
-        sketch,
-        budget,
-    });
-    let Reply::DatasetAdded {
-        known_source,
-        warnings: of_source,
-    } = handle.command(command).await?
-    else {
-        return Err(super::models::unexpected());
+    let stored = Dataset {
+        warnings: warnings.clone(),
+        ..dataset.clone()
     };
+    let (known_source, of_source) = Box::pin(renewing.commit(&handle, stored, sketch, budget)).await?;
     let known_source = was_known.unwrap_or(known_source);
     warnings.splice(0..0, of_source);
     if !known_source {

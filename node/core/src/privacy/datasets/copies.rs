@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 
 use fieldmark_fl::budget::{CellSketch, DecodeError, Likeness, RecordSketch};
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
+use fieldmark_results::Remedy;
 
-use crate::kernel::context::Checked;
+use crate::kernel::context::{Checked, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::privacy::datasets::narrow::{self, Evidence};
 use crate::privacy::datasets::{Dataset, DatasetSketch};
@@ -101,7 +102,7 @@ pub(super) fn owner(
     }
     match sharing.as_slice() {
         [] => {
-            let mut warnings = few_shared(store, asked, sketch)?;
+            let mut warnings = few_shared(store, asked, sketch, &[])?;
             warnings.retain(|_| left.is_none());
             warnings.splice(
                 0..0,
@@ -115,6 +116,45 @@ pub(super) fn owner(
         }
         several => Ok(Err(shared(asked, is_known, several))),
     }
+}
+
+/// Refuses data for the generation `own` that shares records with another source, and returns the warnings. If `is_excused`, rows of
+/// its `earlier` generations only cause a warning.
+pub(super) fn apart(
+    store: &dyn Read,
+    (own, earlier): (&str, &[String]),
+    sketch: &DatasetSketch,
+    is_excused: bool,
+) -> Checked<Vec<String>> {
+    let all = compared(store, sketch, Some(own))?;
+    let (old, mut others): (Vec<&Common>, Vec<&Common>) =
+        all.iter().partition(|one| earlier.contains(&one.source));
+    others.retain(|other| other.is_same() && !other.is_doubtful());
+    if !others.is_empty() {
+        return Ok(Err(shared(own, true, &others)));
+    }
+    // Doubt is no excuse here: a renumbered export of a narrow table gives no better evidence.
+    if let Some(same) = old.iter().find(|one| one.is_same() && !is_excused) {
+        let message = format!(
+            "the records with new ids match those of an earlier version (source '{}'), so their ids may have changed; export the \
+             same ids as before",
+            same.source
+        );
+        return refuse_with("refused", message, Remedy::StateDistinct);
+    }
+    let mut warnings = few_shared(store, own, sketch, earlier)?;
+    let matching = old
+        .iter()
+        .filter(|one| is_excused && (one.shared > 0 || one.is_same()));
+    warnings.extend(matching.map(|one| {
+        format!(
+            "at least {} of its rows equal rows of an earlier version (source '{}'). If they are the same records, their privacy \
+             loss is the sum of both budgets; until a report is sent, you can withdraw it",
+            one.shared.max(1),
+            one.source
+        )
+    }));
+    Ok(Ok(warnings))
 }
 
 /// A source that shares records with the sketched data, by the criterion that makes datasets share a budget.
@@ -138,16 +178,18 @@ pub(in crate::privacy) fn overlapping_sources(
 }
 
 /// Warnings about the other sources that have some rows of the data, but keep their own budget: the rows are few, or a series
-/// is charged to it.
+/// is charged to it. Its `earlier` generations are not among them.
 pub(super) fn few_shared(
     store: &dyn Read,
     own: &str,
     sketch: &DatasetSketch,
+    earlier: &[String],
 ) -> Result<Vec<String>, StoreError> {
     let mut warnings = Vec::new();
     for other in compared(store, sketch, None)? {
-        let is_own =
-            other.source == own || populations::joined(store, &other.source)?.as_deref() == Some(own);
+        let is_own = other.source == own
+            || earlier.contains(&other.source)
+            || populations::joined(store, &other.source)?.as_deref() == Some(own);
         let is_apart = match other.is_same() {
             true => !populations::is_population(store, &other.source)?,
             false => other.shared > 0,

@@ -15,6 +15,7 @@ use crate::kernel::output::Output;
 use crate::privacy::spending;
 
 mod narrow;
+mod renewals;
 
 fn add_now(
     store: &mut MemoryStore,
@@ -67,6 +68,22 @@ fn added(
     sketch: &DatasetSketch,
     budget: SourceBudget,
 ) -> Result<Vec<String>, CommandError> {
+    let dataset = Dataset {
+        name: name.to_owned(),
+        source: source.to_owned(),
+        version: version.to_owned(),
+        ..Dataset::default()
+    };
+    registered(store, &dataset, sketch, budget, Renewal::default())
+}
+
+fn registered(
+    store: &mut MemoryStore,
+    dataset: &Dataset,
+    sketch: &DatasetSketch,
+    budget: SourceBudget,
+    renewal: Renewal,
+) -> Result<Vec<String>, CommandError> {
     let (hpke, hpke_public) = seal::keypair(&[1; 32]);
     let keys = Keys {
         identity: SecretKey::from_seed(&[2; 32]),
@@ -75,14 +92,8 @@ fn added(
         hpke_public,
     };
     let mut shared = Shared::new(keys, Policy::default(), ChaCha20Rng::from_seed([4; 32]));
-    let dataset = Dataset {
-        name: name.to_owned(),
-        source: source.to_owned(),
-        version: version.to_owned(),
-        ..Dataset::default()
-    };
     let mut ctx = Context::new(1, store, &mut shared);
-    let result = add(&mut ctx, &dataset, sketch, &budget).unwrap();
+    let result = add_version(&mut ctx, dataset, sketch, &budget, renewal).unwrap();
     drop(ctx);
     for output in shared.outputs {
         if let Output::Persist(batch) = output {

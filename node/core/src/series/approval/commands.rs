@@ -314,6 +314,7 @@ fn join(
                 has_new_records: terms.new_records,
                 version_windows: terms.version_windows.unwrap_or(0),
                 is_dry_run: false,
+                is_renewal: false,
                 label_map,
             };
             consent::join_with_dataset(ctx, contributor, terms.record, &join)

@@ -37,6 +37,8 @@ pub struct DatasetJoin {
     pub version_windows: u32,
     /// Only check, and store nothing.
     pub is_dry_run: bool,
+    /// In a dry run: the dataset is about to open a generation, so what it has spent does not count.
+    pub is_renewal: bool,
     /// What the labels mean in every window.
     pub label_map: BTreeMap<String, String>,
 }
@@ -99,7 +101,10 @@ pub(in crate::series) fn join_with_dataset(
         false => plan,
     });
     let is_known = datasets::declared(&ctx.view, &join.dataset)?.is_some();
-    if join.is_dry_run && !is_known {
+    if join.is_dry_run && (!is_known || join.is_renewal) {
+        if join.is_renewal {
+            consent.choice.dataset.clear();
+        }
         or_refuse!(contributor::may_report(
             ctx,
             &consent,

@@ -11,7 +11,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use super::{Consent, Scope};
 use crate::kernel::context::Checked;
 use crate::kernel::output::CommandError;
-use crate::privacy::budgets;
+use crate::privacy::{budgets, generations};
 use crate::series::contributor::{self, State};
 
 impl Consent {
@@ -52,10 +52,16 @@ impl Consent {
             .and_then(|agreed| agreed.task.windows_per_person())
             .unwrap_or(1) as usize;
         let counts_reports = self.choice.scope != Scope::Campaign;
+        // Each generation has other records, so it has the limit to itself.
+        let earlier = match self.reports_dataset() {
+            true => generations::earlier_sources(store, &self.choice.dataset)?,
+            false => Vec::new(),
+        };
         for own in contributor::contributions(store)? {
             // The limit is that of one dataset, which is reported again after every window with too few companies.
             let is_repeated = self.reports_dataset() && own.state == State::Refunded;
-            if self.reports_dataset() && own.dataset != self.choice.dataset {
+            if self.reports_dataset() && (own.dataset != self.choice.dataset || earlier.contains(&own.source))
+            {
                 continue;
             }
             let id = contributor::charge_id(own.batch());

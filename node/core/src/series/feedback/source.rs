@@ -10,7 +10,7 @@ use super::is_stand_in;
 use crate::kernel::audit::{Action, Entry};
 use crate::kernel::context::{Checked, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::privacy::datasets::{self, Dataset};
-use crate::privacy::{budgets, populations};
+use crate::privacy::{budgets, generations, populations};
 
 /// The dataset that stands for a series' traffic, with the `stated` source or else the one that it had.
 pub(super) fn chosen(store: &dyn Read, mut stand_in: Dataset, stated: Option<&str>) -> Checked<Dataset> {
@@ -39,6 +39,7 @@ pub(super) fn chosen(store: &dyn Read, mut stand_in: Dataset, stated: Option<&st
         return refuse_with("not-found", message, Remedy::SeeBudgets);
     }
     or_refuse!(populations::takes_records(store, &source)?);
+    or_refuse!(generations::takes_other_data(store, &source)?);
     if let Some(shared) = sharing(store, before.as_deref().filter(|before| *before != source))? {
         let message =
             format!("this traffic already shares the budget of dataset '{shared}', and can have only one");

@@ -13,7 +13,7 @@ use super::{ASSUMED, Gap};
 use crate::kernel::context::{Checked, Context, invalid, or_refuse};
 use crate::kernel::output::CommandError;
 use crate::privacy::persons::Population;
-use crate::privacy::{budgets, datasets};
+use crate::privacy::{budgets, datasets, generations};
 use crate::series::consent::Consent;
 use crate::series::contributor::{self, Contribution, Payer, TimeCharge, charge_id};
 use crate::series::feedback;
@@ -103,6 +103,7 @@ pub(super) fn assume(
         or_refuse!(filter.commit(id).map_err(invalid));
     }
     budgets::put_filter(&mut writes, &data.source, &filter);
+    generations::lose_ids(&ctx.view, &mut writes, &data.source)?;
     if let Some(mut population) = or_refuse!(Population::read(&ctx.view, &data.source, ctx.confirmed_now())?)
     {
         let terms = or_refuse!(contributor::persons::terms_of(ctx, &population, view, &data)?);

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fieldmark_api::datasets::{AddDataset, AddedDataset};
+use fieldmark_api::datasets::{AddDataset, AddedDataset, RefreshDataset};
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_protocol::aggregation::BatchId;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{Condition, register};
 use crate::datasets::{fingerprint, snapshots, timing};
 use crate::home::read_policy;
-use crate::http::extract::{Json, JsonResult, Path};
+use crate::http::extract::{Json, JsonResult, Path, Query};
 use crate::private_eval::{availability, find};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -33,19 +33,29 @@ pub(super) const SETTLING: Duration = Duration::from_secs(2);
 struct Attempted(Arc<Mutex<Option<BatchId>>>);
 
 /// Registers the current content of a dataset's file, with its stored schema and options. On failure, the previous version remains.
-#[utoipa::path(post, path = "/datasets/{name}/refresh", responses((status = OK, body = AddedDataset), Failure))]
-pub(crate) async fn refresh(handle: NodeHandle, Path(name): Path<String>) -> JsonResult<AddedDataset> {
+#[utoipa::path(post, path = "/datasets/{name}/refresh", params(RefreshDataset), responses((status = OK, body = AddedDataset), Failure))]
+pub(crate) async fn refresh(
+    handle: NodeHandle,
+    Path(name): Path<String>,
+    Query(asked): Query<RefreshDataset>,
+) -> JsonResult<AddedDataset> {
     find(&handle, &name)?;
     let work = Work::begin(&handle).await;
-    work.detached(|work| refresh_in_turn(handle, name, work)).await
+    work.detached(|work| refresh_in_turn(handle, name, asked, work))
+        .await
 }
 
-async fn refresh_in_turn(handle: NodeHandle, name: String, mut work: Work) -> JsonResult<AddedDataset> {
+async fn refresh_in_turn(
+    handle: NodeHandle,
+    name: String,
+    asked: RefreshDataset,
+    mut work: Work,
+) -> JsonResult<AddedDataset> {
     // A window may have refreshed it during the wait.
     let before = find(&handle, &name)?;
     work.plan_for(&before);
-    let Json(mut added) = Box::pin(replace(&handle, &before, &|_| Ok(()))).await?;
-    if added.dataset.records < before.records {
+    let Json(mut added) = Box::pin(replace(&handle, &before, asked, &|_| Ok(()))).await?;
+    if added.dataset.records < before.records && added.dataset.source == before.source {
         added.warnings.push(shrunk(&before, &added.dataset));
     }
     if !is_same(&before, &added.dataset) && read_policy(handle.home.path()).requires_approval() {
@@ -108,7 +118,7 @@ pub(super) async fn unattended(
     seen: blake3::Hash,
 ) -> JsonResult<AddedDataset> {
     let accepts = |new: &Dataset| check_unattended(node, task, (before, new), seen);
-    Box::pin(replace(node, before, &accepts)).await
+    Box::pin(replace(node, before, RefreshDataset::default(), &accepts)).await
 }
 
 /// Refuses missing numbers in a column that had none, because no join has checked that its models accept them.
@@ -133,14 +143,26 @@ fn column_order(node: &NodeHandle, data: &Dataset) -> Vec<String> {
 }
 
 /// Registers a dataset's file again, if `accepts` does and the new version can take the place of `before`.
-async fn replace(node: &NodeHandle, before: &Dataset, accepts: Condition<'_>) -> JsonResult<AddedDataset> {
+async fn replace(
+    node: &NodeHandle,
+    before: &Dataset,
+    asked: RefreshDataset,
+    accepts: Condition<'_>,
+) -> JsonResult<AddedDataset> {
     if before.path.is_empty() {
         return Err(Failure::invalid(format!(
             "'{}' stands for served requests, and has no file",
             before.name
         )));
     }
+    // Only a new generation takes a budget.
+    let new_budget = asked.new_budget && before.persons.is_none();
     let add = AddDataset {
+        new_budget,
+        distinct_records: asked.distinct_records,
+        epsilon: asked.epsilon.filter(|_| new_budget),
+        delta: asked.delta.filter(|_| new_budget),
+        order: asked.order.filter(|_| new_budget),
         path: before.path.clone().into(),
         name: before.name.clone(),
         // The oldest registrations have no options.

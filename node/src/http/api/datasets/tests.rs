@@ -4,13 +4,17 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use fieldmark_api::datasets::RefreshDataset;
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Task;
 
 use super::*;
 use crate::home::{Home, InitOptions};
+use crate::http::extract::Query;
 use crate::http::testing;
+
+mod renewals;
 
 /// A node with the dataset `visits`, of 20 records.
 struct Ward {
@@ -69,6 +73,11 @@ impl Ward {
         }
     }
 
+    async fn refresh(&self, asked: RefreshDataset) -> JsonResult<AddedDataset> {
+        let path = Path("visits".into());
+        Box::pin(refresh::refresh(self.node.clone(), path, Query(asked))).await
+    }
+
     /// The check before a charge.
     async fn check(&self) -> Result<(), CommandError> {
         availability::check(&self.node, &self.pinned()).await
@@ -102,9 +111,7 @@ async fn a_failed_evaluation_counts_as_lost_data_only_if_its_version_is_gone() {
         fs::write(&ward.file, table(21)).unwrap();
         let outcome = availability::recover(&ward.node, &pinned, &error).await;
         assert_eq!(outcome.is_err(), in_place);
-        Box::pin(refresh::refresh(ward.node.clone(), Path("visits".into())))
-            .await
-            .unwrap();
+        Box::pin(ward.refresh(RefreshDataset::default())).await.unwrap();
         availability::recover(&ward.node, &pinned, &error)
             .await
             .unwrap_err();
@@ -156,9 +163,7 @@ async fn a_damaged_snapshot_is_rebuilt_only_from_its_own_version() {
             .message
             .contains("data refresh visits")
     );
-    let Json(added) = Box::pin(refresh::refresh(ward.node.clone(), Path("visits".into())))
-        .await
-        .unwrap();
+    let Json(added) = Box::pin(ward.refresh(RefreshDataset::default())).await.unwrap();
     assert!(added.warnings.concat().contains("10 records instead of 20"));
     assert_eq!(ward.records(), 10);
 }
@@ -279,7 +284,7 @@ async fn a_new_version_is_not_read_during_a_trial() {
         ..AddDataset::default()
     };
     let mut added = Box::pin(add(ward.node.clone(), Json(body)));
-    let mut refreshed = Box::pin(refresh::refresh(ward.node.clone(), Path("visits".into())));
+    let mut refreshed = Box::pin(ward.refresh(RefreshDataset::default()));
     let either = futures::future::select(&mut added, &mut refreshed);
     let waited = tokio::time::timeout(std::time::Duration::from_secs(1), either).await;
     assert!(waited.is_err() && ward.records() == 20);
@@ -366,7 +371,7 @@ async fn a_refresh_reads_columns_in_their_registered_order() {
             };
             Box::pin(add(ward.node.clone(), Json(body)))
         };
-        let refreshed = || Box::pin(refresh::refresh(ward.node.clone(), Path("visits".into())));
+        let refreshed = || Box::pin(ward.refresh(RefreshDataset::default()));
         let views = || {
             let file = crate::datasets::open(ward.node.home.path(), &ward.data()).unwrap();
             Vec::from_iter(file.records().unwrap().map(|record| record.unwrap().views))

@@ -9,6 +9,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Dataset, SeriesCommand};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_core::privacy::exposure;
+use fieldmark_node_core::privacy::generations::{self, Renewal};
 use fieldmark_node_core::series::consent::DatasetJoin;
 use fieldmark_node_core::series::contributor::{self, Contribution, State};
 use fieldmark_node_core::series::feedback::{self, FIELD_SLICE};
@@ -41,6 +42,7 @@ pub(super) async fn plan(
         has_new_records: asked.new_records,
         version_windows: version_windows(task, asked),
         is_dry_run: true,
+        is_renewal: is_stale && renews(handle, name, asked)?,
         label_map: crate::private_eval::binding::join_map(handle, task, name, &asked.label_map)?,
     };
     let check = SeriesCommand::EnrolDataset {
@@ -70,6 +72,7 @@ pub(super) async fn plan(
     shown.windows_per_person = None;
     shown.shows.retain(|line| line != preview::HISTORY);
     shown.sample.take_if(|_| is_stale);
+    shown.costs.take_if(|_| join.is_renewal);
     exposure::allow_up_to(&mut shown, join.epsilon_max);
     if let Some(data) = &data {
         shown.warnings.extend(warnings(task, data));
@@ -89,6 +92,16 @@ pub(super) async fn plan(
     set_plan(&mut expected, task, plan);
     expected.choice = Some(choice(&join));
     Ok((Source::Dataset { join, due }, expected))
+}
+
+/// Whether the refresh before the join will open a generation. Refuses what is known without reading the file.
+fn renews(handle: &NodeHandle, name: &str, asked: &EnrolRelease) -> Result<bool, Failure> {
+    let renewal = Renewal {
+        opens: asked.new_budget,
+        is_distinct: asked.distinct_records,
+        lacks_old_ids: false,
+    };
+    Ok(renewal.opens && generations::next(&handle.store, name, renewal)??.is_some())
 }
 
 fn choice(join: &DatasetJoin) -> JoinChoice {

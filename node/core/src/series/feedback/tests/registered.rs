@@ -66,7 +66,7 @@ fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {
             has_new_records,
             version_windows: VERSION_WINDOWS_DEFAULT,
             is_dry_run,
-            label_map: Default::default(),
+            ..DatasetJoin::default()
         };
         Command::Series(SeriesCommand::EnrolDataset { task, join })
     };
