@@ -56,7 +56,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
             &format!("run `fieldmark data add FILE --name {dataset} --new-budget`")
         }
         Remedy::StateDistinct => {
-            "if none of these records was in a version with an earlier budget, pass --distinct-records"
+            "if none of these records was in a version with an earlier budget, pass --distinct-records; otherwise export only the new ones"
         }
         Remedy::NamePersons { column } => &format!(
             "add the data with --person '{column}' or, to give its records a separate budget, with --no-population"

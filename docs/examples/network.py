@@ -114,7 +114,6 @@ def join(root: Path, show: str, command: str) -> None:
 
 def wait_for_result(root: Path, release: str) -> None:
     """Waits until the researcher's node has a result of a release."""
-    print(f"The companies run {release} on their records, which takes about a minute.", flush=True)
     wait_for("the result", lambda: fieldmark(root / "researcher", f"show {release}")["results"], seconds=1800)
     print("The result is released.")
 
@@ -122,6 +121,7 @@ def wait_for_result(root: Path, release: str) -> None:
 def report(root: Path, model: str) -> None:
     """Has each company report its records to a model's series, and waits for the result."""
     join(root, f"challenge show {model}-in-use", f"feedback join {model}-in-use {JOIN_OPTIONS[model]}")
+    print(f"The companies run {model} on their records, which takes about a minute.", flush=True)
     wait_for_result(root, model)
 
 

@@ -225,7 +225,7 @@ pub(crate) struct DatasetAdd {
     ///
     /// A record is new if no earlier version had its id. A record must keep its id in every export; row numbers are not ids. The
     /// budget has the ε of --budget, or else that of the previous one.
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(crate) new_budget: bool,
     /// State that no record was in a version with an earlier budget, if ids cannot show that
     #[arg(long, hide_short_help = true)]

@@ -481,7 +481,7 @@ pub(crate) struct JoinWindows {
     /// A registered file that has changed is read again, and keeps its budget.
     #[arg(long, requires = "dataset")]
     pub(crate) new_records: bool,
-    /// Give the new records of a changed file their own budget, and report only them; implies --new-records
+    /// Report only a changed file's new records, on their own budget
     ///
     /// A record is new if no earlier version had its id. A record must keep its id in every export; row numbers are not ids. The
     /// budget has the ε of --budget, or else that of the previous one.

@@ -117,6 +117,11 @@ fn tensors(all: &[TensorRow]) -> String {
     all.iter().map(one).collect::<Vec<_>>().join("; ")
 }
 
+/// Whether the text leads with a campaign's verdict, and leaves out what that says.
+fn is_brief_verdict(model: &ModelOverview, is_verbose: bool) -> bool {
+    !is_verbose && model.results.iter().any(overview::is_verdict)
+}
+
 fn facts(model: &ModelOverview, fits: Option<&Fits>, is_verbose: bool) -> String {
     let (release, row) = (&model.release, &model.release.row);
     let mut rows = vec![
@@ -134,11 +139,18 @@ fn facts(model: &ModelOverview, fits: Option<&Fits>, is_verbose: bool) -> String
         ),
         ("newest", newer(release)),
     ];
-    if !is_verbose && model.results.iter().any(overview::is_verdict) {
+    if is_brief_verdict(model, is_verbose) {
         // The verdict names the release and its source.
         rows.retain(|(name, value)| {
-            !["release", "origin"].contains(name) && (*name, value.as_str()) != ("access", "public")
+            !["release", "summary", "origin"].contains(name)
+                && (*name, value.as_str()) != ("access", "public")
         });
+        let steps = model.fetch.steps.iter().filter(|_| !row.withdrawn);
+        rows.extend(steps.filter_map(|step| match step.kind.as_str() {
+            "request" => Some(("request", step.lines.join("; "))),
+            "pull" => Some(("download", step.lines.join("; "))),
+            _ => None,
+        }));
     }
     if row.withdrawn {
         rows.push(("withdrawn", text::optional(release.withdrawn_reason.as_ref())));
@@ -171,6 +183,9 @@ pub(super) fn show_text(model: &ModelOverview, fits: Option<&Fits>, is_verbose: 
     let mut parts = overview::results(model, is_verbose);
     parts.push(facts(model, fits, is_verbose));
     parts.extend(overview::sections(model, is_verbose));
+    if is_brief_verdict(model, is_verbose) {
+        return parts.join("\n\n");
+    }
     let mut steps = overview::fetching(model, is_verbose);
     if is_verbose {
         parts.push(files(&release.artifacts));

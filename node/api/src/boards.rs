@@ -15,7 +15,7 @@ mod differences;
 mod disclosures;
 mod findings;
 mod fixed;
-mod held_out;
+pub(crate) mod held_out;
 mod omissions;
 mod provenance;
 mod ranking;

@@ -272,7 +272,7 @@ pub struct EnrolRelease {
     /// States that no earlier report to the series had the records of `dataset`, so that it is reported on the same releases again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_records: bool,
-    /// In a dry run with `new_records`: the changed file of `dataset` will be refreshed with this option before the join.
+    /// Like `new_records`, unless the dataset's current generation has been reported. In a dry run, a changed file is taken to be refreshed with this option.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_budget: bool,
     /// Likewise.

@@ -187,11 +187,17 @@ pub struct EarlierResult {
 }
 
 impl ModelOverview {
-    /// The verdict of the improvement campaign that trained the release.
+    /// The verdict of the improvement campaign that trained the release. Once a later result has findings, it alone says which remain.
     #[must_use]
-    pub fn verdict(&self) -> Option<&Conclusion> {
+    pub fn verdict(&self) -> Option<Conclusion> {
         let origin = self.release.campaign.as_ref()?;
-        origin.selection.as_ref().and(origin.conclusion.as_ref())
+        let (mut scores, mut verdict) = origin.selection.clone().zip(origin.conclusion.clone())?;
+        if self.leading_findings().is_some() {
+            scores.findings.clear();
+            let name = format!("{}@{}", self.release.row.name, self.release.row.version);
+            verdict.statements = crate::boards::held_out::statements(&scores, &name);
+        }
+        Some(verdict)
     }
 
     /// The most important result that measures conditions. One that anyone could have stuffed never leads.

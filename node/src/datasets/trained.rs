@@ -17,13 +17,18 @@ use crate::support::storage;
 struct Trained {
     split: Split,
     secret: [u8; 32],
-    datasets: Vec<Registered>,
+    /// Each with whether it has moved to a generation that did not train the release.
+    datasets: Vec<(Registered, bool)>,
 }
 
 impl TrainingSplit for Trained {
     /// A file that has grown still holds its earlier rows, and a copy has the same content.
     fn was_trained_on(&self, file: &DatasetFile) -> bool {
-        let is_same = |own: &Registered| own.path == file.path() || own.version == file.summary().version;
+        let is_same = |(own, is_later): &(Registered, bool)| {
+            // The file of a filtered snapshot may have the earlier records too.
+            let is_new = *is_later && own.options.generation == file.reading().generation;
+            !is_new && (own.path == file.path() || own.version == file.summary().version)
+        };
         self.datasets.iter().any(is_same)
     }
 
@@ -48,10 +53,9 @@ pub fn split(
     };
     let mut known = Vec::new();
     for name in &split.datasets {
-        if let Some(dataset) = datasets::dataset(store, name).map_err(storage)?
-            && split.applies_to(store, &dataset.source)?
-        {
-            known.push(super::locate(home, &dataset)?);
+        if let Some(dataset) = datasets::dataset(store, name).map_err(storage)? {
+            let is_later = !split.applies_to(store, &dataset.source)?;
+            known.push((super::locate(home, &dataset)?, is_later));
         }
     }
     Ok(Some(Arc::new(Trained {

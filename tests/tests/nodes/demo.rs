@@ -19,8 +19,8 @@ fn training_ends_with_the_version_that_improves_on_the_finding() -> Result<()> {
     let (_, end) = printed.rsplit_once("\n\n").context("no last paragraph")?;
     for phrase in [
         "churn@1.0.0 fails on rows with another value of 'service'",
-        "churn@1.1.0 against churn@1.0.0",
-        "rows with another value of 'service' (accuracy +",
+        "churn@1.1.0 is significantly better than churn@1.0.0",
+        "rows with another value of 'service': accuracy ",
     ] {
         ensure!(end.contains(phrase), "no '{phrase}' in {end}");
     }

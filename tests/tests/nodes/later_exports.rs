@@ -1,12 +1,15 @@
-//! Next month's export on one node: which records get a new budget, and on whose word.
+//! Next month's export: which records get a new budget, and on whose word.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fieldmark_tests::{Node, NodeOptions, Participant, Programs};
+use fieldmark_tests::{Consortium, Node, NodeOptions, OPERATOR, Participant, Programs, two_class_package};
 use serde_json::Value;
 
 use crate::modes::at;
+
+const COMPANIES: [&str; 2] = ["acme", "globex"];
 
 #[test]
 fn only_new_records_get_a_new_budget_and_only_on_request() -> Result<()> {
@@ -73,4 +76,58 @@ fn only_new_records_get_a_new_budget_and_only_on_request() -> Result<()> {
     export("tills", 160, "")?;
     needs_statement("data refresh tills")?;
     has(ask("data refresh tills --distinct-records")?, "tills.2", 160)
+}
+
+/// The model is always right in the first month, and always wrong in the second, so the score tells which rows were read.
+#[test]
+#[ignore = "slow: four nodes"]
+fn an_early_window_scores_only_the_new_records_of_a_cumulative_export() -> Result<()> {
+    let network = Consortium::with_companies(&COMPANIES)?;
+    let package = two_class_package(&network.path(""), "sides")?;
+    network.ask(OPERATOR, &format!("publish {}", package.display()))?;
+    let (committee, eligible) = network.identities()?;
+    let parties = format!(
+        "--committee {} --eligible {}",
+        committee.join(","),
+        eligible.join(",")
+    );
+    network.ask(
+        OPERATOR,
+        &format!("feedback create sides {parties} --epsilon 8 --records-max 200 --no-conditions"),
+    )?;
+    let score = |window: &str, rows: usize, options: &str| {
+        for (at, company) in COMPANIES.into_iter().enumerate() {
+            let row = |row: usize| {
+                let (x, label) = ([7, -7][row % 2], ["left", "right"][(row + row / 200) % 2]);
+                format!("r{row},{x}.{at}{row:03}1,0.{row:03}7{at},{label}\n")
+            };
+            let path = network.path(&format!("{company}.csv"));
+            fs::write(
+                &path,
+                format!("id,a,b,label\n{}", String::from_iter((0..rows).map(row))),
+            )?;
+            let own = network.people.named(company)?;
+            own.ask_until_found(&["challenge", "show", window], Duration::from_secs(60), || Ok(()))?;
+            network.ask(
+                company,
+                &format!(
+                    "feedback join sides-in-use --dataset {} {options}",
+                    path.display()
+                ),
+            )?;
+        }
+        let board = network.ask(OPERATOR, &format!("leaderboard {window} --wait 200"))?;
+        anyhow::Ok(at(&board, "/models/0/score")?.as_f64().unwrap_or(f64::NAN))
+    };
+
+    let first = score("sides-in-use", 200, "--budget 13 --id id")?;
+    network.ask(OPERATOR, "feedback next sides-in-use --now")?;
+    let second = score("sides-in-use-e1", 400, "--new-budget")?;
+    ensure!(first > 0.9 && second < 0.1, "{first} and {second}");
+    let again = network.run(
+        "acme",
+        "feedback join sides-in-use --dataset acme --new-budget --dry-run",
+    )?;
+    ensure!(format!("{again:?}").contains("has already reported"), "{again:?}");
+    Ok(())
 }

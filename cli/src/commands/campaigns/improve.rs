@@ -129,6 +129,10 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
         };
         format!("With {companies} companies of about {records} records at ε = {epsilon}, {outlook}.")
     }));
+    // No verdict is expected, so no finding is expected to improve.
+    if !forecast.warnings.is_empty() {
+        return text::paragraph(&lines);
+    }
     lines.push(match (&forecast.series, forecast.findings.as_deref()) {
         (Some(series), Some([])) => format!("'{series}' found no weakness, so the gain may be too small for a new version."),
         (Some(series), Some(_)) => format!("What to expect for the findings of '{series}':"),

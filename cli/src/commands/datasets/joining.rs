@@ -10,6 +10,7 @@ use fieldmark_node::datasets::{bound_refusal, fingerprint, has_media, model_inpu
 use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::{self, Findings};
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
+use fieldmark_node_core::privacy::generations;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
@@ -56,6 +57,9 @@ pub(in crate::commands) struct Refresh {
     /// ε of the budget of a file under a new name, unless one is stated.
     pub(in crate::commands) default_budget: Option<f64>,
 }
+
+/// The ids of a first export cannot be recorded later.
+const NO_ID_NOTE: &str = "no column is read as the records' id (--id), so a later export can get a new budget only if it has no earlier record";
 
 /// For a join that would spend, or has exhausted, the budget of earlier records.
 pub(in crate::commands) const NEW_BUDGET_HINT: &str = "to give the new records of a later export their own budget, pass --new-budget instead of refreshing the dataset";
@@ -765,6 +769,14 @@ fn register(
         args.dataset, added.dataset.name, added.dataset.records, added.dataset.source, added.epsilon
     ));
     out.note(&super::storage_text(&added.dataset));
+    let data = &added.dataset;
+    if task.recurrence.is_some()
+        && data.snapshot.is_some()
+        && data.persons.is_none()
+        && generations::id_column(data).is_none()
+    {
+        out.note(NO_ID_NOTE);
+    }
     if added.known_source {
         out.note("it shares that budget with earlier data; `fieldmark budget` shows what remains");
         args.warn_above(added.epsilon, out);

@@ -233,8 +233,8 @@ impl<'a> Joining<'a> {
         let body = match named.map(Named::name) {
             Some(name) => EnrolRelease {
                 dataset: Some(name.to_owned()),
-                new_records: self.refresh.is_some(),
-                new_budget: args.new_budget && dry_run,
+                new_records: args.new_records,
+                new_budget: args.new_budget,
                 distinct_records: args.distinct_records && dry_run,
                 version_windows: args.version_windows,
                 ..common

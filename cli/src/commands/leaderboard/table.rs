@@ -187,7 +187,10 @@ pub(in crate::commands) fn board_text(
     let colon = if board.scenario.is_empty() { "" } else { ": " };
     let mut lead = text::warnings(&conclusion.warnings);
     lead.extend(conclusion.headlines);
-    lead.extend((!conclusion.statements.is_empty()).then(|| conclusion.statements.join(" ")));
+    match board.selection {
+        Some(_) => lead.extend(conclusion.statements),
+        None => lead.extend((!conclusion.statements.is_empty()).then(|| conclusion.statements.join(" "))),
+    }
     lead.extend(board.undecided());
     let findings_max = if is_verbose {
         usize::MAX

@@ -92,20 +92,7 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         ));
     }
     parts.extend(model.untrusted.note().as_deref().map(text::plain));
-    parts.extend(model.unscored.iter().map(|board| {
-        let cause = board.refusal.as_ref().map_or_else(
-            || {
-                "a result without a score for this release, because it has too few records or biased labels."
-                    .to_owned()
-            },
-            |refusal| format!("no score for this release. {}", text::plain(refusal)),
-        );
-        format!(
-            "'{}' has {cause} See `fieldmark leaderboard {}`.",
-            text::plain(&board.name),
-            board.id.short()
-        )
-    }));
+    parts.extend(unscored(model));
     if parts.is_empty() && model.results.is_empty() {
         parts.push(match model.earlier_results.is_empty() {
             true => "No field results yet.".to_owned(),
@@ -127,6 +114,24 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         )));
     }
     parts
+}
+
+/// Why some results have no score for the release.
+fn unscored(model: &ModelOverview) -> impl Iterator<Item = String> {
+    model.unscored.iter().map(|board| {
+        let cause = board.refusal.as_ref().map_or_else(
+            || {
+                "a result without a score for this release, because it has too few records or biased labels."
+                    .to_owned()
+            },
+            |refusal| format!("no score for this release. {}", text::plain(refusal)),
+        );
+        format!(
+            "'{}' has {cause} See `fieldmark leaderboard {}`.",
+            text::plain(&board.name),
+            board.id.short()
+        )
+    })
 }
 
 /// The result of the previous version, or with `is_verbose` of all earlier ones. Their findings are left to any verdicts.
@@ -160,7 +165,7 @@ pub(super) fn verdict(model: &ModelOverview) -> Option<String> {
     let own = model.results.iter().map(|result| &result.evidence.leaderboard);
     let name = own
         .filter(|board| Some(board.id) == origin.leaderboard)
-        .map(|board| format!("; leaderboard {}", board.name));
+        .map(|board| format!("; see `fieldmark leaderboard {}` or --verbose", board.name));
     let source = format!(
         "Measured on about {} held-out records of {} companies, with 95% confidence intervals{}.",
         origin.selection.as_ref()?.records,

@@ -12,7 +12,7 @@ const RECALLS_MAX: usize = 3;
 const NAMED_MAX: usize = 3;
 
 /// The statements about a `candidate`, the verdict first.
-pub(super) fn statements(scores: &HeldOutScores, candidate: &str) -> Vec<String> {
+pub(crate) fn statements(scores: &HeldOutScores, candidate: &str) -> Vec<String> {
     let headline = scores.metrics.get(1);
     let is_better = |metric: &&MetricChange| metric.outcome == Outcome::Better;
     let balanced = scores.balanced_accuracy.as_ref();

@@ -53,6 +53,10 @@ pub(crate) async fn own_scores(handle: NodeHandle, Path(reference): Path<String>
         let name = &found.challenge.challenge.name;
         Err(Failure::not_found(match contributor::kept(store, found.task.batch())? {
             None => format!("this node has no report for '{name}'"),
+            Some(contributor::Contribution { campaign: Some(id), .. }) if found.task.task.is_public_selection() => format!(
+                "'{name}' is a campaign's last round; `fieldmark campaign show {}` has your own scores",
+                id.short()
+            ),
             Some(own) if own.state == contributor::State::Counted => format!(
                 "the exact sums of your report for '{name}' are not stored: they expire, are erased with their data, and are not kept \
                  for campaigns or in backups; score your data with `fieldmark evaluate`"

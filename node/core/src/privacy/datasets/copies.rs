@@ -119,12 +119,12 @@ pub(super) fn owner(
 }
 
 /// Refuses data for the generation `own` that shares records with another source, and returns the warnings. If `is_excused`, rows of
-/// its `earlier` generations only cause a warning.
+/// its `earlier` generations are no reason for that, and if `warns`, they cause a warning.
 pub(super) fn apart(
     store: &dyn Read,
     (own, earlier): (&str, &[String]),
     sketch: &DatasetSketch,
-    is_excused: bool,
+    (is_excused, warns): (bool, bool),
 ) -> Checked<Vec<String>> {
     let all = compared(store, sketch, Some(own))?;
     let (old, mut others): (Vec<&Common>, Vec<&Common>) =
@@ -145,7 +145,7 @@ pub(super) fn apart(
     let mut warnings = few_shared(store, own, sketch, earlier)?;
     let matching = old
         .iter()
-        .filter(|one| is_excused && (one.shared > 0 || one.is_same()));
+        .filter(|one| warns && (one.shared > 0 || one.is_same()));
     warnings.extend(matching.map(|one| {
         format!(
             "at least {} of its rows equal rows of an earlier version (source '{}'). If they are the same records, their privacy \

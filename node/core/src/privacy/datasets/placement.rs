@@ -138,7 +138,12 @@ impl Addition<'_> {
             or_refuse!(generation.shows_new(self.renewal)?);
         }
         let is_excused = is_unchanged || self.renewal.is_distinct;
-        let apart = copies::apart(store, (&source, &generation.earlier), self.sketch, is_excused);
+        let apart = copies::apart(
+            store,
+            (&source, &generation.earlier),
+            self.sketch,
+            (is_excused, self.renewal.is_distinct),
+        );
         let mut warnings = or_refuse!(budgets::closed(apart)?.flatten());
         warnings.extend(or_refuse!(populations::covers(store, &dataset.declaration())?));
         let filter = match generation.earlier.last().filter(|_| opens) {

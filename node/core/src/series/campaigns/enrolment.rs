@@ -224,9 +224,10 @@ pub(crate) fn returned(ctx: &mut Context<'_>, step: &Task) -> Result<(), StoreEr
         return Ok(());
     };
     let campaign = training.campaign;
+    // A report enters the outbox when scoring ends, which depends on the records. Only its upload is public.
     let has_reported = |one: &Contribution| {
         (one.campaign, one.window.saturating_add(1)) == (Some(campaign), step.window)
-            && matches!(one.state, State::Outbox | State::Uploaded { .. } | State::Counted)
+            && matches!(one.state, State::Uploaded { .. } | State::Counted)
     };
     if contributions(&ctx.view)?.iter().any(has_reported) {
         return Ok(());

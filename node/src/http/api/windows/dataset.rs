@@ -34,12 +34,14 @@ pub(super) async fn plan(
     let task = offer.task();
     let data = joining::file_of(handle, task, name)?;
     // A changed file is refreshed after the dry run, which therefore knows nothing of the new records.
-    let is_stale = asked.dry_run && asked.new_records && data.as_ref().is_some_and(fingerprint::has_changed);
+    let refreshes = asked.dry_run && (asked.new_records || asked.new_budget);
+    let is_stale = refreshes && data.as_ref().is_some_and(fingerprint::has_changed);
     let data = data.filter(|_| !is_stale);
     let mut join = DatasetJoin {
         dataset: name.to_owned(),
         epsilon_max: asked.epsilon.unwrap_or(EPSILON_DEFAULT),
-        has_new_records: asked.new_records,
+        has_new_records: asked.new_records
+            || asked.new_budget && !has_reported(handle, &found.task, data.as_ref())?,
         version_windows: version_windows(task, asked),
         is_dry_run: true,
         is_renewal: is_stale && renews(handle, name, asked)?,
@@ -76,7 +78,7 @@ pub(super) async fn plan(
     exposure::allow_up_to(&mut shown, join.epsilon_max);
     if let Some(data) = &data {
         shown.warnings.extend(warnings(task, data));
-        if asked.new_records {
+        if join.has_new_records {
             shown.warnings.extend(repetition(handle, &found.task, data)?);
         }
     }
@@ -153,6 +155,14 @@ fn reports(handle: &NodeHandle, view: &TaskView) -> Result<Vec<Contribution>, Fa
         }
     }
     Ok(found)
+}
+
+/// Whether a dataset's generation is in such a report, so that repeating `--new-budget` makes no second one. Persons enter only one anyway.
+fn has_reported(handle: &NodeHandle, view: &TaskView, data: Option<&Dataset>) -> Result<bool, Failure> {
+    let Some(data) = data.filter(|data| data.persons.is_none()) else {
+        return Ok(false);
+    };
+    Ok(reports(handle, view)?.iter().any(|own| own.source == data.source))
 }
 
 /// A warning for an owner who joins with traffic after reporting a dataset.

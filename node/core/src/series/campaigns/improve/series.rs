@@ -152,6 +152,8 @@ impl ModelSeries {
             let family = &finding.family;
             let expected = match reach(&finding.score, family, is_table) {
                 _ if family.column().is_some_and(is_left_out) => Reach::Unreachable,
+                // The direction of an earlier version's errors says nothing about this one's.
+                Reach::Likely | Reach::Hard if finding.is_inherited => Reach::Possible,
                 // No direction is measured for more classes.
                 Reach::Hard if model.base.release.labels.len() > 2 => Reach::Possible,
                 expected => expected,

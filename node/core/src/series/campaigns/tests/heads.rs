@@ -284,6 +284,34 @@ fn a_later_round_may_differ_in_noise_but_a_window_comes_once() {
 }
 
 #[test]
+fn whether_a_company_says_that_it_is_back_does_not_show_when_scoring_ended() {
+    for has_scored in [false, true] {
+        let mut company = Company::new(|campaign| {
+            let mut wishes = head_wishes(campaign.base().unwrap(), 3);
+            wishes.statistics.extra.missing_views = true;
+            wishes.statistics.extra.counts_omissions = true;
+            *campaign = compose(wishes).unwrap();
+        });
+        company.join(Mode::Isolated, 10.0).unwrap();
+        let first = match has_scored {
+            true => company.report(0),
+            false => company.open(&company.round(0)).0,
+        };
+        company.open(&company.campaign.task(&TaskPosition {
+            campaign: company.id,
+            window: 1,
+            number: 1,
+            previous: Some(first),
+            reports_expected: 2,
+            opens_at_ms: company.node.now + 1,
+            units: None,
+        }));
+        let signed = ledger::participations(company.node.store(), &company.id).unwrap();
+        assert_eq!(Vec::from_iter(signed.values().map(|own| own.returns_in)), [1]);
+    }
+}
+
+#[test]
 fn a_trusted_enrolment_is_contributed_and_audited_in_trusted_mode() {
     let mut company = Company::new(|_| {});
     let check = Request::Check(company.wish(Mode::Trusted, 10.0));

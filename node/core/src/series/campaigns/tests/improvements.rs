@@ -155,10 +155,14 @@ impl Author {
 
     /// A release that claims to follow from the latest round.
     fn next_version(&self) -> Release {
+        let parent = self.view.campaign.base();
+        let base = catalogue::release(self.node.store(), &parent.unwrap())
+            .unwrap()
+            .unwrap();
         Release {
-            parent: self.view.campaign.base(),
+            parent,
             trained: Some(self.latest().id),
-            ..Release::example().with_name("pets", "1.1.0")
+            ..Release::example().with_name(&base.release.name, "1.1.0")
         }
     }
 

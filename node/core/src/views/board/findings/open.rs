@@ -29,6 +29,8 @@ pub(crate) struct OpenFinding {
     pub(crate) family: ConditionFamily,
     /// As it was last found.
     pub(crate) score: ConditionScore,
+    /// Whether that was for an earlier version.
+    pub(crate) is_inherited: bool,
     /// The cap on a regressor's errors in that score.
     cap: Option<f64>,
 }
@@ -101,6 +103,7 @@ impl Pool {
                 name,
                 family,
                 score: *score,
+                is_inherited: false,
                 cap,
             })
         });
@@ -176,6 +179,7 @@ fn until(
         if let Some(open) = &mut open {
             let fixed = fixed_by_campaign(store, trust, version)?;
             open.retain(|one| !fixed.contains(&one.name));
+            open.iter_mut().for_each(|one| one.is_inherited = true);
         }
         let mut windows = Vec::new();
         for id in tasks::tasks_of(store, &version.id)? {
