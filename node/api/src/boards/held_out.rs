@@ -38,7 +38,15 @@ pub(crate) fn statements(scores: &HeldOutScores, candidate: &str) -> Vec<String>
     for finding in scores.findings.iter().filter(|one| one.class.is_none()) {
         if let Some(change) = &finding.change {
             let subject = format!("{}: {}", finding.condition, change.name);
-            lines.push(line(Some(finding), &subject, change));
+            lines.push(match change.outcome {
+                // The two scores are then mostly noise.
+                Outcome::NoSignificantDifference => {
+                    let all = figures(change);
+                    let (_, difference) = all.split_once(", ").unwrap_or_default();
+                    format!("{}: {subject} {difference}.", label(Some(finding), change))
+                }
+                Outcome::Better | Outcome::Worse => line(Some(finding), &subject, change),
+            });
         }
     }
     let untested = scores.findings.iter().filter(|one| one.change.is_none());

@@ -181,6 +181,24 @@ fn a_parent_from_an_earlier_window_is_compared_with_a_caveat() {
     );
 }
 
+#[test]
+fn a_finding_stays_open_if_a_window_with_the_next_version_does_not_find_it_again() {
+    let mut field = Field::new();
+    // Only the publisher's own series counts.
+    let first = field.operator.release(&mut field.store, "1.0.0");
+    let window = field.by_brightness(None, &[first], &[[80, 90, 90]]);
+    let mut next = release("2.0.0");
+    next.parent = Some(first);
+    let second = field.operator.say(&mut field.store, Kind::Release, next.encode());
+    field.by_brightness(Some((window, 1)), &[first, second], &[[86, 90, 90]; 2]);
+    let view = fieldmark_ledger::catalogue::release(&field.store, &second).unwrap();
+    let open = open_findings(&field.store, &field.policy(), &view.unwrap()).unwrap();
+    assert_eq!(
+        Vec::from_iter(open.into_iter().flatten().map(|one| one.name)),
+        ["dark images"]
+    );
+}
+
 /// The classes, four ranges of `age`, and a column without levels.
 fn by_age(classes: &[String]) -> Extra {
     let column = |name: &str, edges_micro| ColumnLevels {
