@@ -36,6 +36,8 @@ pub struct Split {
     pub datasets: BTreeSet<String>,
     /// The sources that paid for that. An unreadable contribution has an empty one.
     pub(crate) sources: BTreeSet<String>,
+    /// The versions of the files that they read.
+    pub(crate) versions: BTreeSet<String>,
     pub(crate) is_table: bool,
     pub(crate) is_improvement: bool,
 }
@@ -50,6 +52,7 @@ impl Split {
             release: *release,
             datasets: BTreeSet::new(),
             sources: BTreeSet::new(),
+            versions: BTreeSet::new(),
             is_table: false,
             is_improvement: false,
         };
@@ -63,6 +66,7 @@ impl Split {
                 for step in ledger::steps(store, &view).map_err(storage)? {
                     let own = contributor::kept(store, step.batch()).map_err(storage)?;
                     split.sources.extend(own.iter().map(|own| own.source.clone()));
+                    split.versions.extend(own.iter().map(|own| own.version.clone()));
                     split.datasets.extend(own.map(|own| own.dataset));
                 }
                 split.is_table |= view.campaign.kind().is_table();

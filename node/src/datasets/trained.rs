@@ -29,7 +29,7 @@ impl TrainingSplit for Trained {
             let is_new = *is_later && own.options.generation == file.reading().generation;
             !is_new && (own.path == file.path() || own.version == file.summary().version)
         };
-        self.datasets.iter().any(is_same)
+        self.split.versions.contains(&file.summary().version) || self.datasets.iter().any(is_same)
     }
 
     fn rule(&self, schema: &DatasetSchema, preparation: &Preparation) -> HeldOutRule {

@@ -350,6 +350,7 @@ async fn the_own_gain_and_later_tasks_use_the_held_out_rows_however_the_file_is_
         release: selection.base,
         datasets: ["d".to_owned()].into(),
         sources: ["d".to_owned()].into(),
+        versions: Default::default(),
         is_table: true,
         is_improvement: true,
     }];

@@ -37,6 +37,8 @@ pub(crate) struct Pool {
     metric: String,
     release: Release,
     windows: usize,
+    /// The tasks of those before the latest.
+    earlier: Vec<RecordId>,
     /// See [`covering_slices`].
     covering: Vec<u16>,
 }
@@ -51,6 +53,7 @@ impl Pool {
             metric: record_score(extra).to_owned(),
             release: release.clone(),
             windows: 1,
+            earlier: Vec::new(),
             covering: covering_slices(task),
         })
     }
@@ -72,6 +75,7 @@ impl Pool {
             if continues(oldest, view) {
                 sums.push(reveal::sum(&view.task, batch)?);
                 noise = noise.saturating_add(variance(&view.task));
+                pool.earlier.push(view.id);
                 oldest = view;
             }
         }

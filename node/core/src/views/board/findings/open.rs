@@ -196,14 +196,12 @@ fn until(
         }
         windows.sort_by_key(|window| (window.task.task.opens_at_ms, window.task.id));
         // A pool includes its earlier windows on the same terms, so those count only if they compared the version with its parent.
-        let (mut pools, mut included) = (Vec::new(), 0_usize);
+        let mut pools: Vec<Pool> = Vec::new();
         for window in windows.iter().rev().take(WINDOWS_MAX) {
-            if included == 0 || window.task.task.is_version_window() {
-                let pool = Pool::read(store, trust, &window.challenge.id)?;
-                included = included.max(pool.as_ref().map_or(0, |pool| pool.windows));
-                pools.extend(pool);
+            let is_included = pools.iter().any(|pool| pool.earlier.contains(&window.task.id));
+            if !is_included || window.task.task.is_version_window() {
+                pools.extend(Pool::read(store, trust, &window.challenge.id)?);
             }
-            included = included.saturating_sub(1);
         }
         for pool in pools.iter().rev() {
             pool.update(version, before(&releases, version), &mut open);

@@ -107,6 +107,7 @@ async fn only_a_later_generation_that_did_not_train_a_model_is_scored_whole() {
             release: RecordId::new([1; 32]),
             datasets: ["visits".to_owned()].into(),
             sources: [trained.to_owned()].into(),
+            versions: Default::default(),
             is_table: true,
             is_improvement: true,
         };
