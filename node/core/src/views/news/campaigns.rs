@@ -7,6 +7,7 @@ use fieldmark_ledger::batch;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue::{Model, ReleaseView};
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::LABEL_VERSION;
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{News, NewsKind, news_id, published, warning_text};
@@ -43,6 +44,11 @@ fn epsilon(view: &CampaignView) -> f64 {
     }
 }
 
+/// Whether companies can still join.
+const fn is_open(stage: Stage) -> bool {
+    matches!(stage, Stage::Gathering | Stage::Training)
+}
+
 fn announced(view: &CampaignView, base: &ReleaseView, stage: Stage) -> OpenCampaign {
     OpenCampaign {
         id: view.id,
@@ -62,9 +68,7 @@ pub fn open_campaigns(store: &dyn Read, releases: &[ReleaseView]) -> Result<Vec<
     let mut found = Vec::new();
     for (view, base) in own(store, releases)? {
         let stage = course::progress(store, &view)?.stage;
-        found.extend(
-            matches!(stage, Stage::Gathering | Stage::Training).then(|| announced(&view, base, stage)),
-        );
+        found.extend(is_open(stage).then(|| announced(&view, base, stage)));
     }
     Ok(found)
 }
@@ -114,7 +118,10 @@ pub(super) fn add(
             );
             found.extend(verdict(store, model, (&view, &course), policy, about)?);
         }
-        found.push(item);
+        // An upgrade must not announce the campaigns that ended before it.
+        if view.campaign.round.version >= LABEL_VERSION || is_open(course::progress(store, &view)?.stage) {
+            found.push(item);
+        }
     }
     Ok(())
 }
