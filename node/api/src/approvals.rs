@@ -114,6 +114,9 @@ pub struct ApprovalTerms {
     /// For a dataset in a feedback series: whether the owner states that no earlier report had its records.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_records: bool,
+    /// Like `new_records`, unless the dataset's generation has been reported by the time of the approval.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_budget: bool,
     /// For a dataset in a series that opens version windows: how many of them it enters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version_windows: Option<u32>,

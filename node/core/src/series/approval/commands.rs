@@ -312,6 +312,7 @@ fn join(
                 dataset,
                 epsilon_max,
                 has_new_records: terms.new_records,
+                has_new_budget: terms.new_budget,
                 version_windows: terms.version_windows.unwrap_or(0),
                 is_dry_run: false,
                 is_renewal: false,

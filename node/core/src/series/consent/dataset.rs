@@ -21,7 +21,7 @@ use super::{CONSENTS, Choice, Consent, Scope, Tracked, of_series, series_id};
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::Reply;
 use crate::privacy::datasets;
-use crate::series::contributor::{self, Contributor, State};
+use crate::series::contributor::{self, Contribution, Contributor, State};
 use crate::series::feedback;
 
 /// How a company joins a feedback series with a dataset.
@@ -33,6 +33,8 @@ pub struct DatasetJoin {
     pub epsilon_max: f64,
     /// The owner's statement that no earlier report to the series had these records.
     pub has_new_records: bool,
+    /// The same statement, but only until the dataset's generation is in a report, so that repeating it makes no second one.
+    pub has_new_budget: bool,
     /// How many version windows of the series this node reports to in all.
     pub version_windows: u32,
     /// Only check, and store nothing.
@@ -41,6 +43,21 @@ pub struct DatasetJoin {
     pub is_renewal: bool,
     /// What the labels mean in every window.
     pub label_map: BTreeMap<String, String>,
+}
+
+impl DatasetJoin {
+    /// Whether the dataset counts as new to the series of a window.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn is_new(&self, store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
+        if self.has_new_records || !self.has_new_budget {
+            return Ok(self.has_new_records);
+        }
+        let data = datasets::declared(store, &self.dataset)?.filter(|_| !self.is_renewal);
+        let is_same = |own: &Contribution| data.as_ref().is_some_and(|data| data.source == own.source);
+        Ok(!own_reports(store, view)?.iter().any(|(own, _)| is_same(own)))
+    }
 }
 
 /// What became of this node's earlier reports on the releases of a window.
@@ -166,8 +183,8 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
         .max()
         .unwrap_or(0);
     let mut first_early_window = before.iter().map(Consent::first_early_window).max().unwrap_or(0);
-    if join.has_new_records {
-        for other in own_reports(&ctx.view, view)? {
+    if join.is_new(&ctx.view, view)? {
+        for (_, other) in own_reports(&ctx.view, view)? {
             match (
                 other.task.statistics.extra.version_window,
                 other.task.early_window(),
@@ -240,8 +257,8 @@ fn plan(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<Datase
     }
 }
 
-/// The windows of a series that have a report of this node, or may have. Traffic counts too, as a dataset may have its rows.
-fn own_reports(store: &dyn Read, view: &TaskView) -> Result<Vec<TaskView>, StoreError> {
+/// This node's reports to a series, sent or not, with their windows. Traffic counts too, as a dataset may have its rows.
+fn own_reports(store: &dyn Read, view: &TaskView) -> Result<Vec<(Contribution, TaskView)>, StoreError> {
     let (series, mut found) = (series_id(store, &view.id)?, Vec::new());
     for own in contributor::contributions(store)? {
         if !matches!(own.state, State::Failed | State::Refunded)
@@ -250,7 +267,7 @@ fn own_reports(store: &dyn Read, view: &TaskView) -> Result<Vec<TaskView>, Store
             && (other.author, &other.task.name) == (view.author, &view.task.name)
             && series_id(store, &other.id)? == series
         {
-            found.push(other);
+            found.push((own, other));
         }
     }
     Ok(found)
@@ -346,7 +363,7 @@ impl Consent {
         }
         let releases = |view: &TaskView| BTreeSet::from_iter(view.task.statistics.releases.iter().copied());
         let mut found = Earlier::Absent;
-        for other in own_reports(store, view)? {
+        for (_, other) in own_reports(store, view)? {
             if self.has_same_records(&other.task) && (is_early || releases(&other) == releases(view)) {
                 match batch::batch(store, other.batch())?.phase {
                     Phase::Released => return Ok(Earlier::Released),

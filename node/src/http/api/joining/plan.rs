@@ -230,6 +230,7 @@ impl JoinPlan {
             },
             per_site: shown.per_site.is_some(),
             new_records: matches!(self.source(), Some(Source::Dataset { join, .. }) if join.has_new_records),
+            new_budget: matches!(self.source(), Some(Source::Dataset { join, .. }) if join.has_new_budget),
             version_windows: self.version_windows(),
         };
         let form = filing::form(handle, &self.offer, data, shown, &self.scope()).await?;

@@ -36,13 +36,12 @@ pub(super) async fn plan(
     // A changed file is refreshed after the dry run, which therefore knows nothing of the new records.
     let refreshes = asked.dry_run && (asked.new_records || asked.new_budget);
     let is_stale = refreshes && data.as_ref().is_some_and(fingerprint::has_changed);
-    let keeps_source = data.as_ref().filter(|data| !is_stale || data.persons.is_some());
-    let is_renewed = asked.new_budget && !has_reported(handle, &found.task, keeps_source)?;
     let data = data.filter(|_| !is_stale);
     let mut join = DatasetJoin {
         dataset: name.to_owned(),
         epsilon_max: asked.epsilon.unwrap_or(EPSILON_DEFAULT),
-        has_new_records: asked.new_records || is_renewed,
+        has_new_records: asked.new_records,
+        has_new_budget: asked.new_budget,
         version_windows: version_windows(task, asked),
         is_dry_run: true,
         is_renewal: is_stale && renews(handle, name, asked)?,
@@ -79,7 +78,7 @@ pub(super) async fn plan(
     exposure::allow_up_to(&mut shown, join.epsilon_max);
     if let Some(data) = &data {
         shown.warnings.extend(warnings(task, data));
-        if join.has_new_records {
+        if join.is_new(&handle.store, &found.task)? {
             shown.warnings.extend(repetition(handle, &found.task, data)?);
         }
     }
@@ -156,14 +155,6 @@ fn reports(handle: &NodeHandle, view: &TaskView) -> Result<Vec<Contribution>, Fa
         }
     }
     Ok(found)
-}
-
-/// Whether a dataset's generation is in such a report, so that repeating `--new-budget` makes no second one.
-fn has_reported(handle: &NodeHandle, view: &TaskView, data: Option<&Dataset>) -> Result<bool, Failure> {
-    let Some(data) = data else {
-        return Ok(false);
-    };
-    Ok(reports(handle, view)?.iter().any(|own| own.source == data.source))
 }
 
 /// A warning for an owner who joins with traffic after reporting a dataset.

@@ -128,6 +128,27 @@ fn a_dataset_waits_for_the_next_window_if_none_is_open() {
 }
 
 #[test]
+fn a_new_budget_is_reported_once_however_often_it_is_stated() {
+    let mut node = reported();
+    work(&mut node, 170_000);
+    for (is_renewal, plan) in [(false, DatasetPlan::Reported), (true, DatasetPlan::OpenWindow)] {
+        let join = DatasetJoin {
+            dataset: "cats".into(),
+            epsilon_max: 9.0,
+            has_new_budget: true,
+            is_dry_run: is_renewal,
+            is_renewal,
+            ..DatasetJoin::default()
+        };
+        let task = latest(&node).id;
+        let reply = node.command(Command::Series(SeriesCommand::EnrolDataset { task, join }));
+        assert_eq!(reply.unwrap().value(), Some(plan));
+    }
+    work(&mut node, 330_000);
+    assert_eq!(windows_joined(&node), [0]);
+}
+
+#[test]
 fn neither_a_new_version_nor_joining_again_reports_a_dataset_twice() {
     let mut node = reported();
     register(&mut node, "second");
