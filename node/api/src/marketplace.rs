@@ -191,21 +191,12 @@ impl ModelOverview {
     #[must_use]
     pub fn verdict(&self) -> Option<Conclusion> {
         let origin = self.release.campaign.as_ref()?;
-        let (mut scores, mut verdict) = origin.selection.clone().zip(origin.conclusion.clone())?;
+        let (scores, mut verdict) = origin.selection.clone().zip(origin.conclusion.clone())?;
         if let Some((result, later)) = self.leading_findings()
             && result.evidence.leaderboard.operator.identity == self.release.row.author
         {
-            let mut named = Vec::from_iter(later.findings.iter().map(|one| &one.condition));
-            if let Some(changes) = &later.since_parent {
-                let lists = [&changes.fixed, &changes.remaining, &changes.worse];
-                named.extend(lists.into_iter().flatten());
-            }
-            let is_fixed = |verdict| verdict == fieldmark_results::ConditionVerdict::Fixed;
-            scores
-                .findings
-                .retain(|one| is_fixed(one.verdict) && !named.contains(&&one.condition));
             let name = format!("{}@{}", self.release.row.name, self.release.row.version);
-            verdict.statements = crate::boards::held_out::statements(&scores, &name);
+            verdict.statements = scores.before(later).statements(&name);
         }
         Some(verdict)
     }

@@ -41,8 +41,7 @@ pub(crate) fn statements(scores: &HeldOutScores, candidate: &str) -> Vec<String>
             lines.push(match change.outcome {
                 // The two scores are then mostly noise.
                 Outcome::NoSignificantDifference => {
-                    let all = figures(change);
-                    let (_, difference) = all.split_once(", ").unwrap_or_default();
+                    let difference = change.difference_text();
                     format!("{}: {subject} {difference}.", label(Some(finding), change))
                 }
                 Outcome::Better | Outcome::Worse => line(Some(finding), &subject, change),
@@ -68,8 +67,9 @@ fn verdict(scores: &HeldOutScores, candidate: &str, leading: Option<&MetricChang
                 (Some(metric), _) => format!("{start}: {} {}.", metric.name, figures(metric)),
                 (None, Some(loss)) if loss.name.contains("log-loss") => {
                     format!(
-                        "{start} only in its probabilities: {} {:+}.",
-                        loss.name, loss.difference
+                        "{start} only in its probabilities: {} {}.",
+                        loss.name,
+                        loss.difference_text()
                     )
                 }
                 (None, _) => format!("{start} only in its squared error, which weighs large errors most."),
@@ -140,31 +140,9 @@ fn line(finding: Option<&FindingChange>, subject: &str, change: &MetricChange) -
     format!("{}: {subject} {}.", label(finding, change), figures(change))
 }
 
-/// `68.7% → 77.7%, +9.0 points [+4.0, +14.0]`, or the same in the target's units. The difference is that of the rounded values.
+/// `68.7% → 77.7%, +9.0 points [+4.0, +14.0]`, or the same in the target's units.
 fn figures(metric: &MetricChange) -> String {
-    let [parent, candidate] =
-        [metric.parent, metric.candidate].map(|own| own.map_or(0.0, |own| own.value.to_f64()));
-    let (factor, decimals, sign, unit) = match metric.in_target_units {
-        true => (
-            1.0,
-            (0..6)
-                .find(|decimals| parent.max(candidate) * 10_f64.powi(*decimals) >= 100.0)
-                .unwrap_or(6),
-            "",
-            "",
-        ),
-        false => (100.0, 1, "%", " points"),
-    };
-    let step = 10_f64.powi(decimals);
-    let rounded = |value: f64| (value * factor * step).round() / step;
-    let (parent, candidate, decimals) = (
-        rounded(parent),
-        rounded(candidate),
-        decimals.unsigned_abs() as usize,
-    );
-    let [lo, hi] = [metric.difference.lo, metric.difference.hi].map(|end| end.to_f64() * factor);
-    format!(
-        "{parent:.decimals$}{sign} → {candidate:.decimals$}{sign}, {:+.decimals$}{unit} [{lo:+.decimals$}, {hi:+.decimals$}]",
-        candidate - parent
-    )
+    let [parent, candidate] = [metric.parent, metric.candidate]
+        .map(|own| own.map(|own| metric.score_text(own.value)).unwrap_or_default());
+    format!("{parent} → {candidate}, {}", metric.difference_text())
 }

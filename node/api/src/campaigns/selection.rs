@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{NamedRelease, Outcome};
-use crate::boards::{Estimate, RecordShare};
+use crate::boards::{Estimate, Fixed, RecordShare, Weaknesses};
 
 /// The kept candidate, or else the best one, compared with its parent on held-out records. The 95% confidence intervals are
 /// corrected for the choice of candidate.
@@ -100,7 +100,79 @@ pub struct MetricChange {
     pub in_target_units: bool,
 }
 
+/// Sentences and tables share these texts, so that they show the same figures. Each figure is rounded on its own.
+impl MetricChange {
+    /// `68.7%`, or a value in the target's units.
+    pub(crate) fn score_text(&self, score: Fixed) -> String {
+        let unit = if self.in_target_units { "" } else { "%" };
+        format!("{}{unit}", self.number(score).trim_start_matches('+'))
+    }
+
+    /// `+9.0 points [+4.0, +14.0]`, or the same in the target's units.
+    pub(crate) fn difference_text(&self) -> String {
+        if self.parent.is_none() {
+            return format!("{:+}", self.difference);
+        }
+        let Estimate { value, lo, hi } = self.difference;
+        let [value, lo, hi] = [value, lo, hi].map(|end| self.number(end));
+        let unit = if self.in_target_units { "" } else { " points" };
+        format!("{value}{unit} [{lo}, {hi}]")
+    }
+
+    /// A signed percentage with one decimal, or a value with as many decimals as give the larger score three digits.
+    fn number(&self, value: Fixed) -> String {
+        let largest = self
+            .parent
+            .iter()
+            .chain(&self.candidate)
+            .map(|own| own.value.0)
+            .max();
+        let fits = |decimals: &u32| largest.unwrap_or(0) >= 10_i64.pow(8 - decimals);
+        let (decimals, step) = match self.in_target_units {
+            true => (0..6)
+                .find(fits)
+                .map_or((6, 1), |decimals| (decimals, 10_u64.pow(6 - decimals))),
+            false => (1, 1_000),
+        };
+        let steps = value.0.unsigned_abs().saturating_add(step / 2) / step;
+        let sign = if value.0 < 0 && steps > 0 { '-' } else { '+' };
+        let (one, width) = (10_u64.pow(decimals), decimals as usize);
+        match decimals {
+            0 => format!("{sign}{steps}"),
+            _ => format!("{sign}{}.{:0width$}", steps / one, steps % one),
+        }
+    }
+}
+
 impl HeldOutScores {
+    /// The same without the findings that a `later` result of the version states, and those that remain, which it lists too.
+    #[must_use]
+    pub fn before(mut self, later: &Weaknesses) -> Self {
+        let mut named = Vec::from_iter(later.findings.iter().map(|one| &one.condition));
+        named.extend(&later.unresolved);
+        if let Some(changes) = &later.since_parent {
+            let lists = [
+                &changes.fixed,
+                &changes.improved,
+                &changes.new,
+                &changes.remaining,
+                &changes.undecided,
+                &changes.worse,
+            ];
+            named.extend(lists.into_iter().flatten());
+        }
+        let is_fixed = |one: &FindingChange| one.verdict == ConditionVerdict::Fixed;
+        self.findings
+            .retain(|one| is_fixed(one) && !named.contains(&&one.condition));
+        self
+    }
+
+    /// What got better, what got worse, and what became of each finding, with the verdict on the `candidate` first.
+    #[must_use]
+    pub fn statements(&self, candidate: &str) -> Vec<String> {
+        crate::boards::held_out::statements(self, candidate)
+    }
+
     /// What [`Self::rows`] are of.
     #[must_use]
     pub fn caption(&self) -> String {
@@ -127,13 +199,17 @@ impl HeldOutScores {
     #[must_use]
     pub fn rows(&self) -> Vec<Vec<String>> {
         let row = |name: String, change: &MetricChange| {
-            let [parent, candidate] = [change.parent, change.candidate]
-                .map(|score| score.map(|score| score.to_string()).unwrap_or_default());
+            let text = |Estimate { value, lo, hi }| {
+                let [lo, hi] = [lo, hi].map(|end| change.score_text(end).replace('%', ""));
+                format!("{} [{lo}, {hi}]", change.score_text(value))
+            };
+            let [parent, candidate] =
+                [change.parent, change.candidate].map(|score| score.map(text).unwrap_or_default());
             vec![
                 name,
                 parent,
                 candidate,
-                format!("{:+}", change.difference),
+                change.difference_text(),
                 change.outcome.label().to_owned(),
             ]
         };

@@ -226,7 +226,7 @@ fn an_improvement_without_a_version_shows_the_reason_and_each_recall() {
     for expected in [
         "verdict churn@1.0.0 gets no new version.",
         "\nWorse: recall of 'fraud'.",
-        "recall of 'fraud' 0.500 [0.400, 0.600] 0.200 [0.100, 0.300] -0.300 [-0.400, -0.200] significantly worse",
+        "recall of 'fraud' 50.0% [40.0, 60.0] 20.0% [10.0, 30.0] -30.0 points [-40.0, -20.0] significantly worse",
     ] {
         assert!(shown.contains(expected), "{shown}");
     }

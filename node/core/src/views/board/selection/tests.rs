@@ -1,5 +1,6 @@
 //! No output of a selection contradicts itself about a finding or a metric.
 
+use fieldmark_api::boards::WeaknessChanges;
 use fieldmark_fl::gradient::{NORM_MAX, STEPS, Shape};
 use fieldmark_fl::head::Label;
 use fieldmark_fl::holdout::{self, Selector};
@@ -87,7 +88,18 @@ fn check_line(line: &str, sign: f64) {
     else {
         return;
     };
-    assert!((candidate - parent - difference).abs() < 1e-5, "{line}");
+    // Each of the three is rounded.
+    let decimals = line
+        .split(" → ")
+        .nth(1)
+        .unwrap()
+        .split([',', '%'])
+        .next()
+        .unwrap()
+        .split('.')
+        .nth(1);
+    let unit = 0.1_f64.powf(decimals.map_or(0, str::len) as f64);
+    assert!((candidate - parent - difference).abs() < 1.01 * unit, "{line}");
     let [worst, best] = if sign > 0.0 { [lo, hi] } else { [-hi, -lo] };
     match line.split(':').next().unwrap() {
         "Worse" => assert!(best <= 0.0, "{line}"),
@@ -98,7 +110,84 @@ fn check_line(line: &str, sign: f64) {
     }
 }
 
-fn check(mut board: Board, classes: usize, selection: &Selection) {
+/// A statement has the figures of its row in the table, and they are the JSON's, rounded.
+fn check_table(scores: &HeldOutScores, lines: &[String]) {
+    let rows = scores.rows();
+    for line in lines.iter().filter(|line| line.ends_with("].")) {
+        let is_same = |row: &Vec<String>| {
+            let [parent, candidate] = [1, 2].map(|at| row[at].split(' ').next().unwrap());
+            let scores = if line.contains('→') {
+                format!("{parent} → {candidate},")
+            } else {
+                String::new()
+            };
+            line.ends_with(&format!("{scores} {}.", row[3]))
+        };
+        assert!(rows.iter().any(is_same), "{line}: {rows:?}");
+    }
+    let findings = scores.findings.iter().filter(|one| one.class.is_none());
+    let changes = scores
+        .metrics
+        .iter()
+        .chain(&scores.balanced_accuracy)
+        .chain(&scores.recalls);
+    for (change, row) in changes.chain(findings.flat_map(|one| &one.change)).zip(&rows) {
+        let text = row[3].split(' ').next().unwrap();
+        let factor = if row[3].contains("points") { 100.0 } else { 1.0 };
+        let unit = 0.1_f64.powf(text.split('.').nth(1).map_or(0, str::len) as f64);
+        let error = text.parse::<f64>().unwrap() - factor * change.difference.value.to_f64();
+        assert!(error.abs() <= 0.501 * unit, "{row:?}");
+    }
+}
+
+/// Beside a later result, which has each finding in one of its lists or in none, at most one of the two gives it a status.
+fn check_later(scores: &HeldOutScores, mut later: Weaknesses, places: &[u8]) {
+    let listed = |place| {
+        let found = scores
+            .findings
+            .iter()
+            .zip(places)
+            .filter(|(_, own)| **own == place);
+        Vec::from_iter(found.map(|(one, _)| one.condition.clone()))
+    };
+    (later.is_held_out, later.verdicts, later.unresolved) = (false, None, listed(0));
+    later.since_parent = Some(WeaknessChanges {
+        parent: scores.parent.release,
+        name: "old".into(),
+        same_records: false,
+        fixed: listed(1),
+        new: listed(2),
+        remaining: listed(3),
+        undecided: listed(4),
+        improved: listed(5),
+        worse: Vec::new(),
+    });
+    let (first, second) = (
+        scores.clone().before(&later).statements("new"),
+        later.sentences("new", false, 9),
+    );
+    for finding in &scores.findings {
+        let subject = finding
+            .class
+            .as_ref()
+            .map_or(finding.condition.clone(), |class| format!("'{class}'"));
+        let has_status = |line: &String| {
+            line.contains(&subject)
+                && ["fixed", "remaining"]
+                    .iter()
+                    .any(|word| line.to_lowercase().contains(word))
+        };
+        let is_stated_later = second.iter().any(|line| line.contains(&finding.condition));
+        let is_fixed = finding.verdict == ConditionVerdict::Fixed;
+        assert_eq!(
+            first.iter().any(has_status),
+            is_fixed && !is_stated_later,
+            "{first:?} {second:?}"
+        );
+    }
+}
+
+fn check(mut board: Board, classes: usize, selection: &Selection, places: &[u8]) {
     let (terms, [version, parent]) = (terms(classes), [0, 1].map(|at| board.models[at].clone()));
     let named = NamedRelease {
         release: parent.release,
@@ -114,6 +203,8 @@ fn check(mut board: Board, classes: usize, selection: &Selection) {
     let lines = board.conclusion().statements;
     let sign = if classes == 0 { -1.0 } else { 1.0 };
     lines.iter().for_each(|line| check_line(line, sign));
+    check_table(&scores, &lines);
+    check_later(&scores, found.clone(), places);
     assert_eq!(lines[0].contains("significantly better"), is_kept, "{lines:?}");
     assert!(found.summary("new", "accuracy", false, 9).is_empty());
 
@@ -179,7 +270,7 @@ fn no_output_contradicts_itself_about_a_finding_or_a_metric() {
         (0_usize..250, 0_usize..3, 0_u8..4, -3_f32..3.0, -1.5_f32..3.0),
         1..14,
     );
-    proptest!(|(classes in prop::sample::select(&[0_usize, 2, 3][..]), groups in groups, noise in prop::collection::vec(-5_000_i16..5_000, 48))| {
-        check(board.clone(), classes, &select(classes, &groups, &noise));
+    proptest!(|(classes in prop::sample::select(&[0_usize, 2, 3][..]), groups in groups, noise in prop::collection::vec(-5_000_i16..5_000, 48), places in prop::array::uniform5(0_u8..8))| {
+        check(board.clone(), classes, &select(classes, &groups, &noise), &places);
     });
 }
