@@ -14,7 +14,7 @@ use fieldmark_pipeline::Fit;
 use fieldmark_prediction::{ColumnReader, DatasetSchema, Preparation, Record};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{IMPROVEMENT_VERSION, Task};
+use fieldmark_protocol::task::{Extra, IMPROVEMENT_VERSION, Task};
 
 use super::split::{CHOICE, is_chosen, is_held_out, known_by};
 use crate::support::storage;
@@ -27,6 +27,27 @@ pub(crate) const COLUMNS_MAX: usize = 256;
 /// Most successive campaigns that are followed back from a release.
 const CAMPAIGNS_MAX: usize = 64;
 
+/// What decides the side of a record without a person.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    /// For a head.
+    Content,
+    /// For the correction of a table model.
+    Inputs,
+    /// For that of a regressor from task version 13, so that rows with equal inputs are not held out together.
+    InputsAndTarget,
+}
+
+impl Key {
+    pub(crate) const fn of(is_table: bool, extra: &Extra) -> Self {
+        match (is_table, extra.counts_omissions && extra.target_range.is_some()) {
+            (false, _) => Self::Content,
+            (true, false) => Self::Inputs,
+            (true, true) => Self::InputsAndTarget,
+        }
+    }
+}
+
 /// How the campaigns that trained a release divided this node's records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Split {
@@ -38,7 +59,8 @@ pub struct Split {
     pub(crate) sources: BTreeSet<String>,
     /// The versions of the files that they read.
     pub(crate) versions: BTreeSet<String>,
-    pub(crate) is_table: bool,
+    /// One for each way in which the campaigns divided them.
+    pub(crate) keys: BTreeSet<Key>,
     pub(crate) is_improvement: bool,
 }
 
@@ -53,7 +75,7 @@ impl Split {
             datasets: BTreeSet::new(),
             sources: BTreeSet::new(),
             versions: BTreeSet::new(),
-            is_table: false,
+            keys: BTreeSet::new(),
             is_improvement: false,
         };
         let mut next = Some(*release);
@@ -69,7 +91,10 @@ impl Split {
                     split.versions.extend(own.iter().map(|own| own.version.clone()));
                     split.datasets.extend(own.map(|own| own.dataset));
                 }
-                split.is_table |= view.campaign.kind().is_table();
+                split.keys.insert(Key::of(
+                    view.campaign.kind().is_table(),
+                    &view.campaign.round.statistics.extra,
+                ));
                 split.is_improvement |= view.campaign.kind().is_improvement();
                 next = view.campaign.base();
             }
@@ -108,7 +133,7 @@ impl Split {
     /// The rule for a dataset, given how the release reads it and the data directory's dataset secret.
     #[must_use]
     pub fn rule(&self, schema: &DatasetSchema, preparation: &Preparation, secret: &[u8; 32]) -> Rule {
-        Rule::new(self.is_table, schema, preparation, secret)
+        Rule::new(self.keys.clone(), schema, preparation, secret)
     }
 }
 
@@ -126,21 +151,22 @@ pub(crate) fn rules<'f>(
     models.filter_map(rule).collect()
 }
 
-/// Decides a record's side from its person, or else from its own inputs. No model runs for that.
+/// Decides a record's side from its person, or else from its own content. No model runs for that.
 ///
-/// Equal rows are not counted, as an additive campaign does: a later task draws other rows, and may distinguish them by their groups.
+/// Equal rows are not counted here, unlike in [`super::split::RowSplit`]: a later task draws other rows, and may distinguish them by their groups.
 #[derive(Debug, Clone)]
 pub struct Rule {
     columns: Vec<String>,
-    /// Present for the correction of a table model.
-    readers: Option<Vec<ColumnReader>>,
+    keys: BTreeSet<Key>,
+    /// Empty for a head.
+    readers: Vec<ColumnReader>,
     /// A table may have few distinct rows, so companies must not all hold out the same ones.
     key: [u8; 32],
 }
 
 impl Rule {
     pub(crate) fn new(
-        is_table: bool,
+        keys: BTreeSet<Key>,
         schema: &DatasetSchema,
         preparation: &Preparation,
         secret: &[u8; 32],
@@ -149,9 +175,11 @@ impl Rule {
         let readers = columns
             .iter()
             .take(COLUMNS_MAX)
+            .filter(|_| keys.iter().any(|key| *key != Key::Content))
             .filter_map(|name| ColumnReader::new(schema, name, &[]));
         Self {
-            readers: is_table.then(|| readers.collect()),
+            readers: readers.collect(),
+            keys,
             columns,
             key: blake3::derive_key(CHOICE, secret),
         }
@@ -161,13 +189,13 @@ impl Rule {
     /// a column is read as numbers or as strings. Call it before texts are truncated.
     #[must_use]
     pub fn holds_out(&self, source: &Source) -> bool {
-        let (Some(readers), None, Some(view)) = (&self.readers, source.person, known_by(source)) else {
+        let (None, Some(view)) = (source.person, known_by(source)) else {
             return is_held_out(source, &self.columns);
         };
         let words = &source.attributes;
         let record = Record { view, words };
         let mut hasher = blake3::Hasher::new_keyed(&self.key);
-        for reader in readers {
+        for reader in &self.readers {
             let number = reader.number(&record);
             if !number.is_nan() {
                 // Adding zero removes the sign of a negative zero.
@@ -177,6 +205,15 @@ impl Rule {
             }
             hasher.update(b",");
         }
-        is_chosen(&hasher)
+        self.keys.iter().all(|key| match key {
+            Key::Content => is_held_out(source, &self.columns),
+            Key::Inputs => is_chosen(&hasher),
+            Key::InputsAndTarget => {
+                let written = || source.target.class()?.trim().parse().ok();
+                #[expect(clippy::cast_possible_truncation, reason = "copies are often rounded")]
+                let target = source.target.value().or_else(written).unwrap_or(0.0) as f32;
+                is_chosen(hasher.clone().update(&(target + 0.0).to_le_bytes()))
+            }
+        })
     }
 }

@@ -94,9 +94,31 @@ impl RowSplit {
         for cell in cells {
             hasher.update(&cell.to_le_bytes());
         }
-        let count = self.counts.entry(hasher.finalize()).or_default();
+        self.count().1
+    }
+
+    /// The side of the next row of a correction, given any digest of its inputs and label: whether it is in the selection, or `None`
+    /// if it is not used. The first of equal rows follows `never_trains`, which later tasks repeat. The others are drawn one by one,
+    /// because confidence intervals assume that.
+    pub(crate) fn side(&mut self, row: Option<blake3::Hash>, never_trains: bool) -> Option<bool> {
+        let Some(row) = row else {
+            return Some(never_trains);
+        };
+        self.keyed
+            .reset()
+            .update(row.as_bytes())
+            .update(&[u8::from(never_trains)]);
+        match self.count() {
+            (1, _) => Some(never_trains),
+            (_, is_chosen) => (is_chosen || !never_trains).then_some(is_chosen),
+        }
+    }
+
+    /// How often the row that was just hashed has occurred, and whether this occurrence is chosen.
+    fn count(&mut self) -> (u32, bool) {
+        let count = self.counts.entry(self.keyed.finalize()).or_default();
         *count = count.wrapping_add(1);
-        is_chosen(hasher.update(&count.to_le_bytes()))
+        (*count, is_chosen(self.keyed.update(&count.to_le_bytes())))
     }
 }
 
@@ -140,6 +162,26 @@ mod tests {
             let darker = record(&[("bright", value * 2.0), ("clean", value), ("dark", value / 2.0)]);
             assert_eq!(never_trains(&darker), kept(value));
         }
+    }
+
+    /// With 40 combinations of inputs, holding out whole ones would give the mean a variance of about 50 times the assumed one.
+    #[test]
+    fn the_selection_of_a_table_with_few_distinct_rows_is_like_a_random_sample_of_its_rows() {
+        let mut squares = 0.0;
+        for company in 0..200_u8 {
+            let (secret, mut selected) = ([company; 32], Vec::new());
+            let mut split = RowSplit::new(&secret);
+            for row in (0..40_u8).cycle().take(2_000) {
+                let never_trains = is_chosen(blake3::Hasher::new_keyed(&secret).update(&[row]));
+                let side = split.side(Some(blake3::hash(&[row])), never_trains);
+                assert!(!(never_trains && side == Some(false)));
+                selected.extend((side == Some(true)).then_some(f64::from(row % 2)));
+            }
+            let count = selected.len() as f64;
+            squares += (selected.iter().sum::<f64>() / count - 0.5).powi(2) / (0.25 / count);
+        }
+        // A fifth of a finite table has 0.8 times that variance.
+        assert!((0.6..1.0).contains(&(squares / 200.0)), "{squares}");
     }
 
     #[test]

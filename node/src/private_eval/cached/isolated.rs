@@ -6,6 +6,7 @@ use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::DatasetFile;
 use fieldmark_prediction::{DatasetSchema, LabelRules};
 
+use crate::datasets::split::RowSplit;
 use crate::private_eval::contained::contained;
 use crate::private_eval::plan::Prepared;
 use crate::private_eval::private::{Alone, Chunks, truncate};
@@ -43,7 +44,7 @@ pub(super) async fn records(
     if base.improvement.is_some() {
         chunks.reading.keep_spellings([&backbone.fit].into_iter());
     }
-    let mut records = Vec::new();
+    let (mut records, mut split) = (Vec::new(), RowSplit::new(secret));
     while let Some(chunk) = chunks.next().await {
         let (mut sources, mut described) = (Vec::new(), Vec::new());
         for mut source in chunk {
@@ -59,6 +60,11 @@ pub(super) async fn records(
         }
         let outputs = backbone.predict_all(timed, &sources, &statistics.slices).await?;
         for ((source, outputs), (held_out, truncated)) in sources.iter().zip(outputs).zip(described) {
+            advance();
+            let digest = contained(&source.target, || extractor.digest(source, &statistics.slices));
+            let Some(held_out) = split.side(digest.flatten(), held_out) else {
+                continue;
+            };
             let predictions = outputs.iter().map(|(prediction, _)| prediction.as_ref());
             let vectors = contained(&source.target, || {
                 extractor.vectors(source, &statistics.slices, predictions, held_out)
@@ -69,7 +75,6 @@ pub(super) async fn records(
                 truncated,
                 ..base.record(source, &vectors, LabelRules::of(&options))
             });
-            advance();
         }
     }
     chunks.reading.finish().await?;

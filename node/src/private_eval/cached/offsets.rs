@@ -11,10 +11,10 @@ use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
 use fieldmark_pipeline::Entrant;
 use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::campaign::{Improvement, Loss};
-use fieldmark_protocol::task::{ColumnLevels, GRID_STEPS, IMPROVEMENT_VERSION, ScoreKind, TargetRange};
+use fieldmark_protocol::task::{ColumnLevels, GRID_STEPS, LABEL_VERSION, ScoreKind, TargetRange};
 
 use super::*;
-use crate::datasets::held_out::Split;
+use crate::datasets::held_out::{Key, Split};
 use crate::home::now_ms;
 use crate::http::testing::{note, publish};
 use crate::private_eval::audit::{fails_on_it, mixes_rows};
@@ -58,7 +58,8 @@ impl Company {
         let id = Box::pin(publish(&lone.node, lone.package(model, &manifest).path())).await;
         let task = Task::example().with_statistics(&[id], &["clean"], RECORDS_MAX);
         let mut task = task.with_window(now_ms(), now_ms() + 3_600_000);
-        task.version = IMPROVEMENT_VERSION;
+        task.version = LABEL_VERSION;
+        task.statistics.extra.counts_omissions = true;
         if is_regression {
             task.statistics.extra.score = ScoreKind::Closeness;
             task.statistics.extra.target_range = Some(TargetRange {
@@ -275,6 +276,33 @@ async fn a_hostile_base_model_changes_only_the_term_of_the_added_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn equal_inputs_are_on_both_sides_and_a_further_copy_moves_no_other_row() {
+    for is_regression in [false, true] {
+        let company = Company::hostile(is_regression).await;
+        let label = |at: u32| {
+            if is_regression {
+                f64::from(at) / 50.0
+            } else {
+                f64::from(at % 2)
+            }
+        };
+        let text = table("label,x0", 160, |at, _| format!("{},0.5", label(at)));
+        let prepared = company.prepared(&text).await;
+        let without = company.records(&prepared, &text).await;
+        let selected = without.iter().filter(|record| record.held_out).count();
+        assert!((6..70).contains(&selected), "{selected}");
+        for copies in 1..4 {
+            let added = format!("\n{}", "1,0.5\n".repeat(copies));
+            let mut with = company.records(&prepared, &text.replacen('\n', &added, 1)).await;
+            for record in &without {
+                with.swap_remove(with.iter().position(|own| own == record).unwrap());
+            }
+            assert!(with.len() <= copies);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_person_with_many_hostile_rows_adds_one_bounded_term() {
     let company = Company::hostile(false).await;
     let usual = table("patient,label,x0", 12, |at, x| {
@@ -351,7 +379,7 @@ async fn the_own_gain_and_later_tasks_use_the_held_out_rows_however_the_file_is_
         datasets: ["d".to_owned()].into(),
         sources: ["d".to_owned()].into(),
         versions: Default::default(),
-        is_table: true,
+        keys: [Key::Inputs].into(),
         is_improvement: true,
     }];
     let data = company.step(&other).data;

@@ -13,6 +13,7 @@ use fieldmark_protocol::task::Extra;
 use super::base::Base;
 use super::extractor::{Extractor, is_real};
 use super::record::Vectors;
+use crate::datasets::split::RowSplit;
 use crate::datasets::without_sizes;
 
 /// The records that a backbone runs on.
@@ -115,19 +116,19 @@ impl<'a> Batched<'a> {
         let candidate = Candidate::guarded(fit, entrant, checkpoints.map(|root| (root, run.as_str())));
         let candidates = std::slice::from_ref(&candidate);
         loop {
-            let mut converted = Vec::new();
+            let (mut converted, mut split) = (Vec::new(), RowSplit::new(&self.secret));
             let take = |predicted: &Predicted| {
                 for (source, outputs) in predicted.records() {
                     let predictions = outputs
                         .iter()
                         .map(|output| output.as_ref().map(|output| &output.prediction));
-                    let vectors = extractor.vectors(
-                        source,
-                        &self.slices,
-                        predictions,
+                    let side = split.side(
+                        extractor.digest(source, &self.slices),
                         extractor.rule.holds_out(source),
                     );
-                    converted.push(convert(source, vectors));
+                    let vectors =
+                        side.map(|held_out| extractor.vectors(source, &self.slices, predictions, held_out));
+                    converted.extend(vectors.map(|vectors| convert(source, vectors)));
                 }
                 Ok(())
             };

@@ -121,10 +121,12 @@ impl Cache {
             limits,
             mode.name()
         ]);
+        // From task version 13, an improvement divides its rows differently.
+        let division = if extra.counts_omissions { " by row" } else { "" };
         // An improvement has its own cells, and its own rules for labels and views.
         let terms = base.improvement.as_ref().map(|improvement| {
             format!(
-                "{:?}",
+                "{:?}{division}",
                 (
                     &improvement.columns,
                     &base.labels,

@@ -15,7 +15,7 @@ use fieldmark_protocol::task::{ConditionFamily, Conditions, LevelSet};
 
 use super::base::{Base, Trainable};
 use super::record::{Record, Vectors, vector};
-use crate::datasets::held_out::Rule;
+use crate::datasets::held_out::{Key, Rule};
 use crate::datasets::split::CLEAN;
 
 /// Reads the records of one dataset.
@@ -27,6 +27,8 @@ pub(crate) struct Extractor {
     levels: Option<RequestConditions>,
     /// Whether a record counts with one view, as in a feedback series.
     takes_one_view: bool,
+    /// Whether equal rows are divided one by one, as in a correction from task version 13.
+    divides_copies: bool,
 }
 
 impl Extractor {
@@ -57,8 +59,10 @@ impl Extractor {
             };
             RequestConditions::new(&conditions, Some(signature))
         });
+        let key = table.map_or(Key::Content, |base| Key::of(true, &base.statistics.extra));
         let extractor = Self {
-            rule: Rule::new(table.is_some(), schema, &fit.inputs.preparation, secret),
+            divides_copies: table.is_some_and(|base| base.statistics.extra.counts_omissions),
+            rule: Rule::new([key].into(), schema, &fit.inputs.preparation, secret),
             inputs: Arc::clone(&fit.inputs),
             levels,
             takes_one_view: improvement.is_some(),
@@ -82,6 +86,34 @@ impl Extractor {
                 .zip(view)
                 .collect();
         }
+    }
+
+    /// A digest of the label and of exactly what the parent gets, so that rows with one digest are interchangeable. `None` if a
+    /// record's side does not depend on its copies.
+    pub(crate) fn digest(&self, source: &Source, slices: &[String]) -> Option<blake3::Hash> {
+        if !self.divides_copies || source.person.is_some() {
+            return None;
+        }
+        let present = slices
+            .iter()
+            .map(String::as_str)
+            .filter(|slice| source.views.contains_key(*slice));
+        let slice = present.min_by_key(|slice| (*slice != CLEAN, *slice))?;
+        let (request, _) = self.inputs.alone(source, &[slice])?.pop()?;
+        let mut hasher = blake3::Hasher::new();
+        let mut add = |bytes: &[u8]| {
+            hasher.update(&bytes.len().to_le_bytes()).update(bytes);
+        };
+        add(source.target.class().unwrap_or_default().as_bytes());
+        add(&source.target.value().unwrap_or(f64::NAN).to_le_bytes());
+        for tensor in &request.inputs {
+            add(&Vec::from_iter(
+                tensor.shape.iter().flat_map(|size| size.to_le_bytes()),
+            ));
+            add(&tensor.elements.to_bytes());
+            tensor.text_elements().iter().for_each(|text| add(text));
+        }
+        Some(hasher.finalize())
     }
 
     /// `predictions` has one entry for each slice.

@@ -108,7 +108,7 @@ async fn only_a_later_generation_that_did_not_train_a_model_is_scored_whole() {
             datasets: ["visits".to_owned()].into(),
             sources: [trained.to_owned()].into(),
             versions: Default::default(),
-            is_table: true,
+            keys: [crate::datasets::held_out::Key::Inputs].into(),
             is_improvement: true,
         };
         split.applies_to(&ward.node.store, source).unwrap()
