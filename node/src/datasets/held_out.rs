@@ -21,7 +21,7 @@ use crate::support::storage;
 
 /// For the owner of a dataset to which a split was applied.
 pub(crate) const NOTE: &str =
-    "only the held-out fifth of the records was scored, because this node's data trained one of the models";
+    "only the held-out records were scored, because this node's data trained one of the models";
 /// Most columns that decide a row's side.
 pub(crate) const COLUMNS_MAX: usize = 256;
 /// Most successive campaigns that are followed back from a release.
@@ -85,16 +85,17 @@ impl Split {
                 && let Some(view) = campaigns::campaign_of(store, &trained).map_err(storage)?
                 && view.campaign.kind().caches_outputs()
             {
+                let key = Key::of(
+                    view.campaign.kind().is_table(),
+                    &view.campaign.round.statistics.extra,
+                );
                 for step in ledger::steps(store, &view).map_err(storage)? {
                     let own = contributor::kept(store, step.batch()).map_err(storage)?;
+                    split.keys.extend(own.iter().map(|_| key));
                     split.sources.extend(own.iter().map(|own| own.source.clone()));
                     split.versions.extend(own.iter().map(|own| own.version.clone()));
                     split.datasets.extend(own.map(|own| own.dataset));
                 }
-                split.keys.insert(Key::of(
-                    view.campaign.kind().is_table(),
-                    &view.campaign.round.statistics.extra,
-                ));
                 split.is_improvement |= view.campaign.kind().is_improvement();
                 next = view.campaign.base();
             }

@@ -227,20 +227,20 @@ pub(super) fn selection(base: &Base, released: u32) -> u64 {
     ))
 }
 
-/// Milliseconds for the sides and cells of a correction's rows, whose inputs are prepared a second time; 0 for a head.
+/// Milliseconds for the sides and cells of a correction's rows, whose inputs are prepared for each of those; 0 for a head.
 pub(super) fn levels(base: &Base, prepared: &Prepared) -> u64 {
     let (None, Some(timed)) = (base.head(), prepared.models.first()) else {
         return 0;
     };
-    let inputs = input_numbers(&timed.signature).saturating_mul(2 * nanos::TABLE_VALUE);
+    let inputs = input_numbers(&timed.signature).saturating_mul(4 * nanos::TABLE_VALUE);
     // The code of a category is found by comparing it with each one in the manifest.
     let lists = timed
         .signature
         .inputs
         .iter()
         .flat_map(|input| input.categories.values());
-    let search = lists.flatten().count() as u64 * nanos::TABLE_CELL;
-    let row = inputs.saturating_add(search + base.dimension() as u64 * nanos::LEVEL);
+    let search = 2 * lists.flatten().count() as u64 * nanos::TABLE_CELL;
+    let row = inputs.saturating_add(nanos::VIEW + search + base.dimension() as u64 * nanos::LEVEL);
     row.saturating_mul(base.statistics.records_max.into()) / 1_000_000
 }
 

@@ -145,25 +145,31 @@ impl MetricChange {
 }
 
 impl HeldOutScores {
-    /// The same without the findings that a `later` result of the version states, and those that remain, which it lists too.
+    /// The same without the findings whose status a `later` result of the version gives. A significant loss stays until that shows a gain.
     #[must_use]
     pub fn before(mut self, later: &Weaknesses) -> Self {
         let mut named = Vec::from_iter(later.findings.iter().map(|one| &one.condition));
         named.extend(&later.unresolved);
+        let mut decided = Vec::new();
         if let Some(changes) = &later.since_parent {
-            let lists = [
-                &changes.fixed,
-                &changes.improved,
-                &changes.new,
-                &changes.remaining,
-                &changes.undecided,
-                &changes.worse,
-            ];
-            named.extend(lists.into_iter().flatten());
+            named.extend(
+                [&changes.new, &changes.remaining, &changes.undecided]
+                    .into_iter()
+                    .flatten(),
+            );
+            decided.extend(
+                [&changes.fixed, &changes.improved, &changes.worse]
+                    .into_iter()
+                    .flatten(),
+            );
         }
-        let is_fixed = |one: &FindingChange| one.verdict == ConditionVerdict::Fixed;
-        self.findings
-            .retain(|one| is_fixed(one) && !named.contains(&&one.condition));
+        self.findings.retain(|one| {
+            !decided.contains(&&one.condition)
+                && match one.verdict {
+                    ConditionVerdict::Fixed => !named.contains(&&one.condition),
+                    verdict => verdict == ConditionVerdict::Worse,
+                }
+        });
         self
     }
 

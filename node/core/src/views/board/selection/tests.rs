@@ -166,7 +166,7 @@ fn check_later(scores: &HeldOutScores, mut later: Weaknesses, places: &[u8]) {
         scores.clone().before(&later).statements("new"),
         later.sentences("new", false, 9),
     );
-    for finding in &scores.findings {
+    for (finding, place) in scores.findings.iter().zip(places) {
         let subject = finding
             .class
             .as_ref()
@@ -179,6 +179,14 @@ fn check_later(scores: &HeldOutScores, mut later: Weaknesses, places: &[u8]) {
         };
         let is_stated_later = second.iter().any(|line| line.contains(&finding.condition));
         let is_fixed = finding.verdict == ConditionVerdict::Fixed;
+        if finding.verdict == ConditionVerdict::Worse && ![1, 5].contains(place) {
+            assert!(
+                first
+                    .iter()
+                    .any(|line| line.starts_with("Worse") && line.contains(&subject)),
+                "{first:?}"
+            );
+        }
         assert_eq!(
             first.iter().any(has_status),
             is_fixed && !is_stated_later,
