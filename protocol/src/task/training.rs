@@ -1,6 +1,7 @@
 //! What a task is to a campaign: a round of training, or the comparison of what came of it with the release it began from.
 //!
-//! A fifth of all records never trains. Rounds read the others, the comparison or the selection reads that fifth.
+//! A fifth of all records never trains. Rounds read the others, and the comparison or the selection reads that fifth.
+//! A table's repeated rows are drawn for the selection one by one.
 
 use super::{LABEL_VERSION, Task, TaskError, range};
 use crate::{RecordId, wire};

@@ -13,7 +13,7 @@ use fieldmark_api::series::JoinKind;
 use fieldmark_fl::privacy::{Delta, Rho, epsilon_of};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_ledger::series::Series;
-use fieldmark_ledger::{catalogue, log};
+use fieldmark_ledger::{batch, catalogue, log};
 use fieldmark_node_core::aggregation::params;
 use fieldmark_node_core::io::{Dataset, SeriesCommand};
 use fieldmark_node_core::kernel::names;
@@ -562,6 +562,30 @@ fn external(model: &ExternalModel) -> PreviewedModel {
         runtime: Some(pins.map_or_else(|| "your own".to_owned(), |pins| format!("your own ({pins})"))),
         withdrawn_reason: None,
     }
+}
+
+/// Adds the models of a series' open early windows, and if asked of its open version windows, to those of its scheduled window.
+pub(super) fn add_unscheduled_models(
+    store: &dyn Read,
+    shown: &mut JoinPreview,
+    (task, with_versions): (&RecordId, bool),
+) -> Result<(), Failure> {
+    let Some(series) = Series::of(store, task)? else {
+        return Ok(());
+    };
+    for view in series.tasks(store)? {
+        if (view.task.is_early_window() || with_versions && view.task.is_version_window())
+            && super::challenges::now_ms() < view.task.closes_at_ms
+            && batch::batch(store, view.batch())?.phase == batch::Phase::Open
+        {
+            for id in &view.task.statistics.releases {
+                if shown.models.iter().all(|known| known.release != *id) {
+                    shown.models.push(model(store, id)?);
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 fn model(store: &dyn Read, release: &RecordId) -> Result<PreviewedModel, Failure> {

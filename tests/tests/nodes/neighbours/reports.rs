@@ -452,6 +452,16 @@ fn a_version_window_without_one_company_is_not_released() -> Result<()> {
     )?;
     harness.ask(OPERATOR, "publish packages/sign")?;
     harness.known(OPERATOR, "challenge show sign-in-use-v1")?;
+    harness.known("initech", "challenge show sign-in-use-v1")?;
+    harness.known("initech", "show sign@2.0.0")?;
+    for (windows, is_named) in [(0, false), (1, true)] {
+        let line = format!("feedback join sign-in-use --force --version-windows {windows} --dry-run");
+        let terms = harness.ask("initech", &line)?;
+        ensure!(
+            terms.to_string().contains("\"sign@2.0.0\"") == is_named,
+            "{terms}"
+        );
+    }
     let board = harness.ask(OPERATOR, "leaderboard sign-in-use-v1 --wait 200")?;
     ensure!(
         board["phase"] == "aborted" && board["abort"].to_string().contains("subtracting the results"),

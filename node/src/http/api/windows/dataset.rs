@@ -68,6 +68,7 @@ pub(super) async fn plan(
         joining::check_file(handle, task, name).await?;
     }
     let mut shown = preview::for_join(handle, offer, (name, &join.label_map), Mode::Isolated, step).await?;
+    preview::add_unscheduled_models(&handle.store, &mut shown, (&offer.id(), join.version_windows > 0))?;
     // That is the verdict on this one window, and the dry run has checked the series.
     shown.refused = None;
     // That limit starts again with each set of releases.
