@@ -455,7 +455,9 @@ fn a_version_window_without_one_company_is_not_released() -> Result<()> {
     harness.known("initech", "challenge show sign-in-use-v1")?;
     harness.known("initech", "show sign@2.0.0")?;
     for (windows, is_named) in [(0, false), (1, true)] {
-        let line = format!("feedback join sign-in-use --force --version-windows {windows} --dry-run");
+        let line = format!(
+            "feedback join sign-in-use --dataset initech --force --version-windows {windows} --dry-run"
+        );
         let terms = harness.ask("initech", &line)?;
         ensure!(
             terms.to_string().contains("\"sign@2.0.0\"") == is_named,
