@@ -144,5 +144,13 @@ fn line(finding: Option<&FindingChange>, subject: &str, change: &MetricChange) -
 fn figures(metric: &MetricChange) -> String {
     let [parent, candidate] = [metric.parent, metric.candidate]
         .map(|own| own.map(|own| metric.score_text(own.value)).unwrap_or_default());
-    format!("{parent} → {candidate}, {}", metric.difference_text())
+    match metric.candidate {
+        // Noise has pushed the estimate below zero, so only its bounds say anything.
+        Some(own) if metric.in_target_units && own.value.0 == 0 => {
+            let (most, all) = (metric.score_text(own.hi), metric.difference_text());
+            let (_, interval) = all.split_once(' ').unwrap_or_default();
+            format!("{parent} → at most {most}, difference {interval}")
+        }
+        _ => format!("{parent} → {candidate}, {}", metric.difference_text()),
+    }
 }

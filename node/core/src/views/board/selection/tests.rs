@@ -83,6 +83,9 @@ fn printed(line: &str) -> Option<Vec<f64>> {
 }
 
 fn check_line(line: &str, sign: f64) {
+    if line.contains(" → at most ") {
+        return assert!(sign < 0.0, "{line}");
+    }
     let Some([parent, candidate, difference, lo, hi]) =
         printed(line).map(|all| <[f64; 5]>::try_from(all).unwrap())
     else {
@@ -115,6 +118,11 @@ fn check_table(scores: &HeldOutScores, lines: &[String]) {
     let rows = scores.rows();
     for line in lines.iter().filter(|line| line.ends_with("].")) {
         let is_same = |row: &Vec<String>| {
+            if let Some((_, bounds)) = line.split_once(" → at most ") {
+                let (most, interval) = bounds.split_once(", difference ").unwrap();
+                return row[2].ends_with(&format!(" {most}]"))
+                    && row[3].ends_with(interval.trim_end_matches('.'));
+            }
             let [parent, candidate] = [1, 2].map(|at| row[at].split(' ').next().unwrap());
             let scores = if line.contains('→') {
                 format!("{parent} → {candidate},")
@@ -211,6 +219,16 @@ fn check(mut board: Board, classes: usize, selection: &Selection, places: &[u8])
     let lines = board.conclusion().statements;
     let sign = if classes == 0 { -1.0 } else { 1.0 };
     lines.iter().for_each(|line| check_line(line, sign));
+    let errors = scores
+        .findings
+        .iter()
+        .flat_map(|one| &one.change)
+        .chain(scores.metrics.get(1));
+    let is_zero = |one: &&MetricChange| {
+        classes == 0 && one.outcome == Outcome::Better && one.candidate.unwrap().value.0 == 0
+    };
+    let bounded = lines.iter().filter(|line| line.contains(" → at most "));
+    assert!(bounded.count() >= errors.filter(is_zero).count(), "{lines:?}");
     check_table(&scores, &lines);
     check_later(&scores, found.clone(), places);
     assert_eq!(lines[0].contains("significantly better"), is_kept, "{lines:?}");
