@@ -13,6 +13,7 @@ use crate::training::narrow;
 
 mod fit;
 mod kernel;
+pub mod last_layer;
 mod model;
 pub mod plan;
 mod rounds;
@@ -144,12 +145,17 @@ impl Projection {
         if vector.len() != self.inputs() {
             return vec![0.0; self.dimension()];
         }
-        let centre = |(value, mean): (&f32, &f32)| kernel::flush(value - mean);
-        let centred: Vec<f32> = vector.iter().zip(&self.mean).map(centre).collect();
-        let rows = self.matrix.chunks_exact(self.inputs());
-        let mut features: Vec<f32> = rows.map(|row| kernel::dot(row, &centred)).collect();
+        let mut features = self.coordinates(vector, self.dimension());
         kernel::limit(&mut features, self.radius);
         features
+    }
+
+    /// The first entries of P·(x − mean).
+    fn coordinates(&self, vector: &[f32], count: usize) -> Vec<f32> {
+        let centre = |(value, mean): (&f32, &f32)| kernel::flush(value - mean);
+        let centred: Vec<f32> = vector.iter().zip(&self.mean).map(centre).collect();
+        let rows = self.matrix.chunks_exact(self.inputs()).take(count);
+        rows.map(|row| kernel::dot(row, &centred)).collect()
     }
 }
 

@@ -32,7 +32,7 @@ const BLOCK: usize = 2 + 2 * FRACTIONS.len();
 /// Only so many classes have a block, so that it always fits a report.
 const CLASSES_MAX: usize = 1_000;
 /// The same from task version 13, whose shares must fit a record.
-const CURRENT_CLASSES_MAX: usize = 300;
+pub(crate) const CURRENT_CLASSES_MAX: usize = 300;
 /// The fraction of the privacy cost that the tested findings get together.
 const FINDINGS_SHARE: f64 = 0.2;
 /// The fraction of that for the first of several, which is usually the cause of the others.
@@ -79,6 +79,15 @@ pub struct Outcome {
     pub findings: u8,
 }
 
+/// Factors of a classifier's logits.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Temperatures {
+    /// The one from which the candidates were trained.
+    pub start: f64,
+    /// The one with the lowest loss on the training records. A candidate has to beat that loss, so rescaling alone gains nothing.
+    pub best: f64,
+}
+
 /// The public terms of a selection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Selector {
@@ -94,6 +103,10 @@ pub struct Selector {
     /// Whether the reports' loss has class weights.
     is_class_weighted: bool,
     classes: usize,
+    /// The classes that have a block, in order; empty if all have one.
+    trained: Vec<usize>,
+    /// Only reports depend on them.
+    temperatures: Temperatures,
     target_range: Option<(f64, f64)>,
     /// The largest change that the whole correction counts in a record's loss.
     loss_clip: f64,
@@ -101,6 +114,12 @@ pub struct Selector {
     error_clip: f64,
     /// The largest error of the parent that counts under a finding.
     error_cap: f64,
+}
+
+/// A weighted sum of the parent's outputs and the corrected ones.
+fn mixed(outcome: &Outcome, parent: f64, corrected: f64) -> Vec<f64> {
+    let mix = |(from, to): (&f32, &f32)| parent * f64::from(*from) + corrected * f64::from(*to);
+    outcome.parent.iter().zip(&outcome.corrected).map(mix).collect()
 }
 
 /// A model's result on one record.
@@ -121,6 +140,11 @@ impl Selector {
             counts_omissions: false,
             findings: 0,
             is_class_weighted: false,
+            trained: Vec::new(),
+            temperatures: Temperatures {
+                start: 1.0,
+                best: 1.0,
+            },
             error_cap: error_clip,
             classes: target_range.map_or(classes, |_| 0),
             target_range,
@@ -140,6 +164,46 @@ impl Selector {
             is_class_weighted: units.is_class_weighted,
             ..self
         }
+        .with_classes(units.classes())
+    }
+
+    /// With a block for only these classes, which are in order.
+    pub(crate) fn with_classes(self, mut trained: Vec<usize>) -> Self {
+        trained.retain(|class| *class < self.classes);
+        trained.truncate(CURRENT_CLASSES_MAX);
+        if trained.len() == self.classes {
+            trained.clear();
+        }
+        Self { trained, ..self }
+    }
+
+    pub(crate) fn with_temperatures(self, temperatures: Temperatures) -> Self {
+        Self { temperatures, ..self }
+    }
+
+    /// What a reader needs of it.
+    pub(crate) fn units(&self) -> SelectionUnits {
+        let values = [self.loss_clip, self.error_clip, self.error_cap];
+        SelectionUnits::new(values, self.is_class_weighted).with_classes(&self.trained)
+    }
+
+    /// The position of a class among those with a block.
+    fn position(&self, class: usize) -> Option<usize> {
+        match self.trained.as_slice() {
+            [] => Some(class),
+            trained => trained.binary_search(&class).ok(),
+        }
+    }
+
+    /// The outputs of the candidate with a fraction of the correction; with none, those of the parent.
+    #[must_use]
+    pub fn outputs(&self, outcome: &Outcome, fraction: f64) -> Vec<f64> {
+        let slope = if fraction > 0.0 {
+            self.temperatures.start
+        } else {
+            1.0
+        };
+        mixed(outcome, (1.0 - fraction) * slope, fraction)
     }
 
     pub(crate) fn with_class_weights(self, class_weights: Vec<f64>) -> Self {
@@ -206,10 +270,16 @@ impl Selector {
         if self.counts_omissions && self.target_range.is_none() && outcome.label.is_none() {
             return vector.get_mut(1).map(|unmatched| *unmatched = 1.0);
         }
-        let parent = self.score(outcome, 0.0)?;
+        let mut parent = self.score(outcome, &self.outputs(outcome, 0.0))?;
+        if self.temperatures.best != 1.0 {
+            parent.loss = self
+                .score(outcome, &mixed(outcome, self.temperatures.best, 0.0))?
+                .loss;
+        }
         let (mut losses, mut headlines) = (Vec::new(), Vec::new());
         for fraction in FRACTIONS {
-            let (candidate, [_, unit]) = (self.score(outcome, fraction)?, self.headline_units(fraction));
+            let candidate = self.score(outcome, &self.outputs(outcome, fraction))?;
+            let [_, unit] = self.headline_units(fraction);
             losses.push((candidate.loss - parent.loss) / (fraction * self.loss_clip));
             headlines.push((candidate.headline - parent.headline) / unit);
         }
@@ -232,14 +302,16 @@ impl Selector {
             write(2 + finding, capped, &headlines);
         }
         if let Some(Label::Class(class)) = outcome.label {
-            write(2 + self.findings + class, parent.headline, &headlines);
+            write(
+                2 + self.findings + self.position(class)?,
+                parent.headline,
+                &headlines,
+            );
         }
         Some(())
     }
 
-    fn score(&self, outcome: &Outcome, fraction: f64) -> Option<Scored> {
-        let mix = |(from, to): (&f32, &f32)| (1.0 - fraction) * f64::from(*from) + fraction * f64::from(*to);
-        let outputs = Vec::from_iter(outcome.parent.iter().zip(&outcome.corrected).map(mix));
+    fn score(&self, outcome: &Outcome, outputs: &[f64]) -> Option<Scored> {
         if outputs.len() != self.classes.max(1) || !outputs.iter().all(|output| output.is_finite()) {
             return None;
         }

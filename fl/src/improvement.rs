@@ -4,6 +4,7 @@ use fieldmark_protocol::campaign::{Campaign, Improvement};
 use fieldmark_protocol::task::{ConditionFamily, LABEL_VERSION, Measure, SelectionUnits};
 
 use crate::findings::ConditionScore;
+use crate::head::last_layer;
 use crate::holdout::{self, Selection, Selector};
 use crate::rehearsal::Noise;
 use crate::table::{Scenario, Setup, TableTraining};
@@ -24,9 +25,13 @@ pub fn selection_length(terms: &Improvement, version: u32) -> u32 {
     }
 }
 
-/// The units of a table model's selection, from the sums of all training rounds. `None` for other campaigns.
+/// The units of the selection of a table model or a last layer, from the sums of all training rounds. `None` for other campaigns.
 #[must_use]
 pub fn units(campaign: &Campaign, training: &[Vec<i128>]) -> Option<SelectionUnits> {
+    if let Some(setup) = last_layer::Setup::of(campaign) {
+        let trained = setup.trained_classes(training.first()?);
+        return Some(Selector::new(setup.classes, None).with_classes(trained).units());
+    }
     TableTraining::new(&Setup::of(campaign).ok()?, training).selection_units()
 }
 
@@ -36,7 +41,7 @@ pub fn selection(campaign: &Campaign, training: &[Vec<i128>], sum: &[i128]) -> O
     read(campaign, units(campaign, training), sum)
 }
 
-/// The same from the selection's [`units`]. Its decision does not depend on them.
+/// The same from the selection's [`units`]. Its decision depends only on their classes.
 #[must_use]
 pub fn read(campaign: &Campaign, units: Option<SelectionUnits>, sum: &[i128]) -> Option<Selection> {
     let (task, terms) = (&campaign.round, campaign.method.improvement()?);

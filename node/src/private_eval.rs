@@ -95,7 +95,10 @@ impl Step {
             CampaignKind::Additive | CampaignKind::Statistics => {
                 Self::Table(Box::new(tables::Step::new(node, (batch, task), &view, dataset)?))
             }
-            CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Correction => {
+            CampaignKind::Head
+            | CampaignKind::HeadImprovement
+            | CampaignKind::Correction
+            | CampaignKind::LastLayer => {
                 let step = cached::Step::new(node, (batch, task), view.campaign, dataset);
                 Self::Cached(Box::new(Box::pin(step).await?))
             }

@@ -18,11 +18,13 @@ use crate::{RecordId, wire};
 
 mod head;
 mod improvement;
+mod last_layer;
 mod method;
 mod notice;
 
 pub use head::{HeadPlan, RoundPlan};
 pub use improvement::{FINDINGS_MAX, Improvement, ParentFinding, TESTED_FINDINGS_MAX};
+pub use last_layer::{DIRECTIONS_MAX, LAYER_WIDTH_MAX, LastLayer};
 pub use method::{CampaignKind, Method};
 
 /// Most parameters that are trained, by name.
@@ -175,7 +177,7 @@ impl Campaign {
                 length: selection.map_or(round.length, |terms| terms.selection_length),
                 norm_max: norm_max.unwrap_or(round.norm_max),
                 is_selection: selection.is_some(),
-                units: position.units,
+                units: position.units.map(Box::new),
                 ..round.clone()
             }),
         });
@@ -291,7 +293,8 @@ impl Campaign {
                 _ => return Err(CampaignError::Missing("pair of rehearsed scores")),
             },
             counts_held_out: wire.counts_held_out,
-            method: Method::from_wire(wire.head.as_ref(), wire.improvement, rounds)?,
+            method: Method::from_wire(wire.head.as_ref(), wire.improvement, rounds)?
+                .with_layer(wire.last_layer.as_ref())?,
         };
         campaign.check()?;
         Ok(campaign)
@@ -329,7 +332,10 @@ impl Campaign {
         if let Some(head) = self.method.plan() {
             head.check(self)?;
         }
-        if self.round.statistics.extra.plans_by_size && !self.kind().trains_head() {
+        if let Some(layer) = self.method.last_layer() {
+            layer.check(self)?;
+        }
+        if self.round.statistics.extra.plans_by_size && !self.kind().has_backbone() {
             return Err(CampaignError::Missing("backbone, which `plans_by_size` needs"));
         }
         let first = TaskPosition::default();
@@ -392,6 +398,7 @@ impl Campaign {
                 .plan()
                 .map(|plan| plan.to_wire(self.kind().is_table())),
             improvement: self.method.improvement().map(Improvement::to_wire),
+            last_layer: self.method.last_layer().map(LastLayer::to_wire),
             nested: Vec::new(),
             nested_later: Vec::new(),
         }

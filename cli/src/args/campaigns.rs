@@ -112,7 +112,7 @@ pub(crate) struct Create {
     /// Confirm that the licence allows you to redistribute the base model, as with `publish`
     #[arg(long, conflicts_with = "improve")]
     pub(crate) confirm_redistribution: bool,
-    /// Publish a base model, a data contract or categories that come from private records, although they may reveal them
+    /// Publish a base model, a data contract or categories that come from private records, although they may reveal them; also train a restricted model's last layer
     #[arg(long)]
     pub(crate) allow_private_data: bool,
     #[command(flatten)]
@@ -121,7 +121,7 @@ pub(crate) struct Create {
 
 #[derive(Debug, Args)]
 pub(crate) struct Improve {
-    /// Improve your published table model, or model with a head, on the companies' data
+    /// Improve your published table model, text or image classifier, or model with a head, on the companies' data
     #[arg(long, value_name = "MODEL", conflicts_with = "file")]
     pub(crate) improve: Option<String>,
     /// Print what to expect of --improve, and create nothing

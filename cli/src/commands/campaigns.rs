@@ -62,11 +62,18 @@ fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> 
         }
         _ => verified.changed.join(", "),
     };
+    let files = Vec::from_iter(
+        [&verified.file]
+            .into_iter()
+            .chain(&verified.copies)
+            .map(String::as_str),
+    );
     out.result(&verified, || {
         format!(
-            "verified: {} of release {} matches the result of campaign '{}'\n\n{}",
-            text::plain(&verified.file),
+            "verified: {} of release {} {} the result of campaign '{}'\n\n{}",
+            text::plain(&files.join(" and ")),
             verified.release.short(),
+            if files.len() > 1 { "match" } else { "matches" },
             text::plain(&verified.name),
             text::fields(&[
                 ("rounds applied", verified.rounds.to_string()),

@@ -9,7 +9,7 @@ use super::{Example, Label, Linear, Objective, Scoring, finite};
 /// The input of the bias. At 1 it would take half of a record's sensitivity, and its curvature would limit the learning rate.
 pub(super) const BIAS_INPUT: f32 = 0.25;
 /// Logits further below the largest one count as this far below it, so that no probability is subnormal.
-const LOGIT_RANGE: f32 = 30.0;
+pub(super) const LOGIT_RANGE: f32 = 30.0;
 
 /// A label that suits the model.
 #[derive(Clone, Copy, Debug, PartialEq)]

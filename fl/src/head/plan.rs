@@ -21,8 +21,9 @@ mod stage;
 mod stand_in;
 
 pub use campaign::rehearse;
-pub use defaults::improving;
+pub use defaults::{improving, improving_last_layer};
 pub use forecast::beats;
+pub(super) use projection::leading;
 pub use split::split_unevenly;
 
 use search::Search;

@@ -99,6 +99,8 @@ pub struct Selection {
     pub headline: Option<Compared>,
     /// The recall of each class.
     pub recalls: Vec<Option<Compared>>,
+    /// The classes that were trained, in order; empty if all were. The others have no recall.
+    pub trained: Vec<usize>,
     /// From task version 13, their mean.
     pub balanced: Option<Compared>,
     /// The headline metric under each tested finding.
@@ -234,12 +236,11 @@ impl Block {
     }
 }
 
-/// The mean of the recalls, if enough classes have one.
-fn balanced(classes: &[Block], records: f64) -> Option<Compared> {
+/// The mean of the recalls, if enough of `all` classes have one.
+fn balanced(classes: &[Block], all: usize, records: f64) -> Option<Compared> {
     let shown = Vec::from_iter(classes.iter().filter(|class| class.is_shown()));
     let covered: f64 = shown.iter().map(|class| class.records.value).sum();
-    let is_enough =
-        shown.len() == classes.len() || classes.len() > FEW_CLASSES && covered >= COVERED_MIN * records;
+    let is_enough = shown.len() == all || all > FEW_CLASSES && covered >= COVERED_MIN * records;
     let (each, count) = (
         Vec::from_iter(shown.iter().map(|class| class.means(1.0))),
         shown.len() as f64,
@@ -310,13 +311,20 @@ impl Selector {
         let sums = Vec::from_iter(released.iter().map(|sum| *sum as f64 / f64::from(steps.max(1))));
         let entries = |block| self.entries(&sums, noise, block);
         let first_class = 2 + self.findings;
+        let classes = match self.trained.len() {
+            0 => self.classes,
+            trained => trained,
+        };
         let mut blocks = Blocks {
             loss: entries(0),
             headline: entries(1),
             findings: (2..first_class).map(entries).collect(),
-            classes: (first_class..first_class + self.classes).map(entries).collect(),
+            classes: (first_class..first_class + classes).map(entries).collect(),
         };
-        if self.counts_omissions && (2..=CURRENT_CLASSES_MAX).contains(&self.classes) {
+        if self.counts_omissions
+            && self.trained.is_empty()
+            && (2..=CURRENT_CLASSES_MAX).contains(&self.classes)
+        {
             reconcile(&mut blocks.headline, &mut blocks.classes);
         }
         let omitted = self.omitted(&sums, noise);
@@ -348,8 +356,8 @@ impl Selector {
             block(&blocks.headline),
             Vec::from_iter(blocks.classes.iter().map(block)),
         );
-        let balanced = balanced(&classes, headline.records.value).filter(|_| is_current);
-        let printed = if is_current {
+        let balanced = balanced(&classes, self.classes, headline.records.value).filter(|_| is_current);
+        let printed = if is_current && self.trained.is_empty() {
             of_recalls(headline, &classes)
         } else {
             headline
@@ -369,7 +377,10 @@ impl Selector {
             is_class_weighted: self.is_class_weighted,
             loss_change: loss.is_shown().then(loss_change),
             headline: printed.compared(units),
-            recalls: classes.iter().map(|class| class.compared([1.0; 2])).collect(),
+            recalls: (0..self.classes)
+                .map(|class| classes.get(self.position(class)?)?.compared([1.0; 2]))
+                .collect(),
+            trained: self.trained.clone(),
             balanced,
             findings: blocks.findings.iter().map(finding).collect(),
             error_cap,

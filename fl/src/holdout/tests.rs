@@ -177,7 +177,12 @@ fn a_record_is_correct_by_the_threshold_of_its_model() {
     let mut selector = Selector::new(2, None);
     for (threshold, expected) in [(None, [0.0, 0.0]), (Some((1, 0.1)), [1.0, 0.0])] {
         selector.threshold = threshold;
-        let correct = [0.0, 1.0].map(|fraction| selector.score(&outcome, fraction).unwrap().headline);
+        let correct = [0.0, 1.0].map(|fraction| {
+            selector
+                .score(&outcome, &selector.outputs(&outcome, fraction))
+                .unwrap()
+                .headline
+        });
         assert_eq!(correct, expected);
     }
     assert_eq!(predicted(&[0.1, 0.6, 0.3], Some((1, 0.7))), Some(2));

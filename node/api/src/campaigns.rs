@@ -19,7 +19,7 @@ mod table;
 mod verdict;
 
 pub use improve::{CreatedImprovement, FindingForecast, ImproveModel, ImprovementForecast};
-pub use selection::{FindingChange, HeldOutScores, MetricChange, SelectionDecision};
+pub use selection::{FindingChange, HeldOutScores, MetricChange, SelectionDecision, TrainedClasses};
 pub use spec::CampaignSpec;
 pub use table::{AdditiveModel, ColumnEffect, JointBin, JointColumn, JointTable, LocalColumn, LocalTable};
 pub use verdict::{Outcome, Verdict, WORSE_LABEL, worse_warning};
@@ -185,7 +185,7 @@ pub struct CampaignSummary {
     /// Whether the campaign trains a head on frozen features, instead of parameters inside the model.
     #[serde(default)]
     pub head: bool,
-    /// `part`, `head`, `additive` or `statistics`.
+    /// `part`, `head`, `additive`, `statistics` or `last-layer`.
     #[serde(default)]
     pub kind: String,
     /// Bound and noise of each round of a head or table campaign; empty otherwise, because all rounds are then equal.
@@ -216,6 +216,7 @@ impl CampaignSummary {
     #[must_use]
     pub fn method(&self) -> CampaignKind {
         match (self.kind.as_str(), self.head, self.improvement) {
+            ("last-layer", ..) => CampaignKind::LastLayer,
             (_, true, true) => CampaignKind::HeadImprovement,
             (_, true, false) => CampaignKind::Head,
             (_, false, true) => CampaignKind::Correction,
@@ -258,7 +259,8 @@ impl CampaignSummary {
             CampaignKind::Part
             | CampaignKind::Statistics
             | CampaignKind::HeadImprovement
-            | CampaignKind::Correction => false,
+            | CampaignKind::Correction
+            | CampaignKind::LastLayer => false,
         }
     }
 
@@ -372,7 +374,7 @@ impl CampaignSummary {
 pub struct ScheduledRound {
     /// Round number, starting at 1.
     pub round: u32,
-    /// `sums`, `histograms`, `gradients` or `selection`.
+    /// `sums`, `histograms`, `statistics`, `gradients` or `selection`.
     pub kind: StepKind,
     /// Maximum norm of one company's report.
     pub bound: f64,
@@ -388,6 +390,8 @@ pub enum StepKind {
     Sums,
     /// The histograms of a table's columns and label.
     Histograms,
+    /// The mean and the norms of a last layer's inputs, the class counts, and the loss at several temperatures.
+    Statistics,
     /// The sum of clipped gradients.
     #[default]
     Gradients,
@@ -405,6 +409,7 @@ impl StepKind {
             Self::Sums if loss == fieldmark_protocol::campaign::Loss::SquaredError.name() => "target sums",
             Self::Sums => "class sums",
             Self::Histograms => "histograms",
+            Self::Statistics => "statistics",
             Self::Gradients => "gradients",
             Self::Comparison => "scores",
             Self::Selection => "selection",
@@ -512,7 +517,7 @@ pub struct CampaignStep {
     pub length: Option<f64>,
     /// Norm attributable to the committee's noise alone.
     pub noise: Option<f64>,
-    /// `sums`, `histograms`, `gradients`, `selection` or `comparison`.
+    /// `sums`, `histograms`, `statistics`, `gradients`, `selection` or `comparison`.
     #[serde(default)]
     pub kind: StepKind,
     /// Whether a later step repeats this one.
@@ -629,6 +634,9 @@ pub struct VerifiedCampaign {
     pub published: ContentHash,
     /// BLAKE3 hash of the model file recomputed from the base release and the ledger.
     pub computed: ContentHash,
+    /// The files that hold the trained weights in another format. They were recomputed too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<String>,
     /// Files other than the model that differ from the base release.
     pub changed: Vec<String>,
 }

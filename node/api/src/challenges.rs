@@ -365,6 +365,9 @@ pub struct CreatedChallenge {
     /// The conditions that are tested and the columns that are not, in words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conditions: Option<String>,
+    /// For a feedback series, why no campaign can improve its model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_improvable: Option<String>,
     /// Warnings for the operator, such as an unreachable aggregator.
     #[serde(default)]
     pub notes: Vec<String>,

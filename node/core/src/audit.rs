@@ -171,6 +171,7 @@ fn round_content(store: &dyn Read, task: &Task) -> Result<&'static str, StoreErr
             "histograms of the columns and the label"
         }
         Some(CampaignKind::Head | CampaignKind::HeadImprovement) => "sums of features",
+        Some(CampaignKind::LastLayer) => "statistics of the features, the classes and the losses",
         Some(CampaignKind::Part) | None => "gradient",
     })
 }

@@ -398,6 +398,10 @@ impl Machines {
                 Some(batch) => self.batch_moved(ctx, batch),
                 None => Ok(()),
             },
+            Purpose::Basis(campaign) => {
+                self.shares.basis_answered(ctx, campaign, body);
+                Ok(())
+            }
             Purpose::Progress(id) => {
                 progress::reply(ctx, id, body);
                 Ok(())

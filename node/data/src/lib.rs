@@ -110,6 +110,7 @@ pub use date::in_utc;
 pub use decoder::{ImageLimits, find_decoder};
 pub use error::{ALSO_MAX, DataError, Location};
 pub use fieldmark_images::Picture;
+pub use fieldmark_images::sample::shapes;
 pub use fields::Fields;
 pub use file::{DatasetFile, NumericRow, Records};
 pub use form::Form;

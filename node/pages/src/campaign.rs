@@ -74,7 +74,7 @@ fn purpose(campaign: &CampaignSummary, improves: &str) -> Markup {
         @match campaign.method() {
             CampaignKind::Statistics => { "Joint statistics of a table" },
             CampaignKind::Additive => { "Additive model of a table" },
-            CampaignKind::Part | CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Correction => {
+            CampaignKind::Part | CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Correction | CampaignKind::LastLayer => {
                 (improves) (release(campaign.base.as_ref()))
             },
         }
@@ -300,7 +300,7 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
         }
         @for step in campaign.steps.iter().filter(|step| !step.withheld.is_empty()) { (withheld(step, identities)) }
         @for warning in campaign.steps.iter().filter_map(CampaignStep::warning) { p.banner.bad { (warning) } }
-        @if campaign.method().trains_head() || campaign.is_statistics() { (table(campaign)) } @else if !campaign.steps.is_empty() {
+        @if campaign.method().has_backbone() || campaign.is_statistics() { (table(campaign)) } @else if !campaign.steps.is_empty() {
             details {
                 summary { "All " (campaign.steps.len()) " steps" }
                 (table(campaign))
@@ -446,6 +446,7 @@ fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
         (names(&campaign.committee))
         @if !campaign.runs_model() { p.note { "Participants run only Fieldmark's own code on their records." } }
         @else if campaign.is_table() { p.note { "Participants run the base model on their records once, and train a correction of its output." } }
+        @else if campaign.method() == CampaignKind::LastLayer { p.note { "Participants run the base model on their records once, and train its last layer." } }
         @else {
             p.note {
                 "The campaign trains "

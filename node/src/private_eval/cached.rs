@@ -1,4 +1,4 @@
-//! The ports of a campaign that runs its base release once: a head, or the correction of a table model. Its steps are computed from
+//! The ports of a campaign that runs its base release once: a head, a last layer, or the correction of a table model. Its steps are computed from
 //! the cached outputs, without model code.
 //!
 //! In isolated mode, the first step that finds no cache computes the features, after its charge and within its planned time. In
@@ -14,7 +14,7 @@ pub(super) mod testing;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use fieldmark_api::challenges::{LocalCounts, Mode};
 use fieldmark_fl::head::Head;
@@ -37,6 +37,7 @@ use super::{blocking, invalid, joined, pace, storage};
 use crate::datasets::sample;
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
+use crate::support::lock;
 use crate::training::features::{self, Base, Cache, Record, Stamp};
 
 /// One round, or the comparison, on this node's dataset.
@@ -59,13 +60,8 @@ impl Step {
         campaign: Campaign,
         dataset: &Pinned,
     ) -> Result<Self, CommandError> {
-        let id = campaign
-            .base()
-            .ok_or_else(|| invalid("the campaign has no base release"))?;
         let name = campaign.name().to_owned();
-        let release = node.runners.release(id)?;
-        let path = node.runners.file_of(&release, HEAD_FILE);
-        let base = blocking(move || Base::of(&campaign, &release, path)).await?;
+        let base = base_of(node, batch, campaign).await?;
         let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
         Ok(Self {
             batch,
@@ -73,7 +69,7 @@ impl Step {
             name,
             data: joined(node, dataset)?,
             mode: contribution.map_or(Mode::Isolated, |contribution| contribution.mode),
-            base: Arc::new(base),
+            base,
         })
     }
 
@@ -233,9 +229,9 @@ impl Step {
         *most = most.saturating_mul(pace::records_each(&self.base, &self.data.declaration()));
         let declared = Declared::of(&self.data);
         // Without its type erased, the future nests deeper than the compiler's recursion limit.
-        let prepared: futures::future::BoxFuture<'_, _> = match self.base.head() {
-            Some(_) => Box::pin(prepare_backbone(node, &task, &declared)),
-            None => Box::pin(prepare_model(node, &task, Some(&declared))),
+        let prepared: futures::future::BoxFuture<'_, _> = match self.base.has_backbone() {
+            true => Box::pin(prepare_backbone(node, &task, &declared)),
+            false => Box::pin(prepare_model(node, &task, Some(&declared))),
         };
         prepared.await
     }
@@ -282,6 +278,33 @@ impl Step {
         })
         .await
     }
+}
+
+/// The last layer that the latest trial has read. A node works on one step at a time.
+#[derive(Debug, Clone, Default)]
+struct TriedLayer(Arc<Mutex<Option<BaseOfStep>>>);
+
+type BaseOfStep = (BatchId, Arc<Base>);
+
+/// The base of a step. An author decides how long its graph takes to read, so a last layer is read only in the trial, before the charge.
+async fn base_of(node: &NodeHandle, batch: BatchId, campaign: Campaign) -> Result<Arc<Base>, CommandError> {
+    let tried = lock(&node.state::<TriedLayer>().0).clone();
+    if let Some((_, base)) = tried.filter(|(own, _)| *own == batch) {
+        return Ok(base);
+    }
+    let id = campaign
+        .base()
+        .ok_or_else(|| invalid("the campaign has no base release"))?;
+    let (release, handle) = (node.runners.release(id)?, node.clone());
+    let is_layer = campaign.method.last_layer().is_some();
+    let read = move || {
+        Base::of(&campaign, &release, &|path| {
+            handle.runners.file_of(&release, path)
+        })
+    };
+    let base = Arc::new(blocking(read).await?);
+    *lock(&node.state::<TriedLayer>().0) = is_layer.then(|| (batch, Arc::clone(&base)));
+    Ok(base)
 }
 
 /// The admission of a step in a population. Before its charge, it is the one that is held.

@@ -38,7 +38,7 @@ pub(super) async fn check_result(node: &NodeHandle, task: &Task) -> Result<(), C
         .last()
         .ok_or_else(|| invalid("the task has no release"))?;
     let (finished, result, node) = (outcome(node, task)?, node.runners.release(*result)?, node.clone());
-    blocking(move || improve::check(&node, &finished, &result)).await
+    blocking(move || improve::check(&node, &finished, &result).map(drop)).await
 }
 
 /// A report while the held-out records are added.

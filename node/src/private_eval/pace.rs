@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use fieldmark_fl::head::last_layer;
 use fieldmark_fl::holdout::FRACTIONS;
 use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_fl::schema::{ENTRIES_MAX, Schema};
@@ -55,6 +56,8 @@ mod nanos {
     pub(super) const TABLE_ROUND: u64 = 150_000_000;
     /// For each released round: finding its records.
     pub(super) const RELEASED: u64 = 1_000_000;
+    /// For each class of a last layer and each record: its probability at every temperature.
+    pub(super) const LOGIT: u64 = 1_000;
     /// For each cached row of a table, and for each of its cells and outputs: its part of a histogram or a gradient.
     pub(super) const TABLE_ROW: u64 = 1_000;
     pub(super) const TABLE_CELL: u64 = 150;
@@ -207,6 +210,9 @@ pub(super) fn head_round(base: &Base, released: u32) -> u64 {
         let rows = u64::from(setup.records_max).saturating_mul(table_row(setup));
         return from_cache(base, rows.saturating_add(table_start(setup)));
     }
+    if let Trainable::LastLayer(setup, _) = &base.trainable {
+        return layer_round(base, setup, released);
+    }
     let length = base.length() as u64;
     let gradients = all_views(base, base.statistics.records_max) + u64::from(released);
     from_cache(
@@ -215,10 +221,20 @@ pub(super) fn head_round(base: &Base, released: u32) -> u64 {
     )
 }
 
+/// The same for a last layer. Every record is projected, and gets the parent's logits.
+fn layer_round(base: &Base, setup: &last_layer::Setup, released: u32) -> u64 {
+    let length = u64::from(last_layer::length(setup.classes, setup.directions));
+    let parameters = (base.dimension() * (setup.classes + setup.directions)) as u64;
+    let record = parameters * nanos::PRODUCT + length * nanos::GRADIENT + setup.classes as u64 * nanos::LOGIT;
+    let start = parameters * nanos::NUMBER + length * (nanos::SHARE + u64::from(released) * nanos::CELL);
+    let records = all_views(base, base.statistics.records_max).saturating_mul(record);
+    from_cache(base, records.saturating_add(start))
+}
+
 /// The same for a selection, which scores the parent and every candidate for the report, and again for the owner.
 pub(super) fn selection(base: &Base, released: u32) -> u64 {
     let row = match &base.trainable {
-        Trainable::Head(_) => nanos::TABLE_ROW,
+        Trainable::Head(_) | Trainable::LastLayer(..) => nanos::TABLE_ROW,
         Trainable::Correction(setup) => table_row(setup),
     };
     let record = 2 * (FRACTIONS.len() as u64 + 1) * (row + base.labels.len() as u64 * nanos::NUMBER);
@@ -227,9 +243,9 @@ pub(super) fn selection(base: &Base, released: u32) -> u64 {
     ))
 }
 
-/// Milliseconds for the sides and cells of a correction's rows, whose inputs are prepared for each of those; 0 for a head.
+/// Milliseconds for the sides and cells of a correction's rows, whose inputs are prepared for each of those; 0 for a backbone.
 pub(super) fn levels(base: &Base, prepared: &Prepared) -> u64 {
-    let (None, Some(timed)) = (base.head(), prepared.models.first()) else {
+    let (false, Some(timed)) = (base.has_backbone(), prepared.models.first()) else {
         return 0;
     };
     let inputs = input_numbers(&timed.signature).saturating_mul(4 * nanos::TABLE_VALUE);

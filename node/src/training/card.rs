@@ -1,6 +1,7 @@
 //! The model card of a head campaign's result, and of an improved model.
 
 use fieldmark_api::budgets::format_epsilon;
+use fieldmark_api::campaigns::TrainedClasses;
 use fieldmark_fl::table::TableTraining;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_node_core::io::CommandError;
@@ -14,12 +15,18 @@ use fieldmark_protocol::task::HEAD_VERSION;
 use crate::services::handle::NodeHandle;
 use crate::support::storage;
 
+const LAST_LAYER: &str = "Only the weights and the bias of the last layer changed, so this version loads as its parent does. \
+    **It may be worse on the domain that the parent was trained on,** which the campaign did not measure. The scores in the sections above \
+    are not this version's.";
+
 /// The campaign of a lesson, if its result has a card of its own. Nodes of [`HEAD_VERSION`] refuse to compare a result whose card
 /// differs from its base's.
 pub(super) fn campaign(node: &NodeHandle, lesson: &Lesson) -> Result<Option<CampaignView>, CommandError> {
     let view = ledger::campaign(&node.store, &lesson.campaign).map_err(storage)?;
     let has_card = match lesson.trainer {
-        Trainer::Head(_) | Trainer::HeadImprovement(_) | Trainer::Correction(..) => true,
+        Trainer::Head(_) | Trainer::HeadImprovement(_) | Trainer::Correction(..) | Trainer::LastLayer(..) => {
+            true
+        }
         Trainer::Part | Trainer::Table(_) => false,
     };
     Ok(view.filter(|view| has_card && view.campaign.round.version > HEAD_VERSION))
@@ -73,26 +80,30 @@ pub(super) fn of_improvement(
     let campaign = &view.campaign;
     let parent = format!("{}@{}", base.name, base.version);
     let inherited = base_card.replace(card::PURPOSE, &format!("{parent}, improved on private data."));
-    let table = match &lesson.trainer {
-        Trainer::Correction(setup, _) => Some(setup),
-        Trainer::Part | Trainer::Head(_) | Trainer::Table(_) | Trainer::HeadImprovement(_) => None,
+    let corrections = match &lesson.trainer {
+        Trainer::Correction(setup, _) => {
+            let training = TableTraining::new(setup, &lesson.released);
+            largest_corrections(
+                &setup.layout,
+                &training.correction(kept),
+                training.statistics(),
+                campaign,
+            )
+        }
+        Trainer::LastLayer(setup, _) => {
+            let trained = lesson.released.first().map(|first| setup.trained_classes(first));
+            let classes = TrainedClasses::of(&base.labels, &trained.unwrap_or_default());
+            let classes = classes.map(|classes| format!("\n{}\n", classes.describe()));
+            format!("\n{LAST_LAYER}\n{}", classes.unwrap_or_default())
+        }
+        Trainer::Part | Trainer::Head(_) | Trainer::Table(_) | Trainer::HeadImprovement(_) => String::new(),
     };
-    let corrections = table.map(|setup| {
-        let training = TableTraining::new(setup, &lesson.released);
-        largest_corrections(
-            &setup.layout,
-            &training.correction(kept),
-            training.statistics(),
-            campaign,
-        )
-    });
     format!(
         "{inherited}\n\n## Changes in version {version}\n\n\
          The sections above describe `{parent}`. The campaign `{title}` trained a correction to it on the records of at least \
          {companies} participants, with differential privacy: ε = {epsilon} at δ = {delta:e} per {unit}, plus the cost of any \
          repeated round. This version keeps {percent:.0}% of the correction, as chosen on held-out records.\n\n\
-         `fieldmark campaign show {id}` compares the two versions, and `fieldmark campaign verify {id}` recomputes this one.\n{}",
-        corrections.unwrap_or_default(),
+         `fieldmark campaign show {id}` compares the two versions, and `fieldmark campaign verify {id}` recomputes this one.\n{corrections}",
         inherited = card::without_placeholders(&inherited).trim_end(),
         version = campaign.version,
         title = campaign.name(),

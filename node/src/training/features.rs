@@ -1,5 +1,5 @@
-//! Features of records: a backbone's vectors, projected by the head of a campaign's base release. For the correction of a table
-//! model they are a row's cells and that model's prediction. They are computed once for each record and cached as private data.
+//! Features of records: a backbone's vectors, projected by the head of a campaign's base release. For a last layer they are
+//! its inputs. For the correction of a table model they are a row's cells and that model's prediction. They are computed once for each record and cached as private data.
 //!
 //! The functions here are for commands, and run the backbone in trusted mode. In isolated mode, the node computes the features itself
 //! (`private_eval/cached.rs`).
@@ -24,7 +24,7 @@ use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Selection};
 use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
 use fieldmark_protocol::campaign::Campaign;
-use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_serving::Model;
 
 use crate::datasets::sample::Drawn;
 
@@ -36,8 +36,8 @@ pub(crate) use gain::Scores;
 pub use gain::{OwnGain, OwnMetric, own_gain};
 pub(crate) use record::{Record, Vectors, fit};
 
-/// The slice of texts that are not part of a dataset.
-const TEXT_SLICE: &str = "clean";
+/// The slice of records that are not part of a dataset.
+const OWN_SLICE: &str = "clean";
 
 /// The backbone's vectors for one record.
 #[derive(Debug, Clone, PartialEq)]
@@ -135,28 +135,46 @@ pub fn text_vectors(host: &Context, model: &str, texts: &[String]) -> anyhow::Re
     if !models.signatures().into_iter().all(takes_texts) {
         return Ok(None);
     }
-    let source = |text: &String| Source {
+    let source = |(at, text): (usize, &String)| unlabelled(at, View::Text(text.clone()));
+    let sources = texts.iter().enumerate().map(source).collect();
+    let run = async |entrants: &[Entrant]| -> Result<Vec<Vec<f32>>, CommandError> {
+        let entrant = batched::only(entrants)?;
+        vectors_of(
+            &entrant.model,
+            &entrant.signature,
+            ("class names", &schema),
+            sources,
+        )
+        .await
+    };
+    models.ask(run).map(Some)
+}
+
+/// A record that is not part of a dataset.
+pub(crate) fn unlabelled(number: usize, view: View) -> Source {
+    Source {
         person: None,
-        record_id: text.clone(),
+        record_id: number.to_string(),
         target: Target::Class(String::new()),
         group: None,
         attributes: BTreeMap::new(),
-        views: [(TEXT_SLICE.into(), View::Text(text.clone()))]
-            .into_iter()
-            .collect(),
-    };
-    let (sources, slices): (Vec<Source>, _) = (texts.iter().map(source).collect(), [TEXT_SLICE.to_owned()]);
-    let run = async |entrants: &[Entrant]| -> Result<Vec<Vec<f32>>, CommandError> {
-        let entrant = batched::only(entrants)?;
-        let fit = fit(&entrant.signature, ("class names", &schema))?;
-        let candidates = [Candidate::new(fit, entrant.model.clone())];
-        let predicted = Predicted::new(&candidates, &slices, sources, &|_| {}).await?;
-        let outputs = predicted.records().flat_map(|(_, outputs)| outputs);
-        Ok(outputs
-            .map(|output| record::vector(output.as_ref().map(|output| &output.prediction)))
-            .collect())
-    };
-    models.ask(run).map(Some)
+        views: [(OWN_SLICE.into(), view)].into_iter().collect(),
+    }
+}
+
+/// A backbone's vector for each such record; an empty one where it fails.
+pub(crate) async fn vectors_of(
+    model: &Model,
+    signature: &Signature,
+    data: (&str, &DatasetSchema),
+    sources: Vec<Source>,
+) -> Result<Vec<Vec<f32>>, CommandError> {
+    let candidates = [Candidate::new(fit(signature, data)?, model.clone())];
+    let predicted = Predicted::new(&candidates, &[OWN_SLICE.to_owned()], sources, &|_| {}).await?;
+    let outputs = predicted.records().flat_map(|(_, outputs)| outputs);
+    Ok(outputs
+        .map(|output| record::vector(output.as_ref().map(|output| &output.prediction)))
+        .collect())
 }
 
 /// The features with which a node takes part in a head campaign in trusted mode. They are computed and cached in the data directory
@@ -219,7 +237,7 @@ fn cached_or_computed(
         false => backbone(host, &id.to_string())?,
     };
     let (_, folder, release) = models.first().context("the base release was not found")?;
-    let base = Base::of(campaign, release, Some(folder.join(HEAD_FILE)))?;
+    let base = Base::of(campaign, release, &|path| Some(folder.join(path)))?;
 
     let spinner = host.spinner(&format!("reading {}", dataset.name));
     let stamp = Stamp::new(dataset, None);

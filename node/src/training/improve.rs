@@ -1,19 +1,22 @@
 //! The release that comes of a campaign: its base with other weights. Anyone with the base and the released rounds computes the same
 //! bytes.
 //!
-//! Only the manifest and one file change: the head file of a head campaign, the graph of a corrected table model, or else the
-//! TorchScript archive. The first two may also have their own [`card`], whose text is not verified.
+//! Only the manifest and the trained files change: the head file of a head campaign, the graph of a corrected table model, each file that
+//! holds a trained last layer, or else the TorchScript archive. All but the last may also have their own [`card`], whose text is not verified.
 
 mod correction;
+mod probes;
 pub(crate) mod table;
 
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
 
-use fieldmark_fl::head::{self, Head, Start};
+use fieldmark_fl::head::last_layer::LayerTraining;
+use fieldmark_fl::head::{self, Head, Linear, Start};
 use fieldmark_fl::training::Training;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::{Finished, Lesson, Trainer};
+use fieldmark_package::last_layer::{Place, StoredLayer};
 use fieldmark_package::{Weights, import, place};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE, MANIFEST_FILE};
@@ -21,6 +24,7 @@ use fieldmark_protocol::release::Release;
 use toml_edit::{DocumentMut, Item, value};
 
 pub(crate) use correction::correctable;
+pub(crate) use probes::basis;
 
 use super::card;
 use crate::services::handle::NodeHandle;
@@ -47,42 +51,69 @@ pub(crate) async fn improve(node: &NodeHandle, finished: &Finished) -> Result<Re
 pub(crate) fn trained_file<'r>(release: &'r Release, lesson: &Lesson) -> &'r str {
     match lesson.trainer {
         Trainer::Head(_) | Trainer::HeadImprovement(_) => HEAD_FILE,
-        Trainer::Part | Trainer::Table(_) | Trainer::Correction(..) => release.entry.as_str(),
+        Trainer::Part | Trainer::Table(_) | Trainer::Correction(..) | Trainer::LastLayer(..) => {
+            release.entry.as_str()
+        }
     }
 }
 
-/// The hash of the result's [`trained_file`], from the base release and the released rounds alone.
-fn hash(node: &NodeHandle, finished: &Finished) -> Result<ContentHash, CommandError> {
-    let lesson = &finished.lesson;
-    let base = node.runners.release(lesson.base)?;
-    if let Some(bytes) = trained_bytes(node, &base, finished)? {
-        return Ok(hash_of(&bytes));
+/// How a file of the result differs from the base's.
+enum Change {
+    Replaced(Vec<u8>),
+    /// A last layer is overwritten.
+    Layer(Place, Linear),
+    /// The parameters in a TorchScript archive are.
+    Archive,
+}
+
+impl Change {
+    fn write(&self, source: &Path, target: &Path, lesson: &Lesson) -> Result<(), CommandError> {
+        match self {
+            Self::Replaced(bytes) => fs::write(target, bytes).map_err(storage),
+            Self::Layer(place, layer) => place.write(source, target, layer).map_err(storage),
+            Self::Archive => write_archive(source, target, lesson),
+        }
     }
-    let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(storage)?;
-    let archive = folder.path().join("archive");
-    write_archive(&held(node, &base, &base.entry)?, &archive, lesson)?;
-    let mut hasher = blake3::Hasher::new();
-    hasher
-        .update_reader(File::open(archive).map_err(storage)?)
-        .map_err(storage)?;
-    Ok(ContentHash::new(*hasher.finalize().as_bytes()))
+
+    fn hash(&self, node: &NodeHandle, source: &Path, lesson: &Lesson) -> Result<ContentHash, CommandError> {
+        if let Self::Replaced(bytes) = self {
+            return Ok(hash_of(bytes));
+        }
+        let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(storage)?;
+        let copy = folder.path().join("copy");
+        self.write(source, &copy, lesson)?;
+        let mut hasher = blake3::Hasher::new();
+        hasher
+            .update_reader(File::open(copy).map_err(storage)?)
+            .map_err(storage)?;
+        Ok(ContentHash::new(*hasher.finalize().as_bytes()))
+    }
 }
 
 /// Checks that a release has the weights that the rounds give. A head or a correction must also have the recomputed manifest, and
-/// otherwise be its base. Only the base's artifacts have to be on this node.
+/// otherwise be its base. Only the base's artifacts have to be on this node. Returns the further files that hold the trained weights.
 ///
 /// # Errors
 /// `refused`, naming the first difference.
-pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) -> Result<(), CommandError> {
+pub(crate) fn check(
+    node: &NodeHandle,
+    finished: &Finished,
+    result: &Release,
+) -> Result<Vec<String>, CommandError> {
     let lesson = &finished.lesson;
     let is_archive = match &lesson.trainer {
-        Trainer::Table(setup) => return table::check(node, finished, setup, result),
+        Trainer::Table(setup) => return table::check(node, finished, setup, result).map(|()| Vec::new()),
         Trainer::Part => true,
-        Trainer::Head(_) | Trainer::HeadImprovement(_) | Trainer::Correction(..) => false,
+        Trainer::Head(_) | Trainer::HeadImprovement(_) | Trainer::Correction(..) | Trainer::LastLayer(..) => {
+            false
+        }
     };
     let base = node.runners.release(lesson.base)?;
-    let trained = trained_file(&base, lesson);
-    let mut expected = vec![(trained, hash(node, finished)?)];
+    let mut expected = Vec::new();
+    for (path, change) in changes(node, &base, finished)? {
+        expected.push((path, change.hash(node, &held(node, &base, path)?, lesson)?));
+    }
+    let trained = Vec::from_iter(expected.iter().map(|(path, _)| *path));
     if !is_archive {
         let manifest = manifest(node, &base, finished)?;
         expected.push((MANIFEST_FILE, hash_of(manifest.as_bytes())));
@@ -90,7 +121,7 @@ pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) ->
             .artifacts
             .iter()
             .map(|file| (file.path.as_str(), file.blake3));
-        expected.extend(unchanged.filter(|(path, _)| ![trained, MANIFEST_FILE].contains(path)));
+        expected.extend(unchanged.filter(|(path, _)| !trained.contains(path) && *path != MANIFEST_FILE));
         if card::campaign(node, lesson)?.is_some() {
             expected.retain(|(path, _)| *path != CARD_FILE);
             let own = result.artifacts.iter().filter(|file| file.path == CARD_FILE);
@@ -101,6 +132,17 @@ pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) ->
             }
         }
     }
+    compare(result, &base, &expected, is_archive)?;
+    Ok(trained.into_iter().skip(1).map(str::to_owned).collect())
+}
+
+/// Checks that a release has files with these hashes. Unless it is a TorchScript archive, it must otherwise be its base.
+fn compare(
+    result: &Release,
+    base: &Release,
+    expected: &[(&str, ContentHash)],
+    is_archive: bool,
+) -> Result<(), CommandError> {
     let refused = |difference: String| {
         let message = format!(
             "{}@{} does not match the result of its campaign: {difference}",
@@ -108,7 +150,7 @@ pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) ->
         );
         Err(CommandError::new("refused", message))
     };
-    for (path, computed) in &expected {
+    for (path, computed) in expected {
         match result.artifacts.iter().find(|file| file.path == *path) {
             Some(file) if file.blake3 == *computed => {}
             Some(file) => {
@@ -132,7 +174,7 @@ pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) ->
             "it has the file {added}, which the base release does not have"
         ));
     }
-    if !is_alike(result, &base) {
+    if !is_alike(result, base) {
         return refused(
             "its runtime, labels, inputs or outputs differ from those of the base release".to_owned(),
         );
@@ -148,22 +190,38 @@ fn is_alike(result: &Release, base: &Release) -> bool {
         && result.outputs == base.outputs
 }
 
-/// The result's [`trained_file`], unless it is a TorchScript archive.
-fn trained_bytes(
+/// The result's trained files, from the base release and the released rounds alone. The [`trained_file`] is the first.
+fn changes<'r>(
     node: &NodeHandle,
-    base: &Release,
+    base: &'r Release,
     finished: &Finished,
-) -> Result<Option<Vec<u8>>, CommandError> {
-    match &finished.lesson.trainer {
+) -> Result<Vec<(&'r str, Change)>, CommandError> {
+    let lesson = &finished.lesson;
+    let change = match &lesson.trainer {
         Trainer::Correction(setup, terms) => {
-            correction::graph(node, base, finished, (setup, &terms.columns)).map(Some)
+            Change::Replaced(correction::graph(node, base, finished, (setup, &terms.columns))?)
         }
         Trainer::Head(start) | Trainer::HeadImprovement(start) => {
-            trained_head(node, base, finished, *start).map(Some)
+            Change::Replaced(trained_head(node, base, finished, *start)?)
         }
+        Trainer::LastLayer(setup, basis) => {
+            held(node, base, &base.entry)?;
+            let file = |path: &str| node.runners.file_of(base, path);
+            let unfit = |error| correction::layer_error(base, &error);
+            let stored = StoredLayer::read(base, &file).map_err(unfit)?;
+            let training =
+                LayerTraining::new((*setup, lesson.recipe), basis, &stored.linear, &lesson.released);
+            let layer = training.map_err(invalid)?.result(correction::kept(finished)?);
+            let places = stored.places(base, &file).map_err(unfit)?.into_iter();
+            return Ok(places
+                .map(|(path, place)| (path, Change::Layer(place, layer.clone())))
+                .collect());
+        }
+        Trainer::Part => Change::Archive,
         // An additive model is a whole new package.
-        Trainer::Part | Trainer::Table(_) => Ok(None),
-    }
+        Trainer::Table(_) => return Ok(Vec::new()),
+    };
+    Ok(vec![(trained_file(base, lesson), change)])
 }
 
 fn hash_of(bytes: &[u8]) -> ContentHash {
@@ -187,6 +245,7 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
         return table::lay_out(node, finished, setup, folder);
     }
     let base = node.runners.release(lesson.base)?;
+    let changes = changes(node, &base, finished)?;
     for artifact in &base.artifacts {
         let (source, target) = (held(node, &base, &artifact.path)?, folder.join(&artifact.path));
         if let Some(parent) = target.parent() {
@@ -203,12 +262,10 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
                 false => card::of_result(&campaign, &base, &text),
             };
             fs::write(target, text).map_err(storage)?;
-        } else if artifact.path != trained_file(&base, lesson) {
-            place::share(&source, &target).map_err(storage)?;
-        } else if let Some(bytes) = trained_bytes(node, &base, finished)? {
-            fs::write(target, bytes).map_err(storage)?;
+        } else if let Some((_, change)) = changes.iter().find(|(path, _)| *path == artifact.path) {
+            change.write(&source, &target, lesson)?;
         } else {
-            write_archive(&source, &target, lesson)?;
+            place::share(&source, &target).map_err(storage)?;
         }
     }
     Ok(())
@@ -245,7 +302,11 @@ fn trained_head(
     let trained = features::replay(lesson, start, &linear).result();
     let linear = match lesson.trainer {
         Trainer::HeadImprovement(_) => correction::head(&linear, &trained, finished)?,
-        Trainer::Head(_) | Trainer::Part | Trainer::Table(_) | Trainer::Correction(..) => trained,
+        Trainer::Head(_)
+        | Trainer::Part
+        | Trainer::Table(_)
+        | Trainer::Correction(..)
+        | Trainer::LastLayer(..) => trained,
     };
     Ok(fieldmark_package::head::encode(&Head { projection, linear }))
 }

@@ -1,6 +1,6 @@
 //! The kinds of campaign. A payload is decoded into one of them once, and everything else matches on that.
 
-use super::{CampaignError, HeadPlan, Improvement};
+use super::{CampaignError, HeadPlan, Improvement, LastLayer};
 use crate::wire;
 
 /// What a campaign trains, with the terms that only its kind has.
@@ -19,6 +19,8 @@ pub enum Method {
     HeadImprovement(HeadPlan, Improvement),
     /// An additive correction of a published table model. The last round is the selection.
     Correction(HeadPlan, Improvement),
+    /// A published classifier's own last layer. The last round is the selection.
+    LastLayer(HeadPlan, Improvement, LastLayer),
 }
 
 /// A [`Method`] without its terms.
@@ -30,6 +32,7 @@ pub enum CampaignKind {
     Statistics,
     HeadImprovement,
     Correction,
+    LastLayer,
 }
 
 impl Method {
@@ -52,6 +55,7 @@ impl Method {
             Self::Statistics(_) => CampaignKind::Statistics,
             Self::HeadImprovement(..) => CampaignKind::HeadImprovement,
             Self::Correction(..) => CampaignKind::Correction,
+            Self::LastLayer(..) => CampaignKind::LastLayer,
         }
     }
 
@@ -64,7 +68,8 @@ impl Method {
             | Self::Additive(plan)
             | Self::Statistics(plan)
             | Self::HeadImprovement(plan, _)
-            | Self::Correction(plan, _) => Some(plan),
+            | Self::Correction(plan, _)
+            | Self::LastLayer(plan, ..) => Some(plan),
         }
     }
 
@@ -73,7 +78,34 @@ impl Method {
     pub const fn improvement(&self) -> Option<&Improvement> {
         match self {
             Self::Part | Self::Head(_) | Self::Additive(_) | Self::Statistics(_) => None,
-            Self::HeadImprovement(_, terms) | Self::Correction(_, terms) => Some(terms),
+            Self::HeadImprovement(_, terms) | Self::Correction(_, terms) | Self::LastLayer(_, terms, _) => {
+                Some(terms)
+            }
+        }
+    }
+
+    /// Its basis, if it trains a last layer.
+    #[must_use]
+    pub const fn last_layer(&self) -> Option<&LastLayer> {
+        match self {
+            Self::Part
+            | Self::Head(_)
+            | Self::Additive(_)
+            | Self::Statistics(_)
+            | Self::HeadImprovement(..)
+            | Self::Correction(..) => None,
+            Self::LastLayer(_, _, layer) => Some(layer),
+        }
+    }
+
+    /// On the wire, a last layer is the improvement of a head with a basis.
+    pub(super) fn with_layer(self, layer: Option<&wire::LastLayer>) -> Result<Self, CampaignError> {
+        match (self, layer) {
+            (method, None) => Ok(method),
+            (Self::HeadImprovement(plan, terms), Some(layer)) => {
+                Ok(Self::LastLayer(plan, terms, LastLayer::from_wire(layer)?))
+            }
+            (_, Some(_)) => Err(CampaignError::Missing("selection, which a last layer needs")),
         }
     }
 
@@ -102,7 +134,7 @@ impl CampaignKind {
     pub const fn is_table(self) -> bool {
         match self {
             Self::Additive | Self::Statistics | Self::Correction => true,
-            Self::Part | Self::Head | Self::HeadImprovement => false,
+            Self::Part | Self::Head | Self::HeadImprovement | Self::LastLayer => false,
         }
     }
 
@@ -111,6 +143,15 @@ impl CampaignKind {
     pub const fn trains_head(self) -> bool {
         match self {
             Self::Head | Self::HeadImprovement => true,
+            Self::Part | Self::Additive | Self::Statistics | Self::Correction | Self::LastLayer => false,
+        }
+    }
+
+    /// Whether it trains a linear layer on the features of a frozen network: a head, or that network's own last layer.
+    #[must_use]
+    pub const fn has_backbone(self) -> bool {
+        match self {
+            Self::Head | Self::HeadImprovement | Self::LastLayer => true,
             Self::Part | Self::Additive | Self::Statistics | Self::Correction => false,
         }
     }
@@ -119,7 +160,7 @@ impl CampaignKind {
     #[must_use]
     pub const fn is_improvement(self) -> bool {
         match self {
-            Self::HeadImprovement | Self::Correction => true,
+            Self::HeadImprovement | Self::Correction | Self::LastLayer => true,
             Self::Part | Self::Head | Self::Additive | Self::Statistics => false,
         }
     }
@@ -128,7 +169,7 @@ impl CampaignKind {
     #[must_use]
     pub const fn runs_model(self) -> bool {
         match self {
-            Self::Part | Self::Head | Self::HeadImprovement | Self::Correction => true,
+            Self::Part | Self::Head | Self::HeadImprovement | Self::Correction | Self::LastLayer => true,
             Self::Additive | Self::Statistics => false,
         }
     }
@@ -137,7 +178,7 @@ impl CampaignKind {
     #[must_use]
     pub const fn caches_outputs(self) -> bool {
         match self {
-            Self::Head | Self::HeadImprovement | Self::Correction => true,
+            Self::Head | Self::HeadImprovement | Self::Correction | Self::LastLayer => true,
             Self::Part | Self::Additive | Self::Statistics => false,
         }
     }
@@ -148,7 +189,12 @@ impl CampaignKind {
     pub const fn splits_once(self) -> bool {
         match self {
             Self::Part => false,
-            Self::Head | Self::Additive | Self::Statistics | Self::HeadImprovement | Self::Correction => true,
+            Self::Head
+            | Self::Additive
+            | Self::Statistics
+            | Self::HeadImprovement
+            | Self::Correction
+            | Self::LastLayer => true,
         }
     }
 
@@ -160,6 +206,7 @@ impl CampaignKind {
             Self::Head | Self::HeadImprovement => "head",
             Self::Additive | Self::Correction => "additive",
             Self::Statistics => "statistics",
+            Self::LastLayer => "last-layer",
         }
     }
 }

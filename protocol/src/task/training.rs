@@ -4,6 +4,7 @@
 //! A table's repeated rows are drawn for the selection one by one.
 
 use super::{LABEL_VERSION, Task, TaskError, range};
+use crate::release::LABELS_MAX;
 use crate::{RecordId, wire};
 
 /// Version of tasks that belong to a campaign.
@@ -50,8 +51,16 @@ pub struct Round {
     pub steps: u32,
     /// Whether it is the last round of an improvement campaign, which scores the candidates and has its own ε and δ.
     pub is_selection: bool,
-    /// From [`LABEL_VERSION`], the units of a table model's selection, so that its result can be read without the training rounds.
-    pub units: Option<SelectionUnits>,
+    /// From [`LABEL_VERSION`], the units of the selection of a table model or a last layer, so that its result can be read without the training rounds.
+    pub units: Option<Box<SelectionUnits>>,
+}
+
+impl Round {
+    /// A copy of its units.
+    #[must_use]
+    pub fn units(&self) -> Option<SelectionUnits> {
+        self.units.as_deref().copied()
+    }
 }
 
 /// The units of a selection's report. They follow from the training rounds, and every company recomputes them.
@@ -61,6 +70,8 @@ pub struct SelectionUnits {
     bits: [u64; 3],
     /// Whether the loss has class weights.
     pub is_class_weighted: bool,
+    /// One bit for each of [`Self::classes`].
+    classes: [u8; LABELS_MAX / 8],
 }
 
 impl SelectionUnits {
@@ -70,7 +81,26 @@ impl SelectionUnits {
         Self {
             bits: values.map(f64::to_bits),
             is_class_weighted,
+            classes: [0; LABELS_MAX / 8],
         }
+    }
+
+    /// The same with these [`Self::classes`].
+    #[must_use]
+    pub fn with_classes(mut self, classes: &[usize]) -> Self {
+        for class in classes {
+            if let Some(byte) = self.classes.get_mut(class / 8) {
+                *byte |= 1 << (class % 8);
+            }
+        }
+        self
+    }
+
+    /// The classes that were trained, in order; empty if all were.
+    #[must_use]
+    pub fn classes(&self) -> Vec<usize> {
+        let byte = |class: usize| self.classes.get(class / 8).copied().unwrap_or(0);
+        Vec::from_iter((0..LABELS_MAX).filter(|class| (byte(*class) >> (class % 8)) & 1 == 1))
     }
 
     /// The largest change in a record's loss, the largest change in its absolute error, and its largest error under a finding.
@@ -83,16 +113,23 @@ impl SelectionUnits {
         Self {
             bits: [wire.loss_clip, wire.error_clip, wire.error_cap],
             is_class_weighted: wire.is_class_weighted,
+            classes: std::array::from_fn(|at| wire.classes.get(at).copied().unwrap_or(0)),
         }
     }
 
     fn to_wire(self) -> wire::SelectionUnits {
         let [loss_clip, error_clip, error_cap] = self.bits;
+        let used = self
+            .classes
+            .iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |last| last + 1);
         wire::SelectionUnits {
             loss_clip,
             error_clip,
             error_cap,
             is_class_weighted: self.is_class_weighted,
+            classes: self.classes.into_iter().take(used).collect(),
         }
     }
 }
@@ -172,7 +209,7 @@ impl Training {
         let is_positive =
             |units: SelectionUnits| units.values().iter().all(|one| one.is_normal() && *one > 0.0);
         if round
-            .units
+            .units()
             .is_some_and(|units| !task.is_public_selection() || !is_positive(units))
         {
             return Err(TaskError::Missing(
@@ -212,7 +249,7 @@ impl Training {
                 norm_max: wire.norm_max,
                 steps: if wire.steps == 0 { GRID_STEPS } else { wire.steps },
                 is_selection: wire.is_selection,
-                units: wire.units.map(SelectionUnits::from_wire),
+                units: wire.units.map(SelectionUnits::from_wire).map(Box::new),
             }),
         };
         Ok(Self {
@@ -237,7 +274,7 @@ impl Training {
                 norm_max: round.norm_max,
                 steps: if round.steps == GRID_STEPS { 0 } else { round.steps },
                 is_selection: round.is_selection,
-                units: round.units.map(SelectionUnits::to_wire),
+                units: round.units().map(SelectionUnits::to_wire),
             },
         }
     }

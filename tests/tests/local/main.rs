@@ -17,6 +17,7 @@ mod frameworks;
 mod gpus;
 mod input_drift;
 mod language_models;
+mod last_layer;
 mod many_cpus;
 mod resume;
 #[expect(

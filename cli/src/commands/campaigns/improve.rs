@@ -42,7 +42,8 @@ pub(super) fn create(
     };
     let client = Client::connect(global)?;
     let earlier = client.get::<Campaigns>("campaigns")?.into_read().campaigns;
-    let response = client.post::<CreatedImprovement>("improvements", &request)?;
+    let create = || client.post::<CreatedImprovement>("improvements", &request);
+    let response = out.during("preparing the campaign", create)?;
     let CreatedImprovement { forecast, campaign } = response.into_read();
     crate::commands::releases::tell_withdrawn(global, &request.model, out);
     let mut unsuccessful = earlier.iter().filter(|one| one.kept_nothing());
@@ -106,6 +107,7 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
         ..
     } = forecast;
     let trained = match forecast.columns.len() {
+        0 if forecast.last_layer => format!("the last layer of {model}"),
         0 => format!("the head of {model}"),
         count => format!(
             "a correction of {model} over the levels of {}",

@@ -127,7 +127,7 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, prepared: &Prepared) -> anyh
                 features.training.len(),
                 features.held_out.len()
             ),
-            None if joining.kind.trains_head() => {
+            None if joining.kind.has_backbone() => {
                 " in isolated mode; the features are computed once, in its first round".to_owned()
             }
             None if joining.kind.caches_outputs() => {
@@ -140,9 +140,10 @@ fn submit(joining: &Joining<'_>, dataset: &Dataset, prepared: &Prepared) -> anyh
             CampaignKind::Additive | CampaignKind::Correction => {
                 "sends secret shares of its histograms, gradients and held-out scores"
             }
-            CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Part => {
-                "reports in every round"
-            }
+            CampaignKind::Head
+            | CampaignKind::HeadImprovement
+            | CampaignKind::LastLayer
+            | CampaignKind::Part => "reports in every round",
         };
         prepared.text(format!(
             "dataset '{}' joined campaign '{}'{how}; the node {reports} automatically. Track progress with \
@@ -257,7 +258,7 @@ impl<'a> Joining<'a> {
             mode: Mode::Isolated,
             kind: signed.kind(),
             base: base
-                .filter(|_| signed.kind().trains_head())
+                .filter(|_| signed.kind().has_backbone())
                 .map(Answer::into_read),
             task: signed.round,
             campaign,

@@ -422,6 +422,7 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         CampaignKind::Head | CampaignKind::HeadImprovement => {
             format!("a head with {} parameters, on frozen features", campaign.numbers)
         }
+        CampaignKind::LastLayer => "the base model's own last layer".to_owned(),
         CampaignKind::Part => format!(
             "{} ({} parameters)",
             text::joined(&campaign.parameters),
@@ -479,10 +480,12 @@ fn training(campaign: &CampaignSummary) -> String {
     let sums = StepKind::Sums.label(&campaign.loss);
     match (campaign.method(), campaign.schedule.len().saturating_sub(1)) {
         (CampaignKind::Statistics, _) => String::new(),
-        (CampaignKind::HeadImprovement | CampaignKind::Correction, rounds) => format!(
-            "{}, then a selection on held-out records",
-            text::plural(rounds, "training round")
-        ),
+        (CampaignKind::HeadImprovement | CampaignKind::Correction | CampaignKind::LastLayer, rounds) => {
+            format!(
+                "{}, then a selection on held-out records",
+                text::plural(rounds, "training round")
+            )
+        }
         (CampaignKind::Additive, later) => format!(
             "histograms, then {}: {}",
             text::plural(later, "gradient round"),

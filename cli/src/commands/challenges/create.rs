@@ -192,7 +192,7 @@ pub(in crate::commands) fn announce(
         let command = match run_time::is_replayed(spec) {
             true => format!(
                 "{}\nWithout --dataset, a company reports the requests that it serves or logs.",
-                series::dataset_command(spec, forecast)
+                series::dataset_command(spec, forecast, created.not_improvable.as_deref())
             ),
             false => join.clone(),
         };

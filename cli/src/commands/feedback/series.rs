@@ -48,7 +48,11 @@ pub(in crate::commands) fn join_command(name: &str, forecast: &Forecast, needs_t
 }
 
 /// The command that joins a series with a file. A file's budget is fixed by that command, so it includes improving the model.
-pub(in crate::commands) fn dataset_command(spec: &ChallengeSpec, forecast: &Forecast) -> String {
+pub(in crate::commands) fn dataset_command(
+    spec: &ChallengeSpec,
+    forecast: &Forecast,
+    not_improvable: Option<&str>,
+) -> String {
     let has_versions = spec
         .feedback
         .as_ref()
@@ -62,8 +66,9 @@ pub(in crate::commands) fn dataset_command(spec: &ChallengeSpec, forecast: &Fore
         epsilon: needed.unwrap_or(forecast.epsilon),
         ..forecast.clone()
     };
-    let reason = needed.map(|_| {
-        format!("\nThat budget also pays for a campaign at ε = {IMPROVEMENT_EPSILON}, if the company joins one, and for scoring the new version.")
+    let reason = needed.map(|_| match not_improvable {
+        Some(reason) => format!("\nThat budget also pays for scoring new versions. {}.", text::plain(reason)),
+        None => format!("\nThat budget also pays for a campaign at ε = {IMPROVEMENT_EPSILON}, if the company joins one, and for scoring the new version."),
     });
     format!(
         "{} --dataset FILE{}",

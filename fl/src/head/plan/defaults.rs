@@ -116,6 +116,27 @@ pub fn improving(scenario: &Scenario, epsilon: f64) -> Settings {
     }
 }
 
+/// The same for a classifier's own [last layer](crate::head::last_layer): a round of statistics, and 14 of gradients.
+#[must_use]
+pub fn improving_last_layer(scenario: &Scenario, epsilon: f64) -> Settings {
+    let rounds = 15;
+    // Of many classes, the companies usually have a few.
+    let used = Scenario {
+        outputs: scenario.outputs.min(10),
+        ..*scenario
+    };
+    let gradients = bounds(&used, rounds).into_iter().skip(1);
+    Settings {
+        rounds,
+        sums_share: 0.16,
+        clip: 1.0,
+        learning_rate: short((0.01 * precision(scenario, epsilon)).min(30.0)),
+        scale: 1.0,
+        prior: 1.0,
+        bounds: std::iter::once(bound(scenario, 1.0)).chain(gradients).collect(),
+    }
+}
+
 /// A learning rate, lowered to one at which descent is stable.
 fn rate(scenario: &Scenario, curvature: f64, wanted: f64) -> f64 {
     let stable = match scenario.objective {

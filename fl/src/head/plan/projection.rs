@@ -47,23 +47,10 @@ pub(super) fn principal(
     // The variances now add up to 1, or to 0 if all vectors are equal.
     normalise(&mut centred);
 
-    let mut random = || -> Vec<f32> { (0..inputs).map(|_| finite(draws.normal())).collect() };
     let estimated = dimension.min(ESTIMATED_MAX);
-    let mut basis: Vec<Vec<f32>> = (0..estimated).map(|_| random()).collect();
-    // Subspace iteration. The shift keeps the vectors independent where the covariance is singular.
-    let shift = 0.05 / estimated as f32;
-    for _ in 0..ITERATIONS {
-        for direction in std::mem::take(&mut basis) {
-            let mut image = direction.clone();
-            scale(&mut image, shift);
-            for row in centred.chunks_exact(inputs) {
-                add_scaled(&mut image, dot(row, &direction), row);
-            }
-            extend(&mut basis, image);
-        }
-    }
+    let mut basis = leading(&centred, (inputs, estimated), 0.05 / estimated as f32, draws);
     while basis.len() < dimension {
-        extend(&mut basis, random());
+        extend(&mut basis, random(inputs, draws));
     }
 
     // The fewer vectors there are, the more their variances are shrunk towards equality.
@@ -83,6 +70,32 @@ pub(super) fn principal(
     standardise(&mut matrix);
     scale(&mut matrix, finite(1.0 / square.sqrt()));
     Projection::new(mean, matrix)?.with_radius(radius)
+}
+
+/// The leading orthonormal directions of rows whose variances add up to 1, by subspace iteration. The shift keeps them independent
+/// where the covariance is singular.
+pub(in crate::head) fn leading(
+    centred: &[f32],
+    (inputs, count): (usize, usize),
+    shift: f32,
+    draws: &mut Draws,
+) -> Vec<Vec<f32>> {
+    let mut basis: Vec<Vec<f32>> = (0..count).map(|_| random(inputs, draws)).collect();
+    for _ in 0..ITERATIONS {
+        for direction in std::mem::take(&mut basis) {
+            let mut image = direction.clone();
+            scale(&mut image, shift);
+            for row in centred.chunks_exact(inputs) {
+                add_scaled(&mut image, dot(row, &direction), row);
+            }
+            extend(&mut basis, image);
+        }
+    }
+    basis
+}
+
+fn random(inputs: usize, draws: &mut Draws) -> Vec<f32> {
+    (0..inputs).map(|_| finite(draws.normal())).collect()
 }
 
 /// `None` if normalising loses little, or if the sample is too small to show a scale.

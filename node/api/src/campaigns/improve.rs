@@ -32,7 +32,7 @@ pub struct ImproveModel {
     /// Return only the forecast, and sign nothing.
     #[serde(default)]
     pub dry_run: bool,
-    /// Sign levels that single out records of a registered dataset.
+    /// Sign levels that single out records of a registered dataset, or the basis of a restricted model's last layer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_private_data: bool,
 }
@@ -63,6 +63,9 @@ pub struct ImprovementForecast {
     pub epsilon: f64,
     /// The columns whose levels are corrected; empty for a head.
     pub columns: Vec<String>,
+    /// Whether the model's own last layer is trained.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub last_layer: bool,
     /// Whether the model predicts a value.
     pub regression: bool,
     /// About the fall in log-loss, or the relative fall in a regressor's RMSE, that gets a version four times in five.

@@ -32,6 +32,9 @@ pub struct HeldOutScores {
     /// What became of the parent's open findings, the most important first; from task version 13.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<FindingChange>,
+    /// Which classes were trained; absent if all were.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub classes: Option<TrainedClasses>,
     /// The held-out records that are not scored, because they have none of the classes; from task version 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmatched: Option<RecordShare>,
@@ -50,6 +53,60 @@ pub struct HeldOutScores {
     /// The reasons to doubt these figures, as on their leaderboard.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
+}
+
+/// The classes of a last layer, if the companies had too few records to train all.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrainedClasses {
+    /// Those with enough records.
+    pub trained: Vec<String>,
+    /// The others.
+    pub untrained: Vec<String>,
+}
+
+impl TrainedClasses {
+    /// Most names in a sentence.
+    const LISTED_MAX: usize = 12;
+
+    /// From all classes and the sorted positions of the trained ones; `None` if all were trained, which no position stands for too.
+    #[must_use]
+    pub fn of(classes: &[String], trained: &[usize]) -> Option<Self> {
+        let names = |is_trained: bool| {
+            let all = classes.iter().enumerate();
+            let own = all.filter(|(class, _)| trained.binary_search(class).is_ok() == is_trained);
+            Vec::from_iter(own.map(|(_, name)| name.clone()))
+        };
+        (1..classes.len()).contains(&trained.len()).then(|| Self {
+            trained: names(true),
+            untrained: names(false),
+        })
+    }
+
+    /// A sentence that names the smaller group.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let listed = |names: &[String]| {
+            let first = names
+                .iter()
+                .take(Self::LISTED_MAX)
+                .map(|name| format!("'{name}'"));
+            let more = names.len().checked_sub(Self::LISTED_MAX).filter(|more| *more > 0);
+            Vec::from_iter(first.chain(more.map(|more| format!("and {more} more")))).join(", ")
+        };
+        let (trained, all) = (self.trained.len(), self.trained.len() + self.untrained.len());
+        let start = format!("Only {trained} of {all} classes had enough records to train");
+        if trained <= self.untrained.len() {
+            format!(
+                "{start}: {}. The others may be predicted less often.",
+                listed(&self.trained)
+            )
+        } else {
+            format!(
+                "{start}. The others may be predicted less often: {}.",
+                listed(&self.untrained)
+            )
+        }
+    }
 }
 
 /// What became of one finding of the parent.
@@ -188,9 +245,14 @@ impl HeldOutScores {
         } else {
             ""
         };
+        let classes = self
+            .classes
+            .as_ref()
+            .map(|classes| format!(" {}", classes.describe()));
         format!(
-            "Scores on about {} held-out records of all companies, with 95% confidence intervals.{omitted}",
-            self.records
+            "Scores on about {} held-out records of all companies, with 95% confidence intervals.{omitted}{}",
+            self.records,
+            classes.unwrap_or_default()
         )
     }
 

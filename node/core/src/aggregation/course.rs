@@ -199,18 +199,24 @@ pub fn lesson(store: &dyn Read, task: &Task) -> Result<Option<Lesson>, StoreErro
     let before = sums(store, &campaign, round.previous, round.number)?;
     // Readers take a selection's units from its task, so nobody reports to one that misstates them.
     let is_stated = |before: &Vec<Vec<i128>>| {
-        !task.is_public_selection() || round.units == improvement::units(&campaign.campaign, before)
+        !task.is_public_selection() || round.units() == improvement::units(&campaign.campaign, before)
     };
-    Ok(before
-        .filter(is_stated)
-        .and_then(|before| learnt(&campaign, round, before)))
+    match before.filter(is_stated) {
+        Some(before) => learnt(store, &campaign, round, before),
+        None => Ok(None),
+    }
 }
 
 /// Length, bound and grid are those of `round`, from which its charge and its proof follow too.
-fn learnt(view: &CampaignView, round: &Round, released: Vec<Vec<i128>>) -> Option<Lesson> {
+fn learnt(
+    store: &dyn Read,
+    view: &CampaignView,
+    round: &Round,
+    released: Vec<Vec<i128>>,
+) -> Result<Option<Lesson>, StoreError> {
     let campaign = &view.campaign;
     let micro = |number: u64| number as f64 / 1e6;
-    Some(Lesson {
+    Ok(Trainer::of(store, campaign)?.map(|trainer| Lesson {
         campaign: view.id,
         base: campaign.base().unwrap_or(NO_RELEASE),
         parameters: campaign.parameters.clone(),
@@ -226,8 +232,8 @@ fn learnt(view: &CampaignView, round: &Round, released: Vec<Vec<i128>>) -> Optio
         norm_max: round.norm_max,
         released,
         is_selection: round.is_selection,
-        trainer: Trainer::of(campaign)?,
-    })
+        trainer,
+    }))
 }
 
 /// What a campaign came to by a last round; nothing unless that is its last, and all sums are here.
@@ -245,7 +251,7 @@ pub fn finished(
     };
     let held_out = sums.pop_if(|_| campaign.campaign.kind().is_improvement());
     let selection = held_out.and_then(|sum| improvement::selection(&campaign.campaign, &sums, &sum));
-    Ok(learnt(campaign, round, sums).map(|lesson| Finished {
+    Ok(learnt(store, campaign, round, sums)?.map(|lesson| Finished {
         selection,
         last,
         version: campaign.campaign.version.clone(),
@@ -336,7 +342,7 @@ pub(crate) fn final_step(
 ) -> Result<Option<RecordId>, StoreError> {
     for step in steps {
         let is_final = match campaign.campaign.kind() {
-            CampaignKind::HeadImprovement | CampaignKind::Correction => {
+            CampaignKind::HeadImprovement | CampaignKind::Correction | CampaignKind::LastLayer => {
                 step.task.is_selection() && follows(campaign, step) && sum(store, step)?.is_some()
             }
             CampaignKind::Statistics => follows(campaign, step) && sum(store, step)?.is_some(),

@@ -7,6 +7,7 @@
 //! What is missing follows from the ledger and the stored blobs, so a restart needs no state of its own. A record causes
 //! a download only if its share opens a commitment, has the task's length, and belongs to one of the rounds above.
 
+mod basis;
 mod blobs;
 mod download;
 #[cfg(test)]
@@ -29,6 +30,8 @@ use crate::kernel::machine::Machine;
 use crate::kernel::output::{CommandError, CommandId, Reply};
 use crate::kernel::rpc::RefusalCode;
 use crate::registry::inventory;
+use basis::Bases;
+pub(crate) use basis::{load_basis, store_basis};
 pub use blobs::{is_awaited, missing, withheld};
 pub(crate) use blobs::{is_blob_key, load, serve, store, valid_blob};
 use download::Download;
@@ -46,6 +49,7 @@ type ShareId = (RecordId, usize);
 /// A [`Command::FetchShares`](crate::io::Command::FetchShares) that has no reply yet.
 #[derive(Debug)]
 struct Waiting {
+    campaign: RecordId,
     rounds: BTreeSet<RecordId>,
     /// When the command or the last of its blobs arrived.
     since: u64,
@@ -55,6 +59,7 @@ struct Waiting {
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
     downloads: BTreeMap<ShareId, Download>,
+    bases: Bases,
     /// Rounds that a held release or a user needs, whether or not this node takes part in them.
     pinned: BTreeSet<RecordId>,
     /// Rounds whose blobs are wanted and whose shares do not all count yet.
@@ -117,6 +122,7 @@ impl Machine for Shares {
         downloads
             .map(|download| download.next_at)
             .chain(replies.map(|waiting| waiting.since.saturating_add(PATIENCE_MS)))
+            .chain([self.bases.deadline()])
             .min()
             .unwrap_or(u64::MAX)
     }
@@ -180,8 +186,13 @@ impl Shares {
             download.attempts = 0;
             download.wake(ctx.now);
         }
-        let since = ctx.now;
-        self.waiting.insert(command, Waiting { rounds, since });
+        self.bases.wake();
+        let waiting = Waiting {
+            campaign: *campaign,
+            rounds,
+            since: ctx.now,
+        };
+        self.waiting.insert(command, waiting);
         Ok(())
     }
 
@@ -199,6 +210,14 @@ impl Shares {
                 self.unreleased.insert(task.id);
             }
             absent = blobs::absent(&ctx.view, &task.task, &view)?;
+            // Anyone can name an aggregator, and it needs no basis.
+            if let Some(training) = &task.task.training
+                && (self.pinned.contains(&task.id)
+                    || task.author == ctx.identity()
+                    || ledger::participants(&ctx.view, &training.campaign)?.contains(&ctx.identity()))
+            {
+                self.bases.want(&ctx.view, training.campaign)?;
+            }
         }
         for seat in 0..task.task.committee.len() {
             let before = self.downloads.remove(&(task.id, seat));
@@ -216,6 +235,7 @@ impl Shares {
 
     pub(crate) fn connected(&mut self, now: u64, peer: &PublicKey) {
         self.wake(now, |download| download.has_source(peer));
+        self.bases.wake();
     }
 
     pub(crate) fn disconnected(&mut self, peer: &PublicKey) {
@@ -256,6 +276,21 @@ impl Shares {
         };
         download.failed(ctx.now, &peer, has_responded);
         None
+    }
+
+    /// The same for a part of a campaign's basis.
+    pub(crate) fn basis_answered(
+        &mut self,
+        ctx: &mut Context<'_>,
+        campaign: RecordId,
+        body: Option<rpc_response::Body>,
+    ) {
+        if self.bases.answered(ctx, &campaign, body) {
+            let waiting = self.waiting.values_mut();
+            for waiting in waiting.filter(|waiting| waiting.campaign == campaign) {
+                waiting.since = ctx.now;
+            }
+        }
     }
 
     /// Ends a download whose blob is here. A share that arrives before its round is repeated was only late.
@@ -302,6 +337,7 @@ impl Shares {
                 blamed.push(download.batch);
             }
         }
+        self.bases.advance(ctx)?;
         self.reply(ctx)?;
         Ok(blamed)
     }
@@ -319,10 +355,11 @@ impl Shares {
                 .values()
                 .filter(|download| waiting.rounds.contains(&download.batch.task))
                 .collect();
-            if open.is_empty() {
+            let lacks_basis = self.bases.is_missing(&waiting.campaign);
+            if open.is_empty() && !lacks_basis {
                 ctx.reply(command, Ok(Reply::Recorded(Vec::new())));
             } else if ctx.now.abs_diff(waiting.since) >= PATIENCE_MS {
-                let error = unavailable(&ctx.view, &open)?;
+                let error = unavailable(&ctx.view, &open, lacks_basis)?;
                 ctx.reply(command, Err(error));
             } else {
                 self.waiting.insert(command, waiting);
@@ -366,12 +403,12 @@ fn is_abandoned(store: &dyn Read, task: &RecordId) -> Result<bool, StoreError> {
 }
 
 /// The error for a user whose blobs could not be fetched.
-fn unavailable(store: &dyn Read, open: &[&Download]) -> Result<CommandError, StoreError> {
+fn unavailable(store: &dyn Read, open: &[&Download], lacks_basis: bool) -> Result<CommandError, StoreError> {
     let mut counts: BTreeMap<PublicKey, usize> = BTreeMap::new();
     for download in open {
         *counts.entry(download.share.signer.identity).or_default() += 1;
     }
-    let mut parts = Vec::new();
+    let mut parts = Vec::from_iter(lacks_basis.then(|| "the basis of the last layer".to_owned()));
     for (signer, count) in counts {
         let name = crate::kernel::names::label(store, &signer)?;
         let plural = if count == 1 { "" } else { "s" };

@@ -33,7 +33,7 @@ impl Command {
             Self::AsUser(_, command) => command.publication(),
             Self::Registry(command) => of_registry(command),
             Self::Series(command) => of_series(command),
-            Self::Campaign(campaigns::Request::Create(campaign)) => Some(Publication::Campaign(campaign)),
+            Self::Campaign(campaigns::Request::Create(campaign) | campaigns::Request::CreateWithBasis(campaign, _)) => Some(Publication::Campaign(campaign)),
             Self::Endorse(endorsement) => text(&endorsement.role),
             Self::Revoke { reason, .. }
             | Self::Submission(submissions::Request::Decide { reason, .. })

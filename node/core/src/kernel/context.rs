@@ -151,6 +151,8 @@ pub(crate) enum Purpose {
     Progress(CommandId),
     /// To fetch this release first, for this node reaches nobody who has it.
     Help(RecordId),
+    /// For a part of this campaign's basis.
+    Basis(RecordId),
     /// For the blob of an aggregator's share in a round.
     Share {
         task: RecordId,

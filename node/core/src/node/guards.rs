@@ -142,7 +142,9 @@ pub(super) fn refusal(ctx: &Context<'_>, command: &Command) -> Option<CommandErr
         ),
         Command::Campaign(request) => matches!(
             request,
-            campaigns::Request::Create(_) | campaigns::Request::Join(_)
+            campaigns::Request::Create(_)
+                | campaigns::Request::CreateWithBasis(..)
+                | campaigns::Request::Join(_)
         ),
         command => matches!(command, Command::Consent(_)),
     };

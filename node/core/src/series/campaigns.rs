@@ -38,7 +38,7 @@ pub use cost::{Cost, epsilon, held_out_needed, is_sampled};
 pub use draft::{Trained, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
 pub(super) use enrolment::{announce, consent_to, is_over, reserve, returned, unable};
-pub use improve::{Improvable, ModelSeries};
+pub use improve::{Improvable, ImprovedPart, ModelSeries};
 pub(crate) use lead::next_step;
 pub use measures::comparison_metric;
 pub use selection::with_selection;
@@ -50,6 +50,8 @@ pub use table::table_contract;
 pub enum Request {
     /// Sign and announce a campaign.
     Create(Box<Campaign>),
+    /// The same for a campaign on a last layer, with the encoded basis that it names.
+    CreateWithBasis(Box<Campaign>, Vec<u8>),
     /// Take part in a campaign with a dataset, in every step from now on.
     Join(Enrolment),
     /// Run every check of [`Self::Join`], without joining.
@@ -59,7 +61,8 @@ pub enum Request {
 /// Handles a user's request.
 pub(crate) fn request(ctx: &mut Context<'_>, request: Request) -> CommandResult {
     match request {
-        Request::Create(campaign) => lead::create(ctx, &campaign),
+        Request::Create(campaign) => lead::create(ctx, &campaign, &[]),
+        Request::CreateWithBasis(campaign, basis) => lead::create(ctx, &campaign, &basis),
         Request::Join(wish) => enrolment::join(ctx, &wish, false),
         Request::Check(wish) => enrolment::join(ctx, &wish, true),
     }

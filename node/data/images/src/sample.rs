@@ -58,6 +58,40 @@ pub fn photo(width: usize, height: usize) -> Picture {
     }
 }
 
+/// A square colour image of rectangles and ellipses on a plain background. `random` supplies uniform bits.
+#[must_use]
+pub fn shapes(side: usize, mut random: impl FnMut() -> u64) -> Picture {
+    let colour = |bits: u64| {
+        let [red, green, blue, ..] = bits.to_le_bytes();
+        [red, green, blue]
+    };
+    let mut pixels = vec![colour(random()); side * side];
+    for _ in 0..3 + random() % 25 {
+        let [x, y, across, down, is_round, ..] = random().to_le_bytes().map(usize::from);
+        let ([x, y], fill) = ([x, y].map(|at| at * side / 256), colour(random()));
+        let [across, down] = [across, down].map(|size| 1 + size * size * side / (3 << 16));
+        for (row, line) in pixels.chunks_exact_mut(side).enumerate() {
+            for (column, pixel) in line.iter_mut().enumerate() {
+                let [dx, dy] = [column.abs_diff(x) * down, row.abs_diff(y) * across];
+                let distance = if is_round % 2 == 0 {
+                    dx * dx + dy * dy
+                } else {
+                    dx.max(dy).pow(2)
+                };
+                if distance <= (across * down).pow(2) {
+                    *pixel = fill;
+                }
+            }
+        }
+    }
+    Picture {
+        width: side,
+        height: side,
+        channels: 3,
+        bytes: pixels.concat(),
+    }
+}
+
 /// The file of an image with sides of 1 to [`SIDE_MAX`] pixels.
 ///
 /// # Errors

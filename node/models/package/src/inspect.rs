@@ -28,8 +28,11 @@ pub use conversion::Conversion;
 pub use folder::Folder;
 pub use levels::{TableFacts, table_facts};
 pub(crate) use names::{in_order, labels_in};
-pub(crate) use onnx::{CORRECTION_PREFIX, correct, datatype_number, extend, hidden_layer, parent_output};
+pub(crate) use onnx::{
+    CORRECTION_PREFIX, correct, datatype_number, extend, hidden_layer, last_layer, parent_output,
+};
 pub use onnx::{CheckedGraph, DecodedGraph as Graph, Mend, NotStateless, Pooling, TextVector, stateless};
+pub(crate) use safetensors::stored_tensors;
 
 use crate::PackageError;
 use crate::saved::SavedFormat;

@@ -19,6 +19,7 @@ mod guess;
 pub mod head;
 pub mod inspect;
 pub mod job;
+pub mod last_layer;
 pub mod origin;
 mod pickle;
 pub mod place;

@@ -143,7 +143,7 @@ fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Optio
 }
 
 /// The parameters of a part of a release, from its file on this machine. The empty part is its head.
-pub(super) fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, Mistake> {
+fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, Mistake> {
     let file = if part.is_empty() {
         HEAD_FILE
     } else {
@@ -350,7 +350,7 @@ pub(crate) async fn verify(
     }
     let file = improve::trained_file(&base, &finished.lesson).to_owned();
     let (node, checked) = (handle.clone(), release.clone());
-    super::blocking(move || Ok(improve::check(&node, &finished, &checked)?)).await?;
+    let copies = super::blocking(move || Ok(improve::check(&node, &finished, &checked)?)).await?;
     // The check has shown that the recomputed file has this hash.
     let trained = release.artifacts.iter().find(|artifact| artifact.path == file);
     let hash = trained.ok_or_else(super::models::unexpected)?.blake3;
@@ -359,7 +359,10 @@ pub(crate) async fn verify(
             .iter()
             .any(|artifact| artifact.path == path && artifact.blake3 == *hash)
     };
-    let others = release.artifacts.iter().filter(|artifact| artifact.path != file);
+    let others = release
+        .artifacts
+        .iter()
+        .filter(|artifact| artifact.path != file && !copies.contains(&artifact.path));
     let changed = others.filter(|artifact| !same(&artifact.path, &artifact.blake3));
     Ok(Json(VerifiedCampaign {
         campaign: view.id,
@@ -368,6 +371,7 @@ pub(crate) async fn verify(
         release: result,
         changed: changed.map(|artifact| artifact.path.clone()).collect(),
         file,
+        copies,
         published: hash,
         computed: hash,
     }))

@@ -270,6 +270,7 @@ pub(crate) async fn create(
         plan,
         forecast,
         conditions,
+        not_improvable: super::improvements::refusal(&handle, view.challenge.task).await?,
         notes,
     }))
 }

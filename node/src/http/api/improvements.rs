@@ -2,11 +2,13 @@
 
 use fieldmark_api::campaigns::{CreatedImprovement, ImproveModel};
 use fieldmark_api::challenges::ShowWindow;
-use fieldmark_ledger::catalogue;
+use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::series::campaigns::{Improvable, ModelSeries, Request};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::campaign::{Campaign, Method};
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{ColumnLevels, FAMILIES_MAX};
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, Task};
 
 use super::campaigns;
 use super::extract::{Json, JsonResult, Path, Query};
@@ -14,7 +16,7 @@ use crate::home::now_ms;
 use crate::services::failure::Failure;
 use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
-use crate::training::improve::correctable;
+use crate::training::improve::{self, correctable};
 
 /// Forecasts and signs a campaign that makes the next version of one of this identity's models.
 #[utoipa::path(post, path = "/improvements", responses((status = OK, body = CreatedImprovement), Failure))]
@@ -25,17 +27,26 @@ pub(crate) async fn create(
     let (is_dry_run, search) = (request.dry_run, Search::unless(request.allow_private_data));
     let (drafted, forecast) = super::read_with(&handle, move |node, store| {
         let model = improvable(node, store, &request.model)?;
+        if model.discloses_restricted_features() && !request.allow_private_data {
+            return Err(Failure::refused(format!(
+                "{} is restricted, and a campaign would publish the mean and the main directions of its last layer's inputs, and the \
+                 change of that layer; if they may be disclosed, pass --allow-private-data",
+                model.base.label()
+            )));
+        }
         if model.series.is_none() {
             add_network_defaults(node, &mut request)?;
         }
         let (drafted, forecast) = model.draft(&request, store, now_ms())?;
-        drafted
-            .check()
-            .map_err(|error| Failure::invalid(error.to_string()))?;
+        Campaign::decode(&drafted.encode()).map_err(|error| Failure::invalid(error.to_string()))?;
         Ok((Box::new(drafted), forecast))
     })
     .await?;
-    let cleared = gate::clear(&handle, Command::Campaign(Request::Create(drafted)), search).await?;
+    let request = match is_dry_run {
+        true => Request::Create(drafted),
+        false => Box::pin(with_basis(&handle, drafted)).await?,
+    };
+    let cleared = gate::clear(&handle, Command::Campaign(request), search).await?;
     let mut campaign = None;
     if !is_dry_run {
         let id = super::models::sign_cleared(&handle, cleared).await?;
@@ -43,6 +54,42 @@ pub(crate) async fn create(
         campaign = Some(Box::pin(shown).await?.0);
     }
     Ok(Json(CreatedImprovement { forecast, campaign }))
+}
+
+/// The request that signs a campaign. For a last layer, the model is run to make the basis.
+async fn with_basis(node: &NodeHandle, mut campaign: Box<Campaign>) -> Result<Request, Failure> {
+    let (Some(base), Method::LastLayer(_, _, layer)) = (campaign.base(), &mut campaign.method) else {
+        return Ok(Request::Create(campaign));
+    };
+    let basis = improve::basis(node, base, layer).await?;
+    layer.set_basis(&basis);
+    Ok(Request::CreateWithBasis(campaign, basis))
+}
+
+/// Why no campaign can improve the model of a new feedback series, if its files show that.
+pub(super) async fn refusal(handle: &NodeHandle, task: RecordId) -> Result<Option<String>, Failure> {
+    super::read_with(handle, move |node, store| {
+        Ok(tasks::task(store, &task)?.and_then(|view| refusal_of(node, &view.task)))
+    })
+    .await
+}
+
+fn refusal_of(node: &NodeHandle, task: &Task) -> Option<String> {
+    let base = task
+        .statistics
+        .releases
+        .first()
+        .filter(|_| task.recurrence.is_some())?;
+    let facts = node.runners.table_facts(&node.runners.release(*base).ok()?)?;
+    let families = task.statistics.extra.conditions.families.iter();
+    let tested = families.filter_map(|family| match family {
+        ConditionFamily::Column(levels) => Some(levels.clone()),
+        _ => None,
+    });
+    let known = facts.columns.into_iter().map(ColumnLevels::cleaned);
+    let levels = Vec::from_iter(tested.chain(known.filter(ColumnLevels::has_levels)));
+    let error = correctable(node, *base, &levels).err()?;
+    (error.code == "refused").then_some(error.message)
 }
 
 fn improvable(node: &NodeHandle, store: &dyn Read, reference: &str) -> Result<Improvable, Failure> {
@@ -71,15 +118,10 @@ fn improvable(node: &NodeHandle, store: &dyn Read, reference: &str) -> Result<Im
             )));
         }
     }
-    let head = base
-        .release
-        .has_head()
-        .then(|| campaigns::trained(node, &base.release, ""));
+    let (part, columns) = correctable(node, base.id, &levels)?;
     Ok(Improvable {
-        columns: correctable(node, base.id, &levels)?,
-        head: head
-            .transpose()
-            .map_err(|mistake| Failure::invalid(mistake.message))?,
+        columns,
+        part,
         target_range: facts.target_range.filter(|_| is_public),
         base,
         series,

@@ -1,12 +1,13 @@
 //! The report of a round from cached records: the training ones, or in an improvement's selection the held-out ones.
 
 use fieldmark_fl::gradient::Shape;
+use fieldmark_fl::head::last_layer::{LayerTraining, Row};
 use fieldmark_fl::head::{Example, Head, HeadTraining};
 use fieldmark_fl::holdout::{FRACTIONS, Outcome, Selector};
 use fieldmark_fl::table::{Setup, TableTraining};
 use fieldmark_node_core::series::campaigns::{Lesson, Trainer};
 
-use crate::training::features::{self, Base, OwnGain, Record, Scores};
+use crate::training::features::{self, Base, OwnGain, Record, Scores, Trainable};
 
 /// The public inputs of a report, and what the owner's own scores need.
 pub(super) struct Round<'a> {
@@ -22,13 +23,21 @@ pub(super) struct Round<'a> {
 type Report = (Vec<i64>, Vec<OwnGain>);
 
 impl Round<'_> {
-    /// `None` if the lesson is not that of a head or a correction.
+    /// `None` if the lesson is not that of the base.
     pub(super) fn report(&self, mut records: Vec<Record>) -> Option<Report> {
         records.retain(|record| record.held_out == self.lesson.is_selection);
         records.sort_by_key(|record| record.person);
         let start = match &self.lesson.trainer {
             Trainer::Correction(setup, _) => return Some(self.correct(setup, &records)),
             Trainer::Head(start) | Trainer::HeadImprovement(start) => *start,
+            Trainer::LastLayer(setup, basis) => {
+                let Trainable::LastLayer(_, parent) = &self.base.trainable else {
+                    return None;
+                };
+                let training =
+                    LayerTraining::new((*setup, self.lesson.recipe), basis, parent, &self.lesson.released);
+                return Some(self.train_layer(&training.ok()?, &records));
+            }
             Trainer::Part | Trainer::Table(_) => return None,
         };
         let head = self.base.head()?;
@@ -64,7 +73,24 @@ impl Round<'_> {
         (training.selection_report(self.shape, &rows), gains)
     }
 
-    #[expect(clippy::cast_possible_truncation, reason = "a head has single precision")]
+    fn train_layer(&self, training: &LayerTraining<'_>, records: &[Record]) -> Report {
+        fn row(record: &Record) -> Row<'_> {
+            Row {
+                input: record.features().unwrap_or_default(),
+                label: record.label,
+            }
+        }
+        let persons = self.persons(records).map(|own| own.iter().map(row));
+        if !self.lesson.is_selection {
+            return (
+                training.report(self.shape, persons.map(Vec::from_iter)),
+                Vec::new(),
+            );
+        }
+        let persons = persons.map(|rows| rows.filter_map(|row| training.outcome(row)).collect());
+        self.score(training.selector(), persons.collect())
+    }
+
     fn select(&self, head: &Head, training: &HeadTraining, records: &[Record]) -> Report {
         let trained = training.result();
         let outcome = |record: &Record| {
@@ -81,13 +107,21 @@ impl Round<'_> {
         );
         let range = self.base.statistics.extra.target_range.map(|range| range.ends());
         let mut selector = Selector::new(self.base.labels.len(), range);
-        selector.threshold = self.threshold;
         selector.counts_omissions = self.base.statistics.extra.counts_omissions;
+        self.score(selector, persons)
+    }
+
+    /// The selection of a linear layer.
+    #[expect(clippy::cast_possible_truncation, reason = "a layer has single precision")]
+    fn score(&self, mut selector: Selector, persons: Vec<Vec<Outcome>>) -> Report {
+        selector.threshold = self.threshold;
         let gains = self.gains(|fraction, scores| {
             for outcome in persons.iter().flatten() {
-                let pairs = outcome.parent.iter().zip(&outcome.corrected);
-                let outputs = Vec::from_iter(pairs.map(|(from, to)| from + fraction as f32 * (to - from)));
-                match range {
+                let outputs = selector.outputs(outcome, fraction);
+                // No probability may be subnormal, which is slow. A single output stays as it is.
+                let least = outputs.iter().copied().fold(f64::MIN, f64::max) - 60.0;
+                let outputs = Vec::from_iter(outputs.iter().map(|output| output.max(least) as f32));
+                match self.base.statistics.extra.target_range {
                     Some(_) => scores.add(outcome.label, &outputs),
                     None => scores.add(outcome.label, &features::softmax(&outputs)),
                 }

@@ -2,14 +2,17 @@
 
 use std::path::PathBuf;
 
+use fieldmark_fl::head::last_layer;
 use fieldmark_fl::head::{self, Head, HeadTraining, Label, Linear, Start};
 use fieldmark_fl::table::Setup;
 use fieldmark_node_core::io::{CommandError, Declaration};
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_data::PERSON_RECORDS_MAX;
 use fieldmark_node_data::{Source, Target};
+use fieldmark_package::last_layer::StoredLayer;
 use fieldmark_prediction::{LabelRules, binary_names};
 use fieldmark_protocol::campaign::{Campaign, Improvement};
+use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Statistics;
 
@@ -48,6 +51,8 @@ pub(crate) enum Trainable {
     Head(Head),
     /// An additive correction of a table model.
     Correction(Setup),
+    /// The release's own last layer, with its published weights.
+    LastLayer(last_layer::Setup, Linear),
 }
 
 /// The public inputs of a campaign's features.
@@ -62,11 +67,11 @@ pub(crate) struct Base {
 }
 
 impl Base {
-    /// The base of a campaign. It blocks to read the release's head from `head_path`, if that is trained.
+    /// The base of a campaign. It blocks to read the trained layer from the release's files, which `file` locates.
     pub(crate) fn of(
         campaign: &Campaign,
         release: &Release,
-        head_path: Option<PathBuf>,
+        file: &dyn Fn(&str) -> Option<PathBuf>,
     ) -> Result<Self, CommandError> {
         let statistics = &campaign.round.statistics;
         let mut base = if campaign.kind().is_table() {
@@ -78,9 +83,27 @@ impl Base {
                 statistics: statistics.clone(),
             };
             base.within_limit(release)?
+        } else if let Some(terms) = campaign.method.last_layer() {
+            let stored = StoredLayer::read(release, file);
+            let linear = stored
+                .map_err(|error| untrainable(release, &error.to_string()))?
+                .linear;
+            let fits = |setup: &last_layer::Setup| {
+                [setup.classes, terms.width as usize] == [linear.outputs(), linear.dimension()]
+            };
+            let setup = last_layer::Setup::of(campaign).filter(fits);
+            let setup =
+                setup.ok_or_else(|| untrainable(release, "its last layer does not fit the campaign"))?;
+            let base = Self {
+                labels: release.labels.clone(),
+                trainable: Trainable::LastLayer(setup, linear),
+                improvement: None,
+                statistics: statistics.clone(),
+            };
+            base.within_limit(release)?
         } else {
             let length = campaign.round.round().map_or(0, |round| round.length);
-            Self::new(release, read_head(release, head_path)?, statistics, length)?
+            Self::new(release, read_head(release, file(HEAD_FILE))?, statistics, length)?
         };
         base.improvement = campaign.method.improvement().cloned();
         // As in its series, an improvement may have names for a model's classes 0 and 1.
@@ -126,7 +149,12 @@ impl Base {
 
     fn within_limit(self, release: &Release) -> Result<Self, CommandError> {
         let row_bytes = cache::row_bytes(self.statistics.slices.len(), self.dimension()) as u64;
-        let bytes = row_bytes.saturating_mul(self.statistics.records_max.into());
+        // A last layer's selection also holds two logits for each class.
+        let logits = match &self.trainable {
+            Trainable::LastLayer(setup, _) => 2 * size_of::<f32>() * setup.classes,
+            Trainable::Head(_) | Trainable::Correction(_) => 0,
+        };
+        let bytes = (row_bytes + logits as u64).saturating_mul(self.statistics.records_max.into());
         if bytes <= cache::BYTES_MAX {
             return Ok(self);
         }
@@ -139,11 +167,19 @@ impl Base {
         Err(untrainable(release, &problem))
     }
 
-    /// `None` for a correction.
+    /// Whether its features are a backbone's vector, and not the whole model's prediction.
+    pub(crate) const fn has_backbone(&self) -> bool {
+        match &self.trainable {
+            Trainable::Head(_) | Trainable::LastLayer(..) => true,
+            Trainable::Correction(_) => false,
+        }
+    }
+
+    /// `None` unless a head is trained.
     pub(crate) const fn head(&self) -> Option<&Head> {
         match &self.trainable {
             Trainable::Head(head) => Some(head),
-            Trainable::Correction(_) => None,
+            Trainable::Correction(_) | Trainable::LastLayer(..) => None,
         }
     }
 
@@ -152,6 +188,7 @@ impl Base {
         match &self.trainable {
             Trainable::Head(head) => head.projection.dimension(),
             Trainable::Correction(setup) => setup.layout.columns().len() + self.labels.len().max(1),
+            Trainable::LastLayer(_, linear) => linear.dimension(),
         }
     }
 
@@ -177,7 +214,9 @@ impl Base {
         let features = |view: &Option<Vec<f32>>| {
             view.as_deref().map(|vector| match self.head() {
                 Some(head) => head.projection.features(vector),
-                None if vector.len() == self.dimension() => vector.to_vec(),
+                None if vector.len() == self.dimension() && vector.iter().all(|value| value.is_finite()) => {
+                    vector.to_vec()
+                }
                 None => vec![0.0; self.dimension()],
             })
         };

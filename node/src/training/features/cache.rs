@@ -22,7 +22,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::{PersonId, RecordId};
 use serde_json::json;
 
-use super::base::Base;
+use super::base::{Base, Trainable};
 use super::gain::{self, OwnGain};
 use super::record::Record;
 use crate::datasets::fingerprint;
@@ -123,10 +123,14 @@ impl Cache {
         ]);
         // From task version 13, an improvement divides its rows differently.
         let division = if extra.counts_omissions { " by row" } else { "" };
+        let layer = match base.trainable {
+            Trainable::LastLayer(..) => format!(" last layer {}", base.dimension()),
+            Trainable::Head(_) | Trainable::Correction(_) => String::new(),
+        };
         // An improvement has its own cells, and its own rules for labels and views.
         let terms = base.improvement.as_ref().map(|improvement| {
             format!(
-                "{:?}{division}",
+                "{:?}{division}{layer}",
                 (
                     &improvement.columns,
                     &base.labels,

@@ -6,19 +6,23 @@ use fieldmark_fl::head::Linear;
 use fieldmark_fl::holdout::Selection;
 use fieldmark_fl::table::{Setup, TableTraining};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::series::campaigns::Finished;
+use fieldmark_node_core::series::campaigns::{Finished, ImprovedPart, Trained};
+use fieldmark_package::last_layer::{LayerError, StoredLayer};
 use fieldmark_package::table::Correctable;
-use fieldmark_protocol::manifest::MANIFEST_FILE;
+use fieldmark_prediction::Decoder;
+use fieldmark_protocol::campaign::LastLayer;
+use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::ColumnLevels;
 use fieldmark_protocol::{RecordId, Runtime};
 
-use super::held;
+use super::{held, probes};
 use crate::services::handle::NodeHandle;
 use crate::support::{invalid, storage};
+use crate::training::features::read_head;
 
-/// Checks that a campaign can make the next version of a release. Returns those `columns` that a correction can read; none for a
-/// model with a head. It blocks.
+/// Checks that a campaign can make the next version of a release. Returns what it trains, and those `columns` that a correction can
+/// read. It blocks.
 ///
 /// # Errors
 /// `refused` with the reason and what to do, or `not-found` if the release's files are not here.
@@ -26,20 +30,25 @@ pub(crate) fn correctable(
     node: &NodeHandle,
     base: RecordId,
     columns: &[ColumnLevels],
-) -> Result<Vec<ColumnLevels>, CommandError> {
+) -> Result<(ImprovedPart, Vec<ColumnLevels>), CommandError> {
     let release = node.runners.release(base)?;
     held(node, &release, MANIFEST_FILE)?;
     let path = held(node, &release, &release.entry)?;
     if release.has_head() {
-        return Ok(Vec::new());
+        let linear = read_head(&release, node.runners.file_of(&release, HEAD_FILE))?.linear;
+        return Ok((
+            ImprovedPart::Head(Trained::head(linear.dimension(), linear.outputs())),
+            Vec::new(),
+        ));
     }
     let facts = node.runners.table_facts(&release).unwrap_or_default();
     let reason = if !facts.positional.is_empty() {
         "it does not name its columns; list them as `columns` in [[input]] of its fieldmark.toml, and publish that version"
     } else if facts.columns.is_empty() {
-        "it takes no table, and has no head to train; fit a head on public examples with \
-         `fieldmark campaign plan MODEL --dataset FILE --companies 3 --records 1000 --out FILE`, then \
-         publish the package that it writes, and improve that"
+        return Ok((
+            ImprovedPart::LastLayer(last_layer(node, base, &release)?),
+            Vec::new(),
+        ));
     } else if release.runtime != Runtime::Onnx {
         "a correction can only be added to an ONNX graph; publish it as an ONNX file, or as a saved scikit-learn, XGBoost, \
          LightGBM or .pt2 model"
@@ -49,11 +58,48 @@ pub(crate) fn correctable(
         let model = Correctable::new(&file, &signature).map_err(|reason| refused(&release, &reason))?;
         let readable = Vec::from_iter(columns.iter().filter(|column| model.reads(column)).cloned());
         if !readable.is_empty() {
-            return Ok(readable);
+            return Ok((ImprovedPart::Correction, readable));
         }
         "none of its columns has known categories or ranges; create its feedback series with --public-rows"
     };
     Err(refused(&release, reason))
+}
+
+/// The terms of a classifier's last layer, without its basis.
+fn last_layer(node: &NodeHandle, id: RecordId, release: &Release) -> Result<LastLayer, CommandError> {
+    let signature = node.runners.signature(id)?;
+    match Decoder::of(&signature) {
+        Decoder::Vector(_) => {
+            return Err(refused(
+                release,
+                "it has no classes; fit a head on public examples with \
+                 `fieldmark campaign plan MODEL --dataset FILE --companies 3 --records 1000 --out FILE`, then \
+                 publish the package that it writes, and improve that",
+            ));
+        }
+        Decoder::Class(_) if probes::schema(&signature).is_some() => {}
+        _ => {
+            return Err(refused(
+                release,
+                "only table models, heads, and classifiers with one class for each text or image can be",
+            ));
+        }
+    }
+    let file = |path: &str| node.runners.file_of(release, path);
+    let stored =
+        StoredLayer::read(release, &file).and_then(|layer| layer.places(release, &file).map(|_| layer));
+    let width = stored
+        .map_err(|error| layer_error(release, &error))?
+        .linear
+        .dimension();
+    Ok(LastLayer::new(u32::try_from(width).unwrap_or(u32::MAX)))
+}
+
+pub(super) fn layer_error(release: &Release, error: &LayerError) -> CommandError {
+    match error {
+        LayerError::Unsupported(reason) => refused(release, reason),
+        other => storage(other),
+    }
 }
 
 /// The fraction of the correction that the held-out records chose.
@@ -101,7 +147,7 @@ pub(super) fn head(
     .map_err(invalid)
 }
 
-fn refused(base: &Release, reason: &str) -> CommandError {
+pub(super) fn refused(base: &Release, reason: &str) -> CommandError {
     CommandError::new(
         "refused",
         format!("{}@{} cannot be improved: {reason}", base.name, base.version),

@@ -11,6 +11,7 @@ use super::joining::printed;
 use super::{LIMIT, number, text};
 use crate::modes::at;
 
+mod deep;
 mod improving;
 
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/data");
@@ -20,6 +21,11 @@ const RESULT_MAX: Duration = Duration::from_secs(1200);
 
 /// `None` skips the test.
 fn start() -> Result<Option<Consortium>> {
+    start_with("FIELDMARK_MODULE")
+}
+
+/// The same with the Python packages that this variable names.
+fn start_with(packages: &str) -> Result<Option<Consortium>> {
     if !Path::new(DATA).exists() {
         skip("../shared/data not found");
         return Ok(None);
@@ -30,7 +36,7 @@ fn start() -> Result<Option<Consortium>> {
             &COMPANIES,
         )
     };
-    prepared("FIELDMARK_MODULE").map(start).transpose()
+    prepared(packages).map(start).transpose()
 }
 
 fn write_case(network: &Consortium, case: &str) -> Result<()> {

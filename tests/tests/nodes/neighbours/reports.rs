@@ -116,10 +116,10 @@ fn uploaded(
     ))
 }
 
-/// Follows the running improvement campaign to its selection, whose sum becomes public as the next version's result.
-fn compare_selections(harness: &Harness) -> Result<()> {
+/// Follows the running improvement campaign to a round, such as its selection, whose sum becomes public as the next version's result.
+fn compare_round(harness: &Harness, is_wanted: impl Fn(&Task) -> bool + Sync) -> Result<()> {
     let mut both = together(&COMPANIES, |company| {
-        let (own, view, report) = uploaded(harness, company, |_, task| task.is_public_selection())?;
+        let (own, view, report) = uploaded(harness, company, |_, task| is_wanted(task))?;
         let entries = audit_log(harness.person(company)?)?.into_iter();
         let charges =
             entries.filter(|entry| entry["action"] == "charge" && entry["task"] == own.task.to_string());
@@ -142,7 +142,7 @@ fn compare_selections(harness: &Harness) -> Result<()> {
     );
     ensure!(
         moved <= i128::from(task.privacy.l2_squared),
-        "the selections differ by {moved}"
+        "the reports differ by {moved}"
     );
     Ok(())
 }
@@ -362,7 +362,7 @@ fn one_row_or_person_of_a_table_changes_only_bounded_sums() -> Result<()> {
             has_more: false,
         },
     )?;
-    compare_selections(&harness)?;
+    compare_round(&harness, Task::is_public_selection)?;
     stranger::search(&harness)?;
     harness.has_covered("reports")
 }
@@ -414,6 +414,38 @@ fn one_text_or_its_person_changes_only_bounded_sums() -> Result<()> {
 fn one_image_or_its_person_changes_only_bounded_sums() -> Result<()> {
     let harness = Harness::start()?;
     series_and_challenges(&harness, Kind::Images)?;
+    stranger::search(&harness)
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_person_changes_only_bounded_sums_of_a_hostile_last_layer() -> Result<()> {
+    let harness = Harness::start()?;
+    let model = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/layer/model.onnx");
+    harness.ask(
+        OPERATOR,
+        &format!("import packages/layer --license mit --from {model}"),
+    )?;
+    let manifest = harness.network.path("packages/layer/fieldmark.toml");
+    fs::write(
+        &manifest,
+        fs::read_to_string(&manifest)?.replace("# labels", "labels"),
+    )?;
+    super::set_key(&manifest, "labels = ['day', 'night']")?;
+    harness.ask(OPERATOR, "publish packages/layer")?;
+    let options = format!("{} --companies 2 --records 110", harness.parties);
+    harness.ask(OPERATOR, &format!("campaign create --improve layer {options}"))?;
+    let data = Data {
+        kind: Kind::Images,
+        unit: Unit::Person,
+        name: "training",
+        has_more: false,
+    };
+    join(&harness, "campaign", "layer-improved", data)?;
+    compare_round(&harness, |task| {
+        task.round().is_some_and(|round| round.number == 2)
+    })?;
+    compare_round(&harness, Task::is_public_selection)?;
     stranger::search(&harness)
 }
 

@@ -181,7 +181,7 @@ fn render(spec: &CampaignSpec) -> anyhow::Result<String> {
     let mut values = toml::Table::try_from(spec)?;
     let unused: &[&str] = match spec.kind() {
         CampaignKind::Part => &[],
-        CampaignKind::Head | CampaignKind::HeadImprovement => &["train"],
+        CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::LastLayer => &["train"],
         CampaignKind::Additive | CampaignKind::Correction => &["train", "clip", "learning_rate"],
         CampaignKind::Statistics => &["train", "clip", "learning_rate", "rounds", "comparison_epsilon"],
     };

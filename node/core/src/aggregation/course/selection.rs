@@ -9,6 +9,7 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Round;
 
 use super::{finished, follows, sum};
 
@@ -21,7 +22,7 @@ pub(crate) fn read_selection(
     if !step.task.is_public_selection() {
         return Ok(finished(store, view, step.id)?.and_then(|finished| finished.selection));
     }
-    let units = step.task.round().and_then(|round| round.units);
+    let units = step.task.round().and_then(Round::units);
     let sum = sum(store, step)?.filter(|_| follows(view, step));
     Ok(sum.and_then(|sum| improvement::read(&view.campaign, units, &sum)))
 }
@@ -50,8 +51,9 @@ impl Selected {
             let Some(sum) = sum(store, step)? else {
                 continue;
             };
+            let units = step.task.round().and_then(Round::units);
             let is_kept =
-                improvement::read(&view.campaign, None, &sum).is_some_and(|read| read.kept().is_some());
+                improvement::read(&view.campaign, units, &sum).is_some_and(|read| read.kept().is_some());
             let is_result = |one: &ReleaseView| {
                 is_kept
                     && one.release.trained == Some(step.id)

@@ -47,7 +47,7 @@ pub(crate) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
         Step::Round(round) => {
             (position.number, position.previous) = (round.number, round.previous);
             // Companies recompute them from the training rounds, which the ledger alone lacks.
-            position.units = round.units;
+            position.units = round.units();
             campaign.campaign.task(&position)
         }
         Step::Comparison => match task.statistics.releases.as_slice() {

@@ -1,8 +1,14 @@
 //! What a campaign's rounds train, in the form that its trainer takes.
 
+use std::sync::Arc;
+
+use fieldmark_fl::head::last_layer::{self, Basis};
 use fieldmark_fl::head::{Objective, Start};
 use fieldmark_fl::table::Setup;
 use fieldmark_protocol::campaign::{Campaign, HeadPlan, Improvement, Method};
+use fieldmark_protocol::machine::{Read, StoreError};
+
+use crate::aggregation::shares::load_basis;
 
 /// A campaign's [`Method`], with its trainer's settings.
 #[derive(Debug, Clone, PartialEq)]
@@ -17,12 +23,21 @@ pub enum Trainer {
     HeadImprovement(Start),
     /// A correction of a published table model.
     Correction(Setup, Improvement),
+    /// A published classifier's own last layer.
+    LastLayer(last_layer::Setup, Arc<Basis>),
 }
 
 impl Trainer {
-    /// `None` if a table campaign's rounds do not match its columns.
-    #[must_use]
-    pub fn of(campaign: &Campaign) -> Option<Self> {
+    /// `None` if a campaign's rounds do not match its columns or classes, and while its basis is not on this node.
+    pub(super) fn of(store: &dyn Read, campaign: &Campaign) -> Result<Option<Self>, StoreError> {
+        let basis = campaign.method.last_layer().map(|layer| load_basis(store, layer));
+        Ok(Self::with_basis(
+            campaign,
+            basis.transpose()?.flatten().as_deref(),
+        ))
+    }
+
+    fn with_basis(campaign: &Campaign, basis: Option<&[u8]>) -> Option<Self> {
         let range = campaign
             .round
             .statistics
@@ -40,6 +55,10 @@ impl Trainer {
             Method::Additive(_) | Method::Statistics(_) => Self::Table(Setup::of(campaign).ok()?),
             Method::HeadImprovement(plan, _) => Self::HeadImprovement(start(plan)),
             Method::Correction(_, terms) => Self::Correction(Setup::of(campaign).ok()?, terms.clone()),
+            Method::LastLayer(_, _, layer) => Self::LastLayer(
+                last_layer::Setup::of(campaign)?,
+                Arc::new(Basis::decode(basis?, layer.width as usize)?),
+            ),
         })
     }
 }

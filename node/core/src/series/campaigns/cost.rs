@@ -2,6 +2,7 @@
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::Declaration;
+use fieldmark_fl::head::last_layer;
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::privacy::{self, Delta, Rho};
 use fieldmark_fl::rehearsal::Expected;
@@ -160,6 +161,10 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
     let trains_head = match campaign.kind() {
         // Before each charge, the `Trial` port checks that the base is the constant model, or runs the one that is improved.
         CampaignKind::Additive | CampaignKind::Statistics | CampaignKind::Correction => return None,
+        CampaignKind::LastLayer => {
+            let fits = last_layer::Setup::of(campaign).is_some() && !release.has_head() && outputs > 1;
+            return (!fits).then(|| format!("the campaign's rounds do not fit the last layer of {label}"));
+        }
         CampaignKind::Head | CampaignKind::HeadImprovement => true,
         CampaignKind::Part => false,
     };

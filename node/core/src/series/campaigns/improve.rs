@@ -2,13 +2,13 @@
 
 use fieldmark_api::campaigns::{CampaignSpec, ImproveModel, ImprovementForecast};
 use fieldmark_api::challenges::Mistake;
-use fieldmark_fl::head::{Objective, plan};
+use fieldmark_fl::head::{Objective, last_layer, plan};
 use fieldmark_fl::improvement::{LEARNING_RATE, ROUNDS, detectable_gain, records_needed};
 use fieldmark_fl::table::{Layout, Scenario};
 use fieldmark_ledger::campaigns as ledger;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::tasks;
-use fieldmark_protocol::campaign::{Campaign, CampaignKind, Improvement};
+use fieldmark_protocol::campaign::{Campaign, CampaignKind, Improvement, LastLayer, Method};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::next_version;
 use fieldmark_protocol::task::{
@@ -37,6 +37,17 @@ const TABLE_HEADROOM: u32 = 5;
 /// The same for a head. Isolated mode plans the backbone's time for the whole limit.
 const HEAD_HEADROOM: u32 = 2;
 
+/// The part of a model that its improvement trains.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ImprovedPart {
+    /// A correction of a table model's output.
+    Correction,
+    /// Its head, with these parameters.
+    Head(Trained),
+    /// Its own last layer. The campaign is drafted with a placeholder for the basis.
+    LastLayer(LastLayer),
+}
+
 /// A release of this identity, with what its files and its series show.
 #[derive(Debug)]
 pub struct Improvable {
@@ -46,8 +57,8 @@ pub struct Improvable {
     pub series: Option<ModelSeries>,
     /// The levels of a table model's columns.
     pub columns: Vec<ColumnLevels>,
-    /// The parameters of its head; `None` for a table model.
-    pub head: Option<Trained>,
+    /// What is trained.
+    pub part: ImprovedPart,
     /// The range of a regressor's target, as far as the model shows it.
     pub target_range: Option<[f64; 2]>,
 }
@@ -101,14 +112,38 @@ impl Improvable {
         terms.findings = series
             .map(|series| series.parent_findings(&terms))
             .unwrap_or_default();
-        let campaign = compose_for(wishes, IMPROVEMENT_VERSION)
+        let outputs = matches!(self.part, ImprovedPart::Head(_)).then(|| labels.len().max(1));
+        let mut campaign = compose_for(wishes, IMPROVEMENT_VERSION)
             .and_then(|campaign| with_selection(campaign, terms))
-            .map_err(|error| refused(&error, self.head.as_ref().map(|_| labels.len().max(1))))?;
+            .map_err(|error| refused(&error, outputs))?;
+        campaign.method = match (campaign.method, &self.part) {
+            (Method::HeadImprovement(plan, terms), ImprovedPart::LastLayer(layer)) => {
+                Method::LastLayer(plan, terms, layer.clone())
+            }
+            (method, _) => method,
+        };
         let mut forecast = self.forecast(spec, records);
         forecast
             .warnings
             .extend(series.and_then(|series| series.budget_warning(&campaign)));
         Ok((campaign, forecast))
+    }
+
+    /// Whether its campaign would publish a basis of a restricted model's features.
+    #[must_use]
+    pub const fn discloses_restricted_features(&self) -> bool {
+        self.is_last_layer() && self.base.release.restriction.is_some()
+    }
+
+    const fn has_backbone(&self) -> bool {
+        match self.part {
+            ImprovedPart::Correction => false,
+            ImprovedPart::Head(_) | ImprovedPart::LastLayer(_) => true,
+        }
+    }
+
+    const fn is_last_layer(&self) -> bool {
+        matches!(self.part, ImprovedPart::LastLayer(_))
     }
 
     /// The range of the campaign that made the base, widened as far as its held-out records were clipped.
@@ -141,7 +176,7 @@ impl Improvable {
             .or(series.map(|series| series.companies))
             .unwrap_or(COMPANIES_DEFAULT);
         let min_batch = task.map_or(BATCH_MIN, |task| task.min_batch).min(companies);
-        let headroom = if self.head.is_some() {
+        let headroom = if self.has_backbone() {
             HEAD_HEADROOM
         } else {
             TABLE_HEADROOM
@@ -195,12 +230,12 @@ impl Improvable {
             text_bytes_max: stated.text_bytes_max,
             // Without a stated limit, an image would pay for both the training and the selection.
             pixels_max: match stated.pixels_max {
-                0 if self.head.is_some() => PIXELS_DEFAULT,
+                0 if self.has_backbone() => PIXELS_DEFAULT,
                 pixels => pixels,
             },
-            plans_by_size: stated.plans_by_size && self.head.is_some(),
+            plans_by_size: stated.plans_by_size && self.has_backbone(),
             // The companies of an earlier series may run a release that refuses the new version.
-            counts_omissions: stated.counts_omissions,
+            counts_omissions: stated.counts_omissions || self.is_last_layer(),
             ..Extra::default()
         };
         extra.with_contract(stated.contract.map(|contract| *contract))
@@ -221,19 +256,29 @@ impl Improvable {
             )));
         }
         spec.comparison_epsilon = spec.epsilon;
-        let Some(head) = &self.head else {
-            spec.kind = Some(CampaignKind::Additive.name().to_owned());
-            spec.rounds = ROUNDS;
-            spec.learning_rate = LEARNING_RATE;
-            let layout = Layout::of_levels(&self.columns, classes, spec.target_range.map(Into::into));
-            return Ok(Trained {
-                parameters: vec!["effects".to_owned()],
-                length: layout
-                    .and_then(|layout| layout.length(ROUNDS))
-                    .map_err(|error| unfit(error.message))?,
-            });
-        };
         let outputs = classes.len().max(1);
+        let (head, settings): (_, fn(&plan::Scenario, f64) -> plan::Settings) = match &self.part {
+            ImprovedPart::Head(head) => (head.clone(), plan::improving),
+            ImprovedPart::LastLayer(layer) => {
+                let trained = Trained {
+                    parameters: vec!["last_layer.weight".to_owned(), "last_layer.bias".to_owned()],
+                    length: last_layer::length(outputs, layer.directions as usize),
+                };
+                (trained, plan::improving_last_layer)
+            }
+            ImprovedPart::Correction => {
+                spec.kind = Some(CampaignKind::Additive.name().to_owned());
+                spec.rounds = ROUNDS;
+                spec.learning_rate = LEARNING_RATE;
+                let layout = Layout::of_levels(&self.columns, classes, spec.target_range.map(Into::into));
+                return Ok(Trained {
+                    parameters: vec!["effects".to_owned()],
+                    length: layout
+                        .and_then(|layout| layout.length(ROUNDS))
+                        .map_err(|error| unfit(error.message))?,
+                });
+            }
+        };
         let scenario = plan::Scenario {
             companies: spec.companies,
             records,
@@ -248,7 +293,7 @@ impl Improvable {
             seed: 0,
             scoring: None,
         };
-        let settings = plan::improving(&scenario, spec.epsilon);
+        let settings = settings(&scenario, spec.epsilon);
         // The settings' bounds are fractions of the expected records, and a campaign's of its limit.
         let filled = f64::from(records) / f64::from(spec.records);
         spec.bounds = Some(settings.bounds.iter().map(|bound| bound * filled).collect());
@@ -258,7 +303,7 @@ impl Improvable {
         spec.sums_share = Some(settings.sums_share);
         spec.scale = Some(settings.scale);
         spec.prior = Some(settings.prior);
-        Ok(head.clone())
+        Ok(head)
     }
 
     fn forecast(&self, spec: CampaignSpec, records: u32) -> ImprovementForecast {
@@ -287,6 +332,7 @@ impl Improvable {
             records,
             epsilon: spec.epsilon,
             columns: self.columns.iter().map(|column| column.name.clone()).collect(),
+            last_layer: self.is_last_layer(),
             regression: spec.target_range.is_some(),
             detectable_gain: detectable_gain(&scenario),
             findings: series.and_then(|series| series.forecasts(self)),

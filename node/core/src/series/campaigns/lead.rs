@@ -5,7 +5,8 @@ use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Phase};
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_protocol::campaign::{Campaign, TaskPosition};
+use fieldmark_protocol::aggregation::ShareBlob;
+use fieldmark_protocol::campaign::{Campaign, LastLayer, TaskPosition};
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{LABEL_VERSION, SKEW_MS};
@@ -22,8 +23,16 @@ use crate::series::feedback::result_name;
 use crate::series::jobs::ModelJob;
 use crate::series::scheduler::Step;
 
-/// Signs a campaign.
-pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResult {
+/// Signs a campaign, and stores its basis, which is empty unless it trains a last layer.
+pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign, basis: &[u8]) -> CommandResult {
+    let named = campaign
+        .method
+        .last_layer()
+        .into_iter()
+        .flat_map(LastLayer::blobs);
+    if !named.eq(LastLayer::split(basis).map(ShareBlob::of)) {
+        return refuse("invalid", "the campaign names another basis");
+    }
     or_refuse!(Campaign::decode(&campaign.encode()).map_err(invalid));
     or_refuse!(Cost::of(campaign).map_err(invalid));
     if let Some(base) = campaign.base() {
@@ -31,6 +40,9 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
     }
     or_refuse!(CertifiedCommittee::check(&ctx.view, &campaign.round)?.map_err(invalid));
     let signed = author::append(ctx, Signer::Identity, Kind::Campaign, campaign.encode())?;
+    if signed.is_ok() {
+        shares::store_basis(ctx, basis);
+    }
     Ok(author::recorded(signed))
 }
 
@@ -159,7 +171,7 @@ fn repeat(
             let position = TaskPosition {
                 number: round.number,
                 previous: round.previous,
-                units: round.units,
+                units: round.units(),
                 ..position
             };
             Ok(open(view, &position))

@@ -34,7 +34,11 @@ pub fn with_selection(mut campaign: Campaign, mut terms: Improvement) -> Result<
     campaign.method = match campaign.method {
         Method::Head(plan) => Method::HeadImprovement(plan, terms),
         Method::Additive(plan) => Method::Correction(plan, terms),
-        Method::Part | Method::Statistics(_) | Method::HeadImprovement(..) | Method::Correction(..) => {
+        Method::Part
+        | Method::Statistics(_)
+        | Method::HeadImprovement(..)
+        | Method::Correction(..)
+        | Method::LastLayer(..) => {
             return Err(ComposeError::NotImprovable);
         }
     };

@@ -232,6 +232,7 @@ fn kind(campaign: &Campaign, number: Option<u32>) -> StepKind {
                 StepKind::Histograms
             }
             CampaignKind::Head | CampaignKind::HeadImprovement => StepKind::Sums,
+            CampaignKind::LastLayer => StepKind::Statistics,
             CampaignKind::Part => StepKind::Gradients,
         },
         Some(_) => StepKind::Gradients,

@@ -2,7 +2,7 @@
 
 use fieldmark_api::boards::{ModelOmissions, Omissions, PairDifference, RankingMetric, Weaknesses};
 use fieldmark_api::campaigns::{
-    FindingChange, HeldOutScores, MetricChange, NamedRelease, Outcome, SelectionDecision,
+    FindingChange, HeldOutScores, MetricChange, NamedRelease, Outcome, SelectionDecision, TrainedClasses,
 };
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::holdout::{Bounded, Compared, Decision, Selection};
@@ -47,6 +47,13 @@ pub(super) fn complete(store: &dyn Read, board: &mut Board, inputs: &ResultInput
         name: (!inputs.missing.contains(&parent.release)).then(|| parent.name.clone()),
     };
     let mut scores = scores(&selection, terms, named, (inputs.task.id, board.trusted));
+    if let Some(loss) = scores
+        .metrics
+        .first_mut()
+        .filter(|_| view.campaign.method.last_layer().is_some())
+    {
+        loss.name.push_str(" against the parent's best temperature");
+    }
     let version = inputs
         .releases
         .iter()
@@ -219,6 +226,7 @@ fn scores(
             .balanced
             .map(|own| compared("balanced accuracy", own, false)),
         findings: findings(selection, terms).map(|(finding, _)| finding).collect(),
+        classes: TrainedClasses::of(&terms.classes, &selection.trained),
         unmatched: omitted.filter(|_| !is_regression),
         clipped: omitted.filter(|_| is_regression),
         is_below_chance: omitted.is_some() && is_below_chance(selection),

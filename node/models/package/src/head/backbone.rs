@@ -119,7 +119,7 @@ fn is_prediction(output: &Output, is_labelled: bool) -> bool {
     }
 }
 
-fn values_per_record(output: &Output) -> Option<usize> {
+pub(crate) fn values_per_record(output: &Output) -> Option<usize> {
     let mut sizes = output.shape.iter().skip(1);
     sizes.try_fold(1_usize, |count, size| {
         count.checked_mul(usize::try_from(*size).ok()?)

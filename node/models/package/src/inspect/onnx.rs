@@ -12,6 +12,7 @@ mod extend;
 mod hidden;
 mod import;
 mod known;
+mod last_layer;
 mod pixels;
 mod pooling;
 mod rewrite;
@@ -30,6 +31,7 @@ pub(super) use columns::{Evidence, Scaling, Traced, WIDTH_MAX};
 pub(crate) use extend::{CORRECTION_PREFIX, correct, extend, parent_output};
 pub(crate) use hidden::hidden_layer;
 pub(super) use import::write;
+pub(crate) use last_layer::last_layer;
 pub use pooling::{Pooling, TextVector};
 pub use stateless::{CheckedGraph, Graph as DecodedGraph, NotStateless, stateless};
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
+use std::ops::Range;
 
 use serde::Deserialize;
 
@@ -30,8 +31,35 @@ pub(crate) fn is_one(start: &[u8], bytes: u64) -> bool {
     length <= HEADER_BYTES_MAX && length.saturating_add(8) <= bytes && rest.first() == Some(&b'{')
 }
 
+/// A tensor in a file.
+#[derive(Debug)]
+pub(crate) struct StoredTensor {
+    pub(crate) name: String,
+    pub(crate) datatype: String,
+    pub(crate) shape: Vec<u64>,
+    /// The number of its values.
+    count: u64,
+    /// Where they are in the file.
+    pub(crate) bytes: Range<u64>,
+}
+
 /// One line about the weights in a file of `bytes` bytes.
-pub(crate) fn describe(mut source: impl Read, bytes: u64) -> Result<String, InspectError> {
+pub(crate) fn describe(source: impl Read, bytes: u64) -> Result<String, InspectError> {
+    let tensors = stored_tensors(source, bytes)?;
+    let numbers = tensors
+        .iter()
+        .map(|tensor| tensor.count)
+        .fold(0, u64::saturating_add);
+    let datatypes = BTreeSet::from_iter(tensors.iter().map(|tensor| tensor.datatype.as_str()));
+    Ok(format!(
+        "{} tensors, {numbers} parameters, {}",
+        tensors.len(),
+        Vec::from_iter(datatypes.into_iter().take(8)).join(", ")
+    ))
+}
+
+/// The tensors of a file of `bytes` bytes, by name.
+pub(crate) fn stored_tensors(mut source: impl Read, bytes: u64) -> Result<Vec<StoredTensor>, InspectError> {
     let format = |detail: String| InspectError::Format {
         format: "safetensors file",
         detail,
@@ -53,8 +81,8 @@ pub(crate) fn describe(mut source: impl Read, bytes: u64) -> Result<String, Insp
     let mut entries: BTreeMap<String, serde_json::Value> =
         serde_json::from_slice(&header).map_err(|error| format(error.to_string()))?;
     entries.remove("__metadata__");
-    let (mut numbers, mut datatypes) = (0_u64, BTreeSet::new());
-    for (name, entry) in &entries {
+    let mut tensors = Vec::new();
+    for (name, entry) in entries {
         let entry = Entry::deserialize(entry).map_err(|error| format(format!("tensor '{name}': {error}")))?;
         let (from, to) = entry.data_offsets;
         let count = entry
@@ -66,15 +94,15 @@ pub(crate) fn describe(mut source: impl Read, bytes: u64) -> Result<String, Insp
                 "tensor '{name}' extends past the end of the file"
             )));
         };
-        numbers = numbers.saturating_add(count);
-        datatypes.insert(entry.dtype);
+        tensors.push(StoredTensor {
+            name,
+            datatype: entry.dtype,
+            shape: entry.shape,
+            count,
+            bytes: 8 + length + from..8 + length + to,
+        });
     }
-    let datatypes: Vec<String> = datatypes.into_iter().take(8).collect();
-    Ok(format!(
-        "{} tensors, {numbers} parameters, {}",
-        entries.len(),
-        datatypes.join(", ")
-    ))
+    Ok(tensors)
 }
 
 #[cfg(test)]

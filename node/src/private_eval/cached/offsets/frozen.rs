@@ -55,7 +55,7 @@ async fn run(
         lone,
         folder: tempfile::tempdir().unwrap(),
         task: campaign.round.clone().with_window(now_ms(), now_ms() + 3_600_000),
-        base: Arc::new(Base::of(&campaign, &release, None).unwrap()),
+        base: Arc::new(Base::of(&campaign, &release, &|_| None).unwrap()),
         setup: Setup::of(&campaign).unwrap(),
     };
     let rows = INPUTS.iter().cycle().take(275).enumerate();

@@ -12,7 +12,7 @@ fn base(release: u8) -> Base {
     let task = Task::example().with_statistics(&[RecordId::new([release; 32])], &["clean", "dark"], 100);
     Base {
         improvement: None,
-        trainable: crate::training::features::Trainable::Head(Head {
+        trainable: Trainable::Head(Head {
             projection: Projection::new(vec![0.0; 2], vec![1.0, 0.0, 0.0, 1.0]).unwrap(),
             linear: Linear::new(vec![0.0; 4], vec![0.0; 2]).unwrap(),
         }),

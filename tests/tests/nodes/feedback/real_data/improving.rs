@@ -27,7 +27,7 @@ impl<'n> Terminals<'n> {
     }
 
     /// Runs a command without `--json`, and returns all that it prints.
-    fn enter(&mut self, who: &'static str, line: &str) -> Result<String> {
+    pub(super) fn enter(&mut self, who: &'static str, line: &str) -> Result<String> {
         *self.commands.entry(who).or_default() += 1;
         let party = self.network.people.named(who)?;
         let mut command = party.programs().fieldmark();
@@ -42,7 +42,7 @@ impl<'n> Terminals<'n> {
     }
 
     /// Has each company fill in the join command in `printed`, and run it once `show` succeeds on its node.
-    fn join_as_printed(&mut self, printed: &str, show: [&str; 3], options: &str) -> Result<()> {
+    pub(super) fn join_as_printed(&mut self, printed: &str, show: [&str; 3], options: &str) -> Result<()> {
         let line = printed
             .split(['\n', '`'])
             .filter_map(|line| line.trim().strip_prefix("fieldmark "))
@@ -53,10 +53,24 @@ impl<'n> Terminals<'n> {
                 .people
                 .named(company)?
                 .ask_until_found(&show, LIMIT, || Ok(()))?;
+            // Images are in a directory.
+            let files = [format!("{company}.csv"), format!("{company}-images")];
+            let file = files.iter().find(|file| self.network.path(file).exists());
             let line = line
-                .replace("FILE", &format!("{company}.csv"))
-                .replace("NAME", company);
+                .replace("FILE", file.context("the company has no data")?)
+                .replace("NAME", file.map_or(company, |file| file.trim_end_matches(".csv")));
             self.enter(company, &format!("{line} {options}"))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the researcher has typed at most five commands, and each company two.
+    pub(super) fn check_counts(&self) -> Result<()> {
+        for (who, count) in &self.commands {
+            ensure!(
+                *count <= if *who == OPERATOR { 5 } else { 2 },
+                "{who} typed {count} commands"
+            );
         }
         Ok(())
     }
@@ -82,7 +96,7 @@ impl<'n> Terminals<'n> {
 }
 
 /// Waits until the researcher's node has a result of this release.
-fn result_of(network: &Consortium, release: &str) -> Result<Value> {
+pub(super) fn result_of(network: &Consortium, release: &str) -> Result<Value> {
     until(&format!("a result of {release}"), RESULT_MAX, || {
         std::thread::sleep(std::time::Duration::from_secs(2));
         Ok(network
@@ -132,12 +146,7 @@ fn a_churn_model_that_lacked_fibre_customers_is_improved_in_five_commands() -> R
             .any(|verdict| shown.contains(verdict)),
         "{shown}"
     );
-    for (who, count) in terminals.commands {
-        ensure!(
-            count <= if who == OPERATOR { 5 } else { 2 },
-            "{who} typed {count} commands"
-        );
-    }
+    terminals.check_counts()?;
 
     let (before, after) = (plain_auroc(&network, "1.0.0")?, plain_auroc(&network, "1.1.0")?);
     ensure!(

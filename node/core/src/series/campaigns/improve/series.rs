@@ -146,7 +146,7 @@ impl ModelSeries {
     /// What the model's correction can do about each finding.
     pub(super) fn forecasts(&self, model: &Improvable) -> Option<Vec<FindingForecast>> {
         let findings = self.findings.as_ref()?;
-        let is_table = model.head.is_none();
+        let is_table = !model.has_backbone();
         let is_left_out = |name: &str| is_table && model.columns.iter().all(|column| column.name != name);
         let forecast = |finding: &OpenFinding| {
             let family = &finding.family;
@@ -162,7 +162,7 @@ impl ModelSeries {
                 Reach::Likely if is_table => ("likely", "likely to improve, because its errors lean one way"),
                 Reach::Likely => (
                     "likely",
-                    "likely to improve, because the head has weights for each class",
+                    "likely to improve, because the trained layer has weights for each class",
                 ),
                 Reach::Possible => (
                     "possible",
@@ -178,7 +178,7 @@ impl ModelSeries {
                 ),
                 Reach::Unreachable => (
                     "unreachable",
-                    "no correction reaches it; a head cannot teach its backbone an unknown vocabulary",
+                    "no correction reaches it; one layer cannot teach a network an unknown vocabulary",
                 ),
             };
             FindingForecast {

@@ -25,7 +25,7 @@ fn table_model(field: &Field, model: RecordId) -> Improvable {
             edges_micro: vec![30_000_000],
             ..ColumnLevels::default()
         }],
-        head: None,
+        part: ImprovedPart::Correction,
         target_range: None,
     }
 }
@@ -75,7 +75,7 @@ fn a_head_starts_from_the_published_one() {
     let (field, model) = measured(&["a", "b", "c"]);
     let model = Improvable {
         columns: Vec::new(),
-        head: Some(Trained::head(16, 3)),
+        part: ImprovedPart::Head(Trained::head(16, 3)),
         ..table_model(&field, model)
     };
     let (campaign, _) = drafted(&field, &model);
@@ -104,4 +104,22 @@ fn the_series_of_another_operator_is_ignored() {
     let model = field.ada.release(&mut field.store, "1.0.0");
     field.by_brightness(None, &[model], &[[60, 90, 90]]);
     assert!(table_model(&field, model).series.is_none());
+}
+
+#[test]
+fn a_last_layer_has_a_round_of_statistics_and_names_its_basis() {
+    let (field, model) = measured(&["a", "b", "c"]);
+    let model = Improvable {
+        columns: Vec::new(),
+        part: ImprovedPart::LastLayer(LastLayer::new(768)),
+        ..table_model(&field, model)
+    };
+    let (campaign, forecast) = drafted(&field, &model);
+    assert!(forecast.last_layer && last_layer::Setup::of(&campaign).is_some());
+    assert_eq!(
+        (campaign.kind(), campaign.rounds()),
+        (CampaignKind::LastLayer, 16)
+    );
+    let parts = campaign.method.last_layer().unwrap().blobs();
+    assert_eq!(parts.map(|part| part.size).sum::<usize>(), 4 * 768 * 257);
 }

@@ -203,37 +203,7 @@ fn check_later(scores: &HeldOutScores, mut later: Weaknesses, places: &[u8]) {
     }
 }
 
-fn check(mut board: Board, classes: usize, selection: &Selection, places: &[u8]) {
-    let (terms, [version, parent]) = (terms(classes), [0, 1].map(|at| board.models[at].clone()));
-    let named = NamedRelease {
-        release: parent.release,
-        name: Some(parent.name.clone()),
-    };
-    let scores = scores(selection, &terms, named, (board.task, true));
-    let found = weaknesses(selection, &scores, &terms, &parent.name);
-    let (id, is_kept) = (version.release, scores.kept.is_some());
-    if let Some(headline) = scores.metrics.get(1) {
-        add_scores(&mut board, headline, parent, is_kept.then_some(version));
-    }
-    board.selection = Some(Box::new(scores.clone()));
-    let lines = board.conclusion().statements;
-    let sign = if classes == 0 { -1.0 } else { 1.0 };
-    lines.iter().for_each(|line| check_line(line, sign));
-    let errors = scores
-        .findings
-        .iter()
-        .flat_map(|one| &one.change)
-        .chain(scores.metrics.get(1));
-    let is_zero = |one: &&MetricChange| {
-        classes == 0 && one.outcome == Outcome::Better && one.candidate.unwrap().value.0 == 0
-    };
-    let bounded = lines.iter().filter(|line| line.contains(" → at most "));
-    assert!(bounded.count() >= errors.filter(is_zero).count(), "{lines:?}");
-    check_table(&scores, &lines);
-    check_later(&scores, found.clone(), places);
-    assert_eq!(lines[0].contains("significantly better"), is_kept, "{lines:?}");
-    assert!(found.summary("new", "accuracy", false, 9).is_empty());
-
+fn check_findings(scores: &HeldOutScores, found: &Weaknesses, lines: &[String]) {
     for (finding, listed) in scores
         .findings
         .iter()
@@ -266,8 +236,42 @@ fn check(mut board: Board, classes: usize, selection: &Selection, places: &[u8])
             same.len() == 1 && same[0].verdict == finding.verdict,
             "{listed:?}"
         );
-        assert!(is_kept || finding.verdict != ConditionVerdict::Fixed);
+        assert!(scores.kept.is_some() || finding.verdict != ConditionVerdict::Fixed);
     }
+}
+
+fn check(mut board: Board, classes: usize, selection: &Selection, places: &[u8]) {
+    let (terms, [version, parent]) = (terms(classes), [0, 1].map(|at| board.models[at].clone()));
+    let named = NamedRelease {
+        release: parent.release,
+        name: Some(parent.name.clone()),
+    };
+    let scores = scores(selection, &terms, named, (board.task, true));
+    let found = weaknesses(selection, &scores, &terms, &parent.name);
+    let (id, is_kept) = (version.release, scores.kept.is_some());
+    if let Some(headline) = scores.metrics.get(1) {
+        add_scores(&mut board, headline, parent, is_kept.then_some(version));
+    }
+    board.selection = Some(Box::new(scores.clone()));
+    let lines = board.conclusion().statements;
+    let sign = if classes == 0 { -1.0 } else { 1.0 };
+    lines.iter().for_each(|line| check_line(line, sign));
+    let errors = scores
+        .findings
+        .iter()
+        .flat_map(|one| &one.change)
+        .chain(scores.metrics.get(1));
+    let is_zero = |one: &&MetricChange| {
+        classes == 0 && one.outcome == Outcome::Better && one.candidate.unwrap().value.0 == 0
+    };
+    let bounded = lines.iter().filter(|line| line.contains(" → at most "));
+    assert!(bounded.count() >= errors.filter(is_zero).count(), "{lines:?}");
+    check_table(&scores, &lines);
+    check_later(&scores, found.clone(), places);
+    assert_eq!(lines[0].contains("significantly better"), is_kept, "{lines:?}");
+    assert!(found.summary("new", "accuracy", false, 9).is_empty());
+
+    check_findings(&scores, &found, &lines);
     let Some(headline) = scores.metrics.get(1) else {
         return;
     };

@@ -19,7 +19,7 @@ const ENDINGS: [&str; 7] = [
     "Sigmoid",
 ];
 /// Most operators that are followed, because a malformed graph may have cycles.
-const STEPS_MAX: usize = 16;
+pub(super) const STEPS_MAX: usize = 16;
 
 /// The name and width of the input of the linear layer that computes `output`, which has so many `values` per record.
 pub(crate) fn hidden_layer(
@@ -57,7 +57,7 @@ fn find(graph: &Graph, output: &str, values: usize) -> Option<(String, usize)> {
     None
 }
 
-fn is_set(node: &Node, attribute: &str) -> bool {
+pub(super) fn is_set(node: &Node, attribute: &str) -> bool {
     node.attribute(attribute)
         .is_some_and(|attribute| attribute.integer != 0)
 }

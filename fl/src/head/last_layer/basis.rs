@@ -1,0 +1,114 @@
+//! The public basis in which a last layer is trained.
+//!
+//! A fine-tuned network's features are collapsed: two directions hold 90% of DistilBERT's variance, and would take nearly all of a clipped
+//! gradient. Generated inputs reveal those directions as well as real ones do. Inference differs between machines, so the author
+//! publishes the basis, and nobody recomputes it.
+
+use super::flushed;
+use crate::head::kernel::{add_scaled, dot, is_usable, norm, normalise, scale};
+use crate::head::plan::leading;
+use crate::head::{HeadError, Projection, finite};
+use crate::synthetic::Draws;
+
+/// So many leading directions are scaled down to the variance of the next one.
+const FLATTENED: usize = 16;
+/// Smaller fractions of the whole variance are rounding errors.
+const VARIANCE_MIN: f32 = 1e-6;
+
+/// An origin, and directions in order of their variance.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Basis(Projection);
+
+impl Basis {
+    /// The basis of a layer's inputs on probes, scaled so that their mean squared norm is 1. `directions` is at most `width`.
+    ///
+    /// # Errors
+    /// Fewer than half of the vectors are finite, non-zero and of that width, or they are all equal.
+    pub fn of_probes(vectors: &[Vec<f32>], width: usize, directions: usize) -> Result<Self, HeadError> {
+        let usable = Vec::from_iter(vectors.iter().filter(|vector| is_usable(vector, width)));
+        if 2 * usable.len() < vectors.len() || usable.iter().all(|vector| Some(vector) == usable.first()) {
+            return Err(HeadError::Invalid(
+                "it fails on generated inputs, or gives them all the same features",
+            ));
+        }
+        let mut origin = vec![0.0; width];
+        for vector in &usable {
+            add_scaled(&mut origin, 1.0 / usable.len() as f32, vector);
+        }
+        let mut centred = Vec::from_iter(usable.iter().flat_map(|vector| vector.iter().copied()));
+        for row in centred.chunks_exact_mut(width) {
+            add_scaled(row, -1.0, &origin);
+        }
+        let total = norm(&centred).powi(2) / usable.len() as f64;
+        normalise(&mut centred);
+
+        let found = leading(&centred, (width, directions), VARIANCE_MIN, &mut Draws::seeded(0));
+        let variance = |direction: &[f32]| -> f32 {
+            let along = centred.chunks_exact(width).map(|row| dot(row, direction));
+            along.map(|value| value * value).sum()
+        };
+        let mut found = Vec::from_iter(
+            found
+                .into_iter()
+                .map(|direction| (variance(&direction), direction)),
+        );
+        found.sort_by(|one, other| other.0.total_cmp(&one.0));
+        let significant = found
+            .iter()
+            .map(|(variance, _)| *variance)
+            .filter(|own| *own > VARIANCE_MIN);
+        let level = significant.take(FLATTENED + 1).last().unwrap_or(VARIANCE_MIN);
+        let square = total * f64::from(found.iter().map(|(variance, _)| variance.min(level)).sum::<f32>());
+        let mut matrix = Vec::new();
+        for (variance, mut direction) in found {
+            scale(
+                &mut direction,
+                finite((f64::from(level / variance.max(level)) / square).sqrt()),
+            );
+            matrix.append(&mut direction);
+        }
+        Self::new(&origin, &matrix)
+    }
+
+    /// Tiny numbers become zero. Their products could be subnormal, which would make some records slow.
+    fn new(origin: &[f32], matrix: &[f32]) -> Result<Self, HeadError> {
+        Projection::new(flushed(origin), flushed(matrix)).map(Self)
+    }
+
+    /// The origin and then each direction, as little-endian FP32.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let numbers = self.0.mean().iter().chain(self.0.matrix());
+        numbers.flat_map(|number| number.to_le_bytes()).collect()
+    }
+
+    /// The inverse of [`Self::encode`]; `None` if the size does not fit this width, or a number is not finite.
+    #[must_use]
+    pub fn decode(bytes: &[u8], width: usize) -> Option<Self> {
+        let (numbers, rest) = bytes.as_chunks::<4>();
+        let numbers = Vec::from_iter(numbers.iter().copied().map(f32::from_le_bytes));
+        let (origin, matrix) = numbers.split_at_checked(width).filter(|_| rest.is_empty())?;
+        Self::new(origin, matrix).ok()
+    }
+
+    pub(super) fn width(&self) -> usize {
+        self.0.inputs()
+    }
+
+    pub(super) fn directions(&self) -> usize {
+        self.0.dimension()
+    }
+
+    pub(super) fn origin(&self) -> &[f32] {
+        self.0.mean()
+    }
+
+    pub(super) fn rows(&self) -> impl Iterator<Item = &[f32]> {
+        self.0.matrix().chunks_exact(self.width())
+    }
+
+    /// The first entries of P(x − o).
+    pub(super) fn coordinates(&self, input: &[f32], count: usize) -> Vec<f32> {
+        flushed(&self.0.coordinates(input, count))
+    }
+}

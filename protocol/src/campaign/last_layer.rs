@@ -1,0 +1,104 @@
+//! Improvement campaigns that train a classifier's own last layer, in a public basis of its inputs.
+
+use super::{Campaign, CampaignError, Loss, range};
+use crate::aggregation::{SHARE_BLOB_BYTES_MAX, ShareBlob};
+use crate::id::ContentHash;
+use crate::task::LABEL_VERSION;
+use crate::wire;
+
+/// Most inputs of a last layer.
+pub const LAYER_WIDTH_MAX: u32 = 4_096;
+/// Most directions of its basis.
+pub const DIRECTIONS_MAX: u32 = 256;
+
+/// The basis of a last layer. It is too large for a record, so the campaign names its parts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastLayer {
+    /// The number of the layer's inputs.
+    pub width: u32,
+    /// The number of directions.
+    pub directions: u32,
+    /// The hash of each [`Self::split`] part.
+    hashes: Vec<ContentHash>,
+}
+
+impl LastLayer {
+    /// The terms for a layer with so many inputs, with a placeholder for the basis.
+    #[must_use]
+    pub fn new(width: u32) -> Self {
+        let mut layer = Self {
+            width,
+            directions: width.min(DIRECTIONS_MAX),
+            hashes: Vec::new(),
+        };
+        layer.hashes = Vec::from_iter(layer.sizes().map(|_| ContentHash::new([0; 32])));
+        layer
+    }
+
+    /// Names this encoded basis.
+    pub fn set_basis(&mut self, basis: &[u8]) {
+        self.hashes = Self::split(basis).map(ContentHash::of).collect();
+    }
+
+    /// The parts in which an encoded basis travels.
+    pub fn split(basis: &[u8]) -> impl Iterator<Item = &[u8]> {
+        basis.chunks(SHARE_BLOB_BYTES_MAX)
+    }
+
+    /// Those parts, in order.
+    pub fn blobs(&self) -> impl Iterator<Item = ShareBlob> {
+        let parts = self.hashes.iter().zip(self.sizes());
+        parts.map(|(hash, size)| ShareBlob { hash: *hash, size })
+    }
+
+    fn sizes(&self) -> impl Iterator<Item = usize> + use<> {
+        let numbers = (self.width as usize).saturating_mul(self.directions as usize + 1);
+        let total = numbers.saturating_mul(size_of::<f32>());
+        let starts = (0..total).step_by(SHARE_BLOB_BYTES_MAX);
+        starts.map(move |start| (total - start).min(SHARE_BLOB_BYTES_MAX))
+    }
+
+    /// Checks every bound against its campaign.
+    pub(super) fn check(&self, campaign: &Campaign) -> Result<(), CampaignError> {
+        range(
+            "the protocol version of a campaign on a last layer",
+            (LABEL_VERSION.into(), u32::MAX.into()),
+            campaign.round.version.into(),
+        )?;
+        if campaign.loss != Loss::CrossEntropy || !campaign.round.statistics.extra.counts_omissions {
+            return Err(CampaignError::Missing(
+                "classes and `counts_omissions`, which a last layer needs",
+            ));
+        }
+        let widths = (2, LAYER_WIDTH_MAX.into());
+        range("the width of the last layer", widths, self.width.into())?;
+        let directions = (1, self.width.min(DIRECTIONS_MAX).into());
+        range("the number of directions", directions, self.directions.into())?;
+        let parts = self.sizes().count() as u64;
+        range(
+            "the number of parts of the basis",
+            (parts, parts),
+            self.hashes.len() as u64,
+        )?;
+        // The first round releases only statistics.
+        let rounds = campaign.training_rounds().into();
+        range("the number of training rounds", (2, u64::MAX), rounds)
+    }
+
+    pub(super) fn from_wire(wire: &wire::LastLayer) -> Result<Self, CampaignError> {
+        let hashes = wire.parts.iter().map(|hash| ContentHash::from_slice(hash));
+        Ok(Self {
+            width: wire.width,
+            directions: wire.directions,
+            hashes: hashes.collect::<Result<_, _>>().map_err(CampaignError::Id)?,
+        })
+    }
+
+    pub(super) fn to_wire(&self) -> wire::LastLayer {
+        wire::LastLayer {
+            width: self.width,
+            directions: self.directions,
+            parts: self.hashes.iter().map(|hash| hash.to_vec()).collect(),
+        }
+    }
+}
