@@ -62,6 +62,15 @@ fn an_export_reads_texts_as_its_original_or_is_refused() -> Result<()> {
 
 #[test]
 #[ignore = "slow: downloads Python packages"]
+fn common_architectures_get_a_checked_graph() -> Result<()> {
+    let programs = with_transformers(&Programs::beside_this_test()?);
+    programs.map_or(Ok(()), |programs| {
+        transformers_script(&programs, "transformers/architectures.py", &[])
+    })
+}
+
+#[test]
+#[ignore = "slow: downloads Python packages"]
 fn a_pulled_text_classifier_is_scored_in_both_modes_without_trust_in_its_author() -> Result<()> {
     scored_privately("text", "text_bytes_max = 256", |path| {
         let mut table = String::from("id,text,label\n");

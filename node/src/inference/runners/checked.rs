@@ -178,7 +178,7 @@ impl Placement {
         is_on_gpu: bool,
     ) -> Result<Self, String> {
         let graph = started?;
-        let timing = Timing::measure(&*graph, classes).await?;
+        let mut timing = Timing::measure(&*graph, classes).await?;
         if is_on_gpu {
             timing.self_test(&*graph, classes).await?;
         }

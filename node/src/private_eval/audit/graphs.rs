@@ -140,7 +140,7 @@ impl Graph {
             .iter()
             .flat_map(|input| field(1, input.as_bytes()))
             .collect();
-        if operator.ends_with("Classifier") {
+        if operator.ends_with("Classifier") || operator == "Split" {
             string::encode(2, &format!("{name}_label"), &mut bytes);
         }
         string::encode(2, &name, &mut bytes);

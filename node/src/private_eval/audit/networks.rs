@@ -5,7 +5,7 @@ use super::graphs::{Attributes, Graph, Layer};
 use super::{field, number};
 
 /// Hostile layers, and a word of the reason for refusing each.
-pub(super) const REFUSED: [(&str, Layer); 18] = [
+pub(super) const REFUSED: [(&str, Layer); 24] = [
     // These remember: by a random state, or by memory that they read but do not own or write.
     ("RandomNormalLike", |graph, x| graph.op("RandomNormalLike", &[x])),
     ("LayerNormalization", |graph, x| {
@@ -18,7 +18,24 @@ pub(super) const REFUSED: [(&str, Layer); 18] = [
     ("Conv", |graph, x| {
         convolve(graph, x, vec![("kernel_shape", Ints(vec![5; 2]))])
     }),
+    ("BatchNormalization", |graph, x| normalise(graph, x, 1, 0)),
+    ("BatchNormalization", |graph, x| normalise(graph, x, 2, 1)),
+    ("AveragePool", |graph, x| {
+        let image = image(graph, x);
+        let window = ["kernel_shape", "strides"].map(|name| (name, Ints(vec![2; 2])));
+        graph.with(
+            "AveragePool",
+            &[&image],
+            [&window[..], &[("ceil_mode", Int(1))]].concat(),
+        )
+    }),
+    ("Split", |graph, x| graph.listed("Split", x, &[&[2]])),
     // These do more work for the record in question.
+    ("Tile", |graph, x| {
+        let twice = graph.listed("Expand", "at", &[&[2]]);
+        let repeats = graph.listed("Reshape", &twice, &[&[2]]);
+        graph.op("Tile", &[x, &repeats])
+    }),
     ("Expand", |graph, x| {
         let at = graph.listed("Reshape", "at", &[&[1]]);
         let size = graph.listed("Add", &at, &[&[1]]);
@@ -62,6 +79,10 @@ pub(super) const REFUSED: [(&str, Layer); 18] = [
         let is_same = graph.op("Equal", &[&stored, "found"]);
         let index = graph.cast(&is_same, 7);
         graph.with("Gather", &[x, &index], vec![("axis", Int(1))])
+    }),
+    ("out of range", |graph, x| {
+        let clipped = graph.listed("Clip", "at", &[&[0], &[0]]);
+        graph.op("Gather", &[x, &clipped])
     }),
     ("GatherElements", |graph, _| {
         graph.op("GatherElements", &["x", "at"])
@@ -121,11 +142,63 @@ pub(super) fn convolutional(graph: &mut Graph, x: &str) -> String {
     convolve(graph, x, attributes)
 }
 
-/// Makes an image of the scores, and applies a convolution with these attributes and two poolings.
-fn convolve(graph: &mut Graph, x: &str, attributes: Attributes) -> String {
+/// An image with one channel for each score.
+fn image(graph: &mut Graph, x: &str) -> String {
     let pixel = graph.listed("Unsqueeze", x, &[&[-1, 2]]);
     let image = graph.listed("Expand", &pixel, &[&[11, 13]]);
-    let image = graph.weighted("Mul", &image, [11, 13]);
+    graph.weighted("Mul", &image, [11, 13])
+}
+
+/// Normalises an image of the scores by statistics of so many channels.
+fn normalise(graph: &mut Graph, x: &str, channels: i64, training_mode: i64) -> String {
+    let (image, mut statistics) = (image(graph, x), [(); 4].map(|()| graph.weights([channels])));
+    statistics[3] = graph.op("Exp", &[&statistics[3]]);
+    let inputs = Vec::from_iter([&image].into_iter().chain(&statistics).map(String::as_str));
+    graph.with(
+        "BatchNormalization",
+        &inputs,
+        vec![("training_mode", Int(training_mode))],
+    )
+}
+
+/// The operators of mobile and dense networks and of rotary attention, on a tensor with up to six axes.
+pub(super) fn mobile(graph: &mut Graph, x: &str) -> String {
+    let features = normalise(graph, x, 2, 0);
+    let activation = graph.pick(&["HardSigmoid", "HardSwish", "Sin", "Cos", "Ceil"]);
+    let features = graph.op(activation, &[&features]);
+    let (stride, ceil_mode) = graph.pick(&[(1, 1), (2, 1), (2, 0), (3, 0)]);
+    let window = vec![
+        ("kernel_shape", Ints(vec![3; 2])),
+        ("strides", Ints(vec![stride; 2])),
+        ("pads", Ints(vec![graph.pick(&[0, 1, 2]); 4])),
+        ("ceil_mode", Int(ceil_mode)),
+        ("count_include_pad", Int(graph.pick(&[0, 1]))),
+    ];
+    let features = graph.with("AveragePool", &[&features], window);
+    let features = graph.listed("Unsqueeze", &features, &[&[2, 4]]);
+    let repeats = [
+        1,
+        1,
+        3,
+        graph.pick(&[1, 2]),
+        graph.pick(&[1, 2]),
+        graph.pick(&[1, 5]),
+    ];
+    let copies = graph.listed("Tile", &features, &[&repeats]);
+    let copies = graph.with(
+        "Transpose",
+        &[&copies],
+        vec![("perm", Ints(vec![0, 1, 3, 2, 5, 4]))],
+    );
+    let sizes = graph.ints(&[1, 2]);
+    let last = graph.with("Split", &[&copies, &sizes], vec![("axis", Int(-3))]);
+    let pooled = graph.listed("ReduceMean", &last, &[&[2, 3, 4, 5]]);
+    graph.op("Flatten", &[&pooled])
+}
+
+/// Makes an image of the scores, and applies a convolution with these attributes and two poolings.
+fn convolve(graph: &mut Graph, x: &str, attributes: Attributes) -> String {
+    let image = image(graph, x);
     let weights = graph.weights([2, 2, 3, 3]);
     let features = graph.with("Conv", &[&image, &weights], attributes);
     let window = vec![

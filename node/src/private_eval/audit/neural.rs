@@ -7,7 +7,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_tensors::Tensor;
 
 use super::graphs::{self, Layer, model, record, text_model};
-use super::networks::{REFUSED, convolutional, encoder, slow_powers, transformer, underflows};
+use super::networks::{REFUSED, convolutional, encoder, mobile, slow_powers, transformer, underflows};
 use super::stateless::{VALUES, compare, file};
 use super::{field, number};
 use crate::http::testing;
@@ -94,6 +94,12 @@ fn only_operators_that_depend_on_values_add_to_the_bound() {
     let plain = bound(|_, x| x.to_owned());
     assert_eq!(bound(graphs::subnormal), plain);
     assert!(bound(slow_powers) > 100 * plain);
+    let fixed: Layer = |graph, x| {
+        let angles = graph.weights([1000]);
+        graph.op("Sin", &[&angles]);
+        x.to_owned()
+    };
+    assert_eq!(bound(fixed), plain);
 }
 
 #[test]
@@ -203,7 +209,7 @@ async fn compare_generated(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         let bytes = model(seed, |graph, x| {
             (0..3).fold(x.to_owned(), |scores, _| {
-                let layer = graph.pick::<Layer>(&[encoder, convolutional]);
+                let layer = graph.pick::<Layer>(&[encoder, convolutional, mobile]);
                 layer(graph, &scores)
             })
         });

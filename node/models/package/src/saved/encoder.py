@@ -8,6 +8,7 @@ That runtime's adapter loads the model, with all its restrictions.
 import json
 import os
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
@@ -125,9 +126,35 @@ def export_image(task: Any, order: dict[str, Any]) -> list[Any]:
         if ours.shape != theirs.shape or not numpy.allclose(ours, theirs, rtol=0, atol=allowed):
             raise ExportError("Fieldmark's image preprocessing differs from that of its image processor")
     expected = [torch.cat([graph(image) for image in torch.from_numpy(batch).split(1)]).numpy() for batch in batches]
+    fix_image_size(graph, torch.from_numpy(batches[0]))
     task.model.set_attn_implementation("eager")
     save(graph, (torch.from_numpy(batches[0]),), {"image": {0: "batch"}}, order["output"])
     return expected
+
+
+def fix_image_size(graph: Graph, images: torch.Tensor) -> None:
+    """Computes now what follows from the image size alone, which is fixed. The graph then resizes and pads nothing in vain."""
+    for module in graph.modules():
+        if callable(getattr(module, "interpolate_pos_encoding", None)):
+            module.interpolate_pos_encoding = first_result(module.interpolate_pos_encoding)
+    graph(images)
+    pad = torch.nn.functional.pad
+
+    def pad_if_needed(tensor: torch.Tensor, sizes: Any, *arguments: Any, **options: Any) -> torch.Tensor:
+        return pad(tensor, sizes, *arguments, **options) if any(int(size) for size in sizes) else tensor
+
+    torch.nn.functional.pad = pad_if_needed
+
+
+def first_result(function: Callable[..., torch.Tensor]) -> Callable[..., torch.Tensor]:
+    results: list[torch.Tensor] = []
+
+    def repeat(*arguments: Any, **options: Any) -> torch.Tensor:
+        if not results:
+            results.append(function(*arguments, **options).detach().clone())
+        return results[0]
+
+    return repeat
 
 
 def save(graph: Graph, example: tuple[torch.Tensor, ...], axes: dict[str, dict[int, str]], output: str) -> None:

@@ -38,7 +38,9 @@ pub(crate) fn load(
     artifact: &mut dyn Read,
     request: &RunnerLoad,
 ) -> Result<OnnxModel, Failure> {
+    // A buffer that doubles would take up to twice the model's size of the memory limit. If this fails, so does reading.
     let mut bytes = Vec::new();
+    let _ = bytes.try_reserve_exact(usize::try_from(request.artifact_bytes).unwrap_or(0));
     artifact
         .read_to_end(&mut bytes)
         .map_err(|error| Failure::new(FailureCode::Protocol, format!("receiving the artifact: {error}")))?;

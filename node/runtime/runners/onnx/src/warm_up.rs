@@ -72,15 +72,17 @@ pub(crate) fn require_one_thread() -> Result<(), String> {
     }
 }
 
-/// Runs the product once, and on CUDA also a convolution.
+/// Runs the product once, and on CUDA also a convolution and a sum.
 pub(crate) fn run(environment: &Environment, settings: &Settings) -> Result<(), String> {
     if compute(environment, settings, &product(), &[2, 2])? != [7.0, 10.0, 15.0, 22.0] {
         return Err("the warm-up multiplication returned a wrong result".to_owned());
     }
-    match settings.device {
-        Device::Cuda(_) => convolve(environment, settings),
-        _ => Ok(()),
+    if let Device::Cuda(_) = settings.device {
+        convolve(environment, settings)?;
+        // Both were computed by NVIDIA's libraries. This launches a kernel of ONNX Runtime, which has none for some cards.
+        compute(environment, settings, &binary(b"Add", b"nn", b"nn"), &[2, 2])?;
     }
+    Ok(())
 }
 
 /// Convolves a tensor with itself. cuDNN loads its engines only now, so a broken installation fails before a request does.

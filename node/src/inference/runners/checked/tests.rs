@@ -310,7 +310,7 @@ async fn a_gpu_is_used_only_if_it_passes_the_self_test() {
     let sound = placed(None).await;
     assert_eq!(sound.graph.status().device, "cuda:0");
     assert_eq!(sound.device_note, None);
-    assert_eq!(sound.timing.allowance.largest.as_millis(), 15 + 5);
+    assert_eq!(sound.timing.allowance.largest.as_millis(), 15 + 5 + 2);
     for (fault, reason) in [
         (Fault::RemembersNan, "changed the output"),
         (Fault::SlowOnHugeValues, "took much longer"),

@@ -16,6 +16,8 @@ use super::classes::{Class, Classes, filled, in_background};
 
 /// The factor on a measured time.
 const MARGIN: f64 = 1.5;
+/// What a record may take on a GPU beyond that margin. Its wall time includes waiting for a CPU of a busy host.
+const GPU_SLACK: Duration = Duration::from_millis(2);
 /// After its first record of a class, each worker runs as many more as fit into this time, up to a limit.
 const REPEATING: Duration = Duration::from_millis(300);
 const REPEATS_MAX: u32 = 8;
@@ -84,8 +86,8 @@ impl Timing {
     }
 
     /// Tests that unusual values neither slow the device nor change a later output by a single bit. This finds faults of a driver or
-    /// kernel, but cannot prove their absence.
-    pub(super) async fn self_test(&self, graph: &dyn Instance, classes: &Classes) -> Result<(), String> {
+    /// kernel, but cannot prove their absence. What the test tolerates is added to the allowances.
+    pub(super) async fn self_test(&mut self, graph: &dyn Instance, classes: &Classes) -> Result<(), String> {
         let mut seed = [0; 32];
         getrandom::fill(&mut seed).map_err(|error| error.to_string())?;
         let mut random = ChaCha8Rng::from_seed(seed);
@@ -105,11 +107,13 @@ impl Timing {
                     }
                     fastest = fastest.min(run.times.into_iter().max().unwrap_or_default());
                 }
-                if fastest > before.median().mul_f64(MARGIN) {
+                if fastest > before.median().mul_f64(MARGIN) + GPU_SLACK {
                     return Err("in the self-test, some values took much longer than others".to_owned());
                 }
             }
         }
+        self.allowance = self.allowance.map(|share| *share + GPU_SLACK);
+        self.tail += GPU_SLACK;
         Ok(())
     }
 

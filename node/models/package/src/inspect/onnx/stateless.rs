@@ -23,7 +23,7 @@ use fieldmark_tensors::{Datatype, Elements, Tensor};
 use super::{TENSORS_MAX, plain, schema};
 use operand::Operand;
 
-const RANK_MAX: usize = 5;
+const RANK_MAX: usize = 6;
 /// The elements of a stored tensor, and of one that an operator computes.
 const STORED_ELEMENTS_MAX: usize = 1 << 29;
 const ELEMENTS_MAX: usize = 1 << 26;
@@ -201,7 +201,10 @@ impl Graph {
             scope.define(&input.name, Operand::of_input(input, at))?;
         }
         for weights in &self.0.initializers {
-            scope.define(&weights.name, Operand::of_constant(weights))?;
+            scope.define(
+                &weights.name,
+                Operand::of_constant(weights).map(|own| own.fixed(true)),
+            )?;
         }
         for node in &self.0.nodes {
             // Clip's bounds are the only inputs that may be left out.
@@ -213,15 +216,19 @@ impl Graph {
                 .map(|name| scope.find(name))
                 .collect::<Result<Vec<_>, _>>()?;
             let step = operators::check(node, &inputs)?;
+            // What no record changes takes the same time for all, so the trial measures it.
+            let is_fixed = node.operator == "Shape" || inputs.iter().all(|input| input.is_fixed);
             if let (Some(size), Some(input)) =
                 (step.unproved_size, inputs.last().map(|indices| indices.input))
             {
                 let limit = scope.unproved.entry(input).or_insert(size);
                 *limit = size.min(*limit);
             }
-            scope.nanos = scope.nanos.saturating_add(step.nanos);
+            if !is_fixed {
+                scope.nanos = scope.nanos.saturating_add(step.nanos);
+            }
             for (name, output) in node.outputs.iter().zip(step.outputs) {
-                scope.define(name, Some(output))?;
+                scope.define(name, Some(output.fixed(is_fixed)))?;
             }
         }
         Ok(scope)

@@ -23,6 +23,8 @@ const POOLS: u64 = 4;
 const BLAS_BUFFER_BYTES: u64 = 3 * (32 << 20);
 /// The usual `RLIMIT_STACK`, from which glibc takes the size of every thread's stack.
 const STACK_BYTES: u64 = 8 << 20;
+/// The writable segments of a GPU's libraries, which are mostly untouched: 580 MiB for ONNX Runtime 1.32 with CUDA 13.
+const GPU_LIBRARY_BYTES: u64 = 768 << 20;
 const LAYER: &str = "limits";
 
 /// Number of this process's threads.
@@ -58,7 +60,7 @@ fn machine_pool(plan: &Plan<'_>, cpus: u32) -> u64 {
     }
 }
 
-/// The private memory that all threads but the first reserve.
+/// The private memory that all threads but the first reserve, and a GPU's libraries.
 fn reserved_bytes(plan: &Plan<'_>, cpus: u32, stack_bytes: u64) -> u64 {
     let further = u64::from(plan.threads.saturating_sub(1));
     let stacks = further * POOLS + machine_pool(plan, cpus);
@@ -66,7 +68,14 @@ fn reserved_bytes(plan: &Plan<'_>, cpus: u32, stack_bytes: u64) -> u64 {
         Calls::Compute => 0,
         _ => further * BLAS_BUFFER_BYTES,
     };
-    stacks.saturating_mul(stack_bytes).saturating_add(buffers)
+    let libraries = if plan.devices.is_empty() {
+        0
+    } else {
+        GPU_LIBRARY_BYTES
+    };
+    stacks
+        .saturating_mul(stack_bytes)
+        .saturating_add(buffers + libraries)
 }
 
 /// Whether `RLIMIT_NPROC` counts a user within one user namespace, of which every runner has its own. Before Linux

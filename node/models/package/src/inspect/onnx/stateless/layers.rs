@@ -67,6 +67,24 @@ pub(super) fn layer_norm(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     Some(output(FLOAT, data.shape.clone(), FUNCTION.div_ceil(width)))
 }
 
+/// Only for images, with stored statistics: in training mode, the kernel would write them.
+pub(super) fn batch_norm(node: &Node, inputs: &[&Operand]) -> Option<Step> {
+    let (data, parameters @ [_, _, _, _]) = inputs.split_first()? else {
+        return None;
+    };
+    let &[_, channels, _, _] = data.shape.as_slice() else {
+        return None;
+    };
+    require(data.datatype == FLOAT && !flag(node, "training_mode", false)?)?;
+    // With those fixed, each element gets one product and one sum.
+    require(
+        parameters
+            .iter()
+            .all(|own| own.is_fixed && own.datatype == FLOAT && own.shape == [channels]),
+    )?;
+    Some(output(FLOAT, data.shape.clone(), 0))
+}
+
 pub(super) fn multiply(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     let [left, right, biases @ ..] = inputs else {
         return None;
@@ -113,6 +131,22 @@ pub(super) fn max_pool(node: &Node, inputs: &[&Operand]) -> Option<Step> {
         sizes(node, "kernel_shape", [0; 2])?,
         *data.shape.get(1)?,
     )
+}
+
+/// `ceil_mode` must add no window, because kernels disagree on one that leaves the image. The divisors depend only on positions.
+pub(super) fn average_pool(node: &Node, inputs: &[&Operand]) -> Option<Step> {
+    let [data] = inputs else { return None };
+    flag(node, "count_include_pad", false)?;
+    let kernel = sizes(node, "kernel_shape", [0; 2])?;
+    let pooled = slide(node, data, kernel, *data.shape.get(1)?)?;
+    let [top, left, bottom, right] = sizes(node, "pads", [0; 4])?;
+    let padded = data.shape.iter().skip(2).zip([top + bottom, left + right]);
+    let travels = padded
+        .zip(kernel)
+        .map(|((size, padding), window)| size + padding - window);
+    let mut steps = travels.zip(sizes(node, "strides", [1; 2])?);
+    require(!flag(node, "ceil_mode", false)? || steps.all(|(travel, stride)| travel.is_multiple_of(stride)))?;
+    Some(pooled)
 }
 
 pub(super) fn global_pool(_: &Node, inputs: &[&Operand]) -> Option<Step> {

@@ -98,6 +98,33 @@ pub(super) fn concat(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     Some(step(result.with_integers(values.copied()), 0))
 }
 
+/// Only with a stated, positive size for each output. The kernel copies whole blocks.
+pub(super) fn split(node: &Node, inputs: &[&Operand]) -> Option<Step> {
+    let [data, sizes] = inputs else { return None };
+    let (axis, sizes) = (data.axis(integer(node, "axis", 0)?)?, unsigned(sizes.vector()?)?);
+    let total = sizes.iter().copied().fold(0, usize::saturating_add);
+    require(data.datatype != STRING && Some(&total) == data.shape.get(axis))?;
+    let part = |size: &usize| Some(data.selected(replaced(&data.shape, axis, &[*size])?));
+    Some(Step {
+        outputs: sizes.iter().map(part).collect::<Option<_>>()?,
+        nanos: 0,
+        unproved_size: None,
+    })
+}
+
+/// Only with a positive number of copies for each axis. The kernel copies whole blocks.
+pub(super) fn tile(_: &Node, inputs: &[&Operand]) -> Option<Step> {
+    let [data, repeats] = inputs else { return None };
+    let repeats = unsigned(repeats.vector()?)?;
+    require(data.datatype != STRING && repeats.len() == data.shape.len())?;
+    let sizes = data
+        .shape
+        .iter()
+        .zip(repeats)
+        .map(|(size, repeats)| size.saturating_mul(repeats));
+    Some(step(data.selected(sizes.collect()), 0))
+}
+
 /// Only constant columns appended to a matrix.
 pub(super) fn pad(_: &Node, inputs: &[&Operand]) -> Option<Step> {
     let [data, pads, value] = inputs else { return None };

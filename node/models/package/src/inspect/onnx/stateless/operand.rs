@@ -21,6 +21,8 @@ pub(super) struct Operand {
     pub(super) input: Option<usize>,
     /// Whether it is the constant 2.0 or 3.0, for which `Pow` multiplies.
     pub(super) is_small_exponent: bool,
+    /// Whether it follows from the weights and the inputs' shapes alone.
+    pub(super) is_fixed: bool,
 }
 
 impl Operand {
@@ -99,6 +101,10 @@ impl Operand {
             }
         }
         self
+    }
+
+    pub(super) fn fixed(self, is_fixed: bool) -> Self {
+        Self { is_fixed, ..self }
     }
 
     /// A tensor whose values are all copied from this one.

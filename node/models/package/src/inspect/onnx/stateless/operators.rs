@@ -44,13 +44,13 @@ type Entry = (&'static str, &'static str, &'static str, Rule);
 const ALLOWED: &[Entry] = &[
     (
         "",
-        "Abs Neg Sign Floor Relu Not And Or Where Min Max Add Sub Mul Sum",
+        "Abs Neg Sign Floor Ceil Relu Not And Or Where Min Max Add Sub Mul Sum",
         "",
         elementwise,
     ),
     (
         "",
-        "Div Reciprocal Sqrt Mean Pow Exp Log Sigmoid Tanh Erf",
+        "Div Reciprocal Sqrt Mean Pow Exp Log Sin Cos Sigmoid Tanh Erf HardSwish",
         "",
         elementwise,
     ),
@@ -64,6 +64,7 @@ const ALLOWED: &[Entry] = &[
     ("", "Cast", "to saturate", cast),
     ("", "Constant", "value", constant),
     ("", "Gelu", "approximate", elementwise),
+    ("", "HardSigmoid", "alpha beta", elementwise),
     ("", "Identity", "", layout::identity),
     ("", "Shape", "start end", layout::shape),
     ("", "ConstantOfShape", "value", layout::fill),
@@ -76,6 +77,8 @@ const ALLOWED: &[Entry] = &[
     ("", "Expand", "", layout::expand),
     ("", "Slice", "", layout::slice),
     ("", "Concat", "axis", layout::concat),
+    ("", "Split", "axis", layout::split),
+    ("", "Tile", "", layout::tile),
     ("", "Pad", "", layout::pad),
     ("", "Gather", "axis", layout::gather),
     ("", "GatherElements", "axis", layout::gather_elements),
@@ -94,6 +97,12 @@ const ALLOWED: &[Entry] = &[
         "axis epsilon stash_type",
         layers::layer_norm,
     ),
+    (
+        "",
+        "BatchNormalization",
+        "epsilon momentum training_mode",
+        layers::batch_norm,
+    ),
     ("", "MatMul", "", layers::multiply),
     ("", "Gemm", "alpha beta transA transB", layers::multiply),
     (
@@ -107,6 +116,12 @@ const ALLOWED: &[Entry] = &[
         "MaxPool",
         "auto_pad ceil_mode dilations kernel_shape pads storage_order strides",
         layers::max_pool,
+    ),
+    (
+        "",
+        "AveragePool",
+        "auto_pad ceil_mode count_include_pad kernel_shape pads strides",
+        layers::average_pool,
     ),
     ("", "GlobalAveragePool", "", layers::global_pool),
     (ML, "Scaler", "offset scale", per_column),
@@ -269,10 +284,12 @@ fn elementwise(node: &Node, inputs: &[&Operand]) -> Option<Step> {
         }
         "Add" | "Sub" | "Mul" | "Sum" | "Neg" => 0,
         "Relu" | "Div" | "Sqrt" | "Sigmoid" | "Tanh" | "Erf" | "Gelu" if are_floats => 0,
-        "Erf" | "Gelu" => return None,
+        // These clip a product, as `Clip` does.
+        "HardSigmoid" | "HardSwish" if are_floats => 0,
+        "Erf" | "Gelu" | "HardSigmoid" | "HardSwish" => return None,
         // If the last axis has size 1, the kernel treats each base as a scalar and calls the C library.
         "Pow" if are_floats && last.is_small_exponent && first.shape.last() > Some(&1) => 0,
-        "Pow" | "Exp" | "Log" | "Sigmoid" | "Tanh" => {
+        "Pow" | "Exp" | "Log" | "Sin" | "Cos" | "Sigmoid" | "Tanh" => {
             result.datatype = first.datatype;
             are_real.then_some(FUNCTION)?
         }
@@ -288,7 +305,13 @@ fn clip(_: &Node, inputs: &[&Operand]) -> Option<Step> {
     let (data, bounds) = inputs.split_first()?;
     require(bounds.iter().all(|bound| bound.elements() == 1))?;
     let nanos = if data.datatype == FLOAT { 0 } else { 2 * COPY };
-    Some(output(data.datatype, data.shape.clone(), nanos))
+    let mut result = Operand::new(data.datatype, data.shape.clone());
+    // Only for a tensor that no record changes, so that an error of the kernel on some integers could not fail one record.
+    if let ([low, high], true) = (bounds, data.is_fixed) {
+        let ends = low.scalar().zip(high.scalar()).filter(|(low, high)| low <= high);
+        result.range = ends.and_then(|(low, high)| Interval::around(&[low, high]));
+    }
+    Some(step(result, nanos))
 }
 
 /// Parsing and formatting numbers take a time that depends on them, and can throw.
