@@ -16,11 +16,12 @@ use serde::{Deserialize, Serialize};
 use self::table::Table;
 use self::tally::{Tally, deviations, excess_noise};
 use crate::cast::to_usize;
-use crate::interval::{Estimate, Interval, Micro, Release, Score, bounded_mean, showable};
+use crate::interval::{Estimate, Interval, Micro, Release, Score, showable};
 use crate::normal::{Z95, upper_quantile};
 use crate::registry::ACCURACY;
 use crate::schema::ConditionShape;
 
+pub mod outputs;
 mod paired;
 mod table;
 mod tally;
@@ -155,6 +156,9 @@ pub struct ConditionScores {
     /// Those that are significantly below the rest, the one that loses the most score first. From task version 12, one of two true
     /// classes comes last: it does not show on which inputs the model fails.
     pub findings: Vec<ConditionScore>,
+    /// What its outputs show, if the task tests them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<outputs::OutputScores>,
 }
 
 impl ConditionScores {
@@ -212,7 +216,11 @@ pub fn of_release(release: &Release, model: u16) -> Option<ConditionScores> {
         threshold: upper_quantile(rate / tests.max(1) as f64),
         dispersion: dispersion(&tables),
     };
-    Some(reader.analyse(&tables))
+    let mut scores = reader.analyse(&tables);
+    let counts = outputs::Counts::read(release, model, tables.first()?, &scores, views);
+    scores.outputs =
+        counts.map(|own| own.scores(&|score| outputs::Rate::of(release.widened(&ACCURACY, score))));
+    Some(scores)
 }
 
 /// An upper estimate of the variance of a record's loss, as a fraction of the binomial one. 1 unless the model is a regressor.
@@ -328,18 +336,13 @@ impl Reader<'_> {
                 .chain(classes)
                 .map(|found| found.score)
                 .collect(),
+            outputs: None,
         }
     }
 
     /// The mean score of some records, with an interval that the label check widens.
     fn score(&self, own: Tally) -> Score {
-        // Both sums are taken to have the same noise, so that of their sum is independent of that of their difference.
-        let half_sum = Estimate {
-            value: (own.score - own.loss) / 2.0,
-            variance: own.variance / 2.0,
-        };
-        self.release
-            .widened(&ACCURACY, bounded_mean(&half_sum, &own.count()))
+        self.release.widened(&ACCURACY, own.estimate())
     }
 
     /// `None` if these levels have too few records.

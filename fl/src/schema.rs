@@ -33,6 +33,7 @@ mod labelling;
 mod limits;
 mod measure;
 mod outcome;
+mod outputs;
 #[cfg(test)]
 mod tests;
 
@@ -45,6 +46,7 @@ pub(crate) use limits::Limit;
 pub use measure::{MeasureError, Measurement, RankedRows};
 pub(crate) use measure::{bin_of, steps_of};
 pub use outcome::{Details, Preferred, RecordOutcome, ViewOutcome};
+pub use outputs::OutputTable;
 
 /// Most models in one task.
 pub const MODELS_MAX: u16 = 16;
@@ -140,6 +142,12 @@ pub enum EntryKind {
     Labelling { table: LabelTable, cell: u16 },
     /// A cell of a family of conditions. Each level has one for the model's score, in steps of 1/[`STEPS`], and one or two for its loss.
     Condition { family: u8, model: u16, cell: u16 },
+    /// A cell of a table of a classifier's outputs, in steps of 1/[`STEPS`].
+    Output {
+        table: OutputTable,
+        model: u16,
+        cell: u16,
+    },
     /// 1 per record whose label no model can predict.
     Unmatched,
     /// 1 per record on which this regressor's error exceeds the cap. After the last model: whose target is outside the range.
@@ -252,7 +260,7 @@ impl Schema {
     /// `wins[a][b]` and `wins[b][a]` for a < b, then the tables of [`ExtraTable::ALL`] that are
     /// collected, each model by model, slice by slice, cell by cell, and likewise the sums of the ranking metric. A paired task ends with
     /// its contrasts, products and overflows, each slice by slice and stratum by stratum. The records of each class,
-    /// the label check, the conditions, and the counts of unmatched and clipped records come last.
+    /// the label check, the conditions, the outputs, and the counts of unmatched and clipped records come last.
     ///
     /// # Errors
     /// A parameter outside its limits is named with its limits; statistics that do not fit
@@ -376,6 +384,9 @@ impl Schema {
             EntryKind::Labelling { table, cell } => (Family::Labelling, table as usize, usize::from(cell)),
             EntryKind::Condition { family, model, cell } => {
                 (Family::Conditions(family), inside(model, models)?, cell.into())
+            }
+            EntryKind::Output { table, model, cell } => {
+                (Family::Outputs(table), inside(model, models)?, cell.into())
             }
             EntryKind::Square { model } => (Family::Squares, inside(model, models)?, 0),
             EntryKind::Difference { first, second } => (Family::Differences, pair(first, second, models)?, 0),
@@ -537,6 +548,11 @@ fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
         },
         Family::Conditions(family) => EntryKind::Condition {
             family,
+            model: narrow(copy),
+            cell: narrow(cell),
+        },
+        Family::Outputs(table) => EntryKind::Output {
+            table,
             model: narrow(copy),
             cell: narrow(cell),
         },

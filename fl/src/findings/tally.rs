@@ -2,7 +2,7 @@
 
 use libm::{expm1, log1p, sqrt};
 
-use crate::interval::Estimate;
+use crate::interval::{Estimate, Score, bounded_mean};
 
 /// The search for the likelihood ratio ends at this log odds ratio.
 const TILT_MAX: f64 = 30.0;
@@ -31,6 +31,16 @@ impl Tally {
             variance: (records * rate * (1.0 - rate) + self.variance * noise_factor(rate))
                 / (records * records),
         }
+    }
+
+    /// The mean score with its interval.
+    pub(super) fn estimate(self) -> Score {
+        // Both sums are taken to have the same noise, so that of their sum is independent of that of their difference.
+        let half_sum = Estimate {
+            value: (self.score - self.loss) / 2.0,
+            variance: self.variance / 2.0,
+        };
+        bounded_mean(&half_sum, &self.count())
     }
 
     pub(super) fn count(self) -> Estimate {
@@ -73,7 +83,7 @@ impl Tally {
 }
 
 /// The multiple of a cell's noise variance that is in `(1 − rate)·loss − rate·score`.
-fn noise_factor(rate: f64) -> f64 {
+pub(super) fn noise_factor(rate: f64) -> f64 {
     rate * rate + (1.0 - rate) * (1.0 - rate)
 }
 
@@ -82,6 +92,18 @@ pub(super) fn excess_noise(own: Tally, all: Tally) -> f64 {
     let share = own.records() / all.records();
     let variance = (1.0 - share) * (1.0 - share) * own.variance + share * share * all.without(own).variance;
     sqrt(noise_factor(all.mean().value) * variance)
+}
+
+/// By how many standard deviations these records lose more than at a known rate, or 0.
+pub(super) fn deviations_from(own: Tally, rate: f64) -> f64 {
+    // So many other records have no sampling error to speak of.
+    let records = 1e6 * own.records();
+    let rest = Tally {
+        score: records * (1.0 - rate),
+        loss: records * rate,
+        variance: 0.0,
+    };
+    deviations(own, rest)
 }
 
 /// By how many standard deviations `own` loses more than `rest`: the signed root of the likelihood ratio, or 0.

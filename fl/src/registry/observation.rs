@@ -2,6 +2,8 @@
 
 use libm::{exp, log};
 
+use crate::findings::outputs::Claim;
+
 /// Most labels of a multi-label model for which per-label metrics are computed.
 pub const LABELS_MAX: u16 = 256;
 
@@ -47,6 +49,9 @@ pub struct ClassObservation {
     /// The highest probability, and whether it is that of the true class.
     pub(super) top: (f64, bool),
     pub(super) brier: f64,
+    /// Whether those three come from the model's probabilities, and are not the worst case.
+    has_probabilities: bool,
+    is_in_top_five: Option<bool>,
 }
 
 /// One prediction beside its target.
@@ -111,6 +116,8 @@ impl Observation {
             likelihood,
             top: (1.0 / total, top == Some(truth.into())),
             brier: (squares / (total * total) - 2.0 * likelihood + 1.0).max(0.0) * brier_scale(logits.len()),
+            has_probabilities: true,
+            is_in_top_five: Claim::is_in_top_five(logits, truth),
         })
     }
 
@@ -129,6 +136,8 @@ impl Observation {
             likelihood: 0.0,
             top: (1.0, false),
             brier: 2.0 * brier_scale(classes),
+            has_probabilities: false,
+            is_in_top_five: None,
         })
     }
 
@@ -163,6 +172,16 @@ impl Observation {
             class.upper = super::knots::between(edges_micro, f64::from(class.score) * 1e6).1 as f32;
         }
         self
+    }
+
+    /// What a classifier claims; `None` without probabilities.
+    pub fn claim(&self) -> Option<Claim> {
+        let class = self.class().filter(|class| class.has_probabilities)?;
+        Some(Claim {
+            confidence: class.top.0,
+            is_right: class.top.1,
+            is_in_top_five: class.is_in_top_five,
+        })
     }
 
     pub(crate) fn class(&self) -> Option<&ClassObservation> {

@@ -206,6 +206,7 @@ impl Rates<'_> {
             | EntryKind::Clipped { .. }
             | EntryKind::Labelling { .. }
             | EntryKind::Condition { .. }
+            | EntryKind::Output { .. }
             | EntryKind::Class { .. }
             | EntryKind::Cell { .. }
             | EntryKind::Ranked { .. }

@@ -13,7 +13,7 @@
 use fieldmark_protocol::release::INPUT_BINS_MAX;
 
 use super::choice::{ScoreKind, Statistic};
-use super::{CONFIDENCE_MAX, LABEL_LEVELS, LabelTable, SchemaParams, pairs};
+use super::{CONFIDENCE_MAX, LABEL_LEVELS, LabelTable, OutputTable, SchemaParams, pairs};
 use crate::registry::PairedSum;
 
 mod omitted;
@@ -271,6 +271,8 @@ pub enum Family {
     Labelling,
     /// The table of one family of conditions, by model.
     Conditions(u8),
+    /// A table of a classifier's outputs, by model.
+    Outputs(OutputTable),
     /// Records whose label no model can predict.
     Unmatched,
     /// Records with a clipped error by model, and then those with a target outside the range.
@@ -509,13 +511,13 @@ fn conditions(params: &SchemaParams, others: &[Block]) -> Vec<Shape> {
         false => 1,
     };
     let all_parts: u64 = shape.families().map(|(family, _)| parts(family)).sum();
+    let outputs = OutputTable::of(params);
+    let quarters: u64 = outputs.iter().map(|(table, _)| table.quarters()).sum();
+    let quarter = others / (4 * all_parts + quarters).max(1);
+    let percent = all.min(each * families + each * quarters / 4);
     let weight = |family: u8| match shape.is_current() {
-        true => share(
-            others / all_parts * parts(family),
-            all.min(each * families),
-            models,
-            STEPS,
-        ),
+        true if quarters == 0 => share(others / all_parts * parts(family), percent, models, STEPS),
+        true => share(4 * quarter * parts(family), percent, models, STEPS),
         false => share(others, each.min(all / families), models, STEPS),
     };
     let table = |(family, _): (u8, u16)| Shape {
@@ -523,7 +525,19 @@ fn conditions(params: &SchemaParams, others: &[Block]) -> Vec<Shape> {
         centred: false,
         ..Shape::sums(Family::Conditions(family), models, STEPS, weight(family))
     };
-    shape.families().map(table).collect()
+    let output = |(table, cells): (OutputTable, usize)| {
+        let weight = share(quarter * table.quarters(), percent, models, STEPS);
+        Shape {
+            cells,
+            centred: false,
+            ..Shape::sums(Family::Outputs(table), models, STEPS, weight)
+        }
+    };
+    shape
+        .families()
+        .map(table)
+        .chain(outputs.into_iter().map(output))
+        .collect()
 }
 
 fn shapes(params: &SchemaParams, weights: &Weights) -> Vec<Shape> {

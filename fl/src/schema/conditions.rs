@@ -9,7 +9,7 @@
 //! A regressor's table ends with a cell for score × loss, from which the variance of its loss follows. That cell costs no
 //! sensitivity, because a record that is split between score and loss has norm to spare.
 
-use fieldmark_protocol::task::{Conditions, FAMILIES_MAX, LevelSet, LossEncoding};
+use fieldmark_protocol::task::{ConditionFamily, Conditions, FAMILIES_MAX, LevelSet, LossEncoding};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Block, Details, STEPS, Schema, ViewOutcome, steps_of};
@@ -77,6 +77,9 @@ struct Options {
     positive: Option<u8>,
     /// The error of a regressor that is a whole loss, in millionths of the target range.
     scale_micro: Option<u32>,
+    /// If a classifier's outputs are tested, whether each class has a level of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    outputs: Option<bool>,
 }
 
 /// The size of the conditions' tables.
@@ -108,6 +111,8 @@ impl ConditionShape {
                 .find_map(|(at, one)| one.is_class().then_some(at)),
             positive,
             scale_micro,
+            outputs: (conditions.tests_outputs)
+                .then(|| matches!(families().next(), Some(ConditionFamily::Classes(_)))),
         };
         Self {
             levels: PerFamily::of(families().map(|one| u16::try_from(one.level_count()).unwrap_or(u16::MAX))),
@@ -146,6 +151,11 @@ impl ConditionShape {
     pub fn has_many_classes(&self) -> bool {
         self.families()
             .any(|(family, levels)| self.is_class(family) && levels > FEW_CLASSES_MAX)
+    }
+
+    /// If a classifier's outputs are tested: the levels of the true class, and whether each is a single class.
+    pub(super) fn outputs(&self) -> Option<(usize, bool)> {
+        Some((self.levels.get(0).into(), self.options.as_ref()?.outputs?))
     }
 
     /// How many of the family's first levels are ranges that a finding can join.

@@ -274,6 +274,10 @@ impl Schema {
                 self.add_conditions(family, block, details, values);
                 continue;
             }
+            if let (Family::Outputs(table), Some(details)) = (block.family, &outcome.details) {
+                self.add_outputs(table, block, details, values);
+                continue;
+            }
             if block.family == Family::Classes {
                 let class = outcome.details.as_ref().and_then(|details| details.class);
                 let count = class.and_then(|class| values.get_mut(usize::from(class)));

@@ -6,6 +6,7 @@
 
 use super::block::LOG_LOSS_MAX;
 use super::choice::ScoreKind;
+use crate::findings::outputs::Claim;
 use crate::registry::Observation;
 use libm::{exp, fabs, log};
 
@@ -81,6 +82,10 @@ pub struct ViewOutcome {
     pub correct: bool,
     /// Index of the answer among the task's classes.
     pub answer: Option<u16>,
+    /// The answer's level in the task's family of true classes, if the task tests outputs.
+    pub answer_level: Option<u16>,
+    /// What the model claims, if it outputs probabilities.
+    pub claim: Option<Claim>,
     /// Whether the answer is the positive class.
     pub flagged: bool,
     /// The model's confidence in its answer, 0 to 1.
@@ -159,6 +164,11 @@ impl ViewOutcome {
             answer,
             flagged: positive.is_some() && answer == positive,
             confidence: 1.0 / total,
+            claim: Some(Claim {
+                confidence: 1.0 / total,
+                is_right: truth.is_some() && answer == truth,
+                is_in_top_five: Claim::is_in_top_five(logits, truth.unwrap_or(u16::MAX)),
+            }),
             positive: of(positive).unwrap_or(0.0),
             brier: squares - 2.0 * likelihood + 1.0,
             log_loss: if likelihood > 0.0 {

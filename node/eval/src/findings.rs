@@ -3,6 +3,7 @@
 //! True classes are tested on all rows. All other conditions are searched in a random sample of bounded size, so that memory and time
 //! do not grow with the rows, and their order does not matter.
 
+use fieldmark_fl::registry::Observation;
 use fieldmark_protocol::task::{ColumnLevels, ConditionFamily};
 use fieldmark_results::{ConditionsTested, Finding, Verdicts};
 use fieldmark_scorers::ABSOLUTE_ERROR;
@@ -11,9 +12,10 @@ use self::report::Report;
 use self::reservoir::Reservoir;
 use self::search::{Search, Segment};
 use self::tally::{Origin, Tally};
-use crate::{Label, LabelMargins, RecordInfo, Row, Scope};
+use crate::{Label, LabelMargins, RecordInfo, Row, RowPrediction, Scope};
 
 mod named;
+mod outputs;
 mod report;
 mod reservoir;
 mod screening;
@@ -108,6 +110,8 @@ pub(crate) struct ByCondition {
     models: Vec<String>,
     is_regression: bool,
     positive: Option<String>,
+    /// The names of all codes: the true classes, and then those that were only predicted.
+    codes: Vec<String>,
     /// By model.
     totals: Vec<Totals>,
     sample: Reservoir,
@@ -120,6 +124,7 @@ pub(crate) struct ByCondition {
 struct Totals {
     all: Tally,
     by_class: Vec<Tally>,
+    outputs: outputs::Outputs,
 }
 
 /// What was found for one model.
@@ -147,9 +152,11 @@ impl ByCondition {
         let totals = Totals {
             all: Tally::default(),
             by_class: vec![Tally::default(); plan.classes.len()],
+            outputs: outputs::Outputs::default(),
         };
         Self {
             positive: scope.plan.as_ref().and_then(|own| own.summary.positive.clone()),
+            codes: plan.classes.clone(),
             totals: vec![totals; scope.models.len()],
             models: scope.models.clone(),
             sample: Reservoir::new(&plan),
@@ -176,7 +183,7 @@ impl ByCondition {
             Label::Class(code) => Some(usize::from(code)),
             _ => None,
         };
-        for (totals, &score) in self.totals.iter_mut().zip(row.scores) {
+        for (model, (totals, &score)) in self.totals.iter_mut().zip(row.scores).enumerate() {
             let loss = if self.is_regression {
                 score
             } else {
@@ -186,10 +193,26 @@ impl ByCondition {
             if let Some(own) = class.and_then(|class| totals.by_class.get_mut(class)) {
                 own.add(self.origin, loss);
             }
+            if let Some(claim) = row.observations.get(model).and_then(Observation::claim) {
+                totals.outputs.add_claim(claim, self.origin.weight);
+            }
+            if let (Some(class), Some(RowPrediction::Class { code, .. })) =
+                (class, row.predictions.get(model))
+                && score == 0.0
+                && class != usize::from(*code)
+            {
+                totals.outputs.add_mistake(class, *code, self.origin.weight);
+            }
         }
         if self.origin.weight > 0.0 {
             self.sample.add(&self.plan, self.origin, class, row);
         }
+    }
+
+    /// Takes the names of all codes, which are known only after the last row.
+    pub(crate) fn naming(mut self, codes: &[String]) -> Self {
+        self.codes = codes.to_vec();
+        self
     }
 
     /// By model.
@@ -207,7 +230,7 @@ impl ByCondition {
             totals.by_class.iter_mut().for_each(Tally::settle);
             let search = Search::new(&self.sample, &inputs, model, self.is_regression);
             let large = search.of_large_errors(&inputs);
-            Report::new(&self, &search, large.as_ref(), margins, &totals).finish(totals, &inputs)
+            Report::new(&self, &search, large.as_ref(), margins, &totals).finish(&totals, &inputs)
         };
         let mut found = Vec::from_iter(totals.map(of_model));
         let verdicts =

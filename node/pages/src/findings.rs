@@ -10,6 +10,8 @@ use crate::forest::{MIDDLE, drawing, ruler};
 use crate::layout::Region;
 use crate::leaderboard::Scale;
 
+mod outputs;
+
 /// Most findings of one model that a local report also puts into sentences.
 const DESCRIBED_MAX: usize = 3;
 /// Most findings of one model that are drawn before the rest is folded away.
@@ -84,11 +86,11 @@ pub(crate) fn of_evaluation(models: &[&LocalScores], conclusion: &Conclusion) ->
             .iter()
             .take(DESCRIBED_MAX)
             .map(|finding| finding.describe("records"));
-        Vec::from_iter(
-            findings
-                .chain(absence)
-                .map(|sentence| format!("{} {sentence}.", model.name)),
-        )
+        let named = findings
+            .chain(absence)
+            .map(|sentence| format!("{} {sentence}", model.name));
+        let outputs = ConditionsTested::describe_outputs(model.tested.as_ref(), &model.name);
+        Vec::from_iter(named.chain(outputs).map(|sentence| sentence + "."))
     };
     html! {
         section aria-labelledby="findings" {
@@ -173,7 +175,12 @@ fn chart(model: &str, findings: &[Finding], tested: Option<&ConditionsTested>) -
                 }
             }
         }
+        @if let Some(found) = &tested.outputs { (outputs::charts(model, found)) }
     }
+}
+
+fn percent_label(tick: Fixed) -> String {
+    format!("{}%", Fixed(tick.0.saturating_mul(100)).to_f64())
 }
 
 /// A condition in a plot.
@@ -191,7 +198,7 @@ fn plot(rows: &[Row], tested: &ConditionsTested) -> Markup {
     let at = |value: f64| scale.at(Fixed::from_f64(value));
     let label = |tick: Fixed| match tested.in_target_units {
         true => scale.label(tick),
-        false => format!("{}%", Fixed(tick.0.saturating_mul(100)).to_f64()),
+        false => percent_label(tick),
     };
     let marks = |score: &ScoredCondition| {
         html! {

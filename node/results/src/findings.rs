@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::IMBALANCED_MAJORITY;
 use crate::number::significant;
+use crate::{IMBALANCED_MAJORITY, OutputFindings};
 
 /// Most columns that a sentence names. JSON has the others.
 const COLUMNS_NAMED_MAX: usize = 4;
@@ -86,6 +86,9 @@ pub struct ConditionsTested {
     pub undetected_language_share: Option<f64>,
     /// Every single condition with enough records for a score.
     pub scores: Vec<ScoredCondition>,
+    /// What a classifier's own outputs show, if they were tested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<OutputFindings>,
 }
 
 /// A model's score under one condition, whether or not that is a finding.
@@ -224,6 +227,13 @@ impl ScoredCondition {
 }
 
 impl ConditionsTested {
+    /// See [`OutputFindings::describe`]. Empty if a `model` has no such result.
+    #[must_use]
+    pub fn describe_outputs(tested: Option<&Self>, model: &str) -> Vec<String> {
+        let outputs = tested.and_then(|tested| tested.outputs.as_ref());
+        outputs.map(|outputs| outputs.describe(model)).unwrap_or_default()
+    }
+
     /// What was tested and what was not, in sentences. Beside findings, only the limits that are particular to this result.
     #[must_use]
     pub fn describe(&self, has_findings: bool) -> Option<String> {

@@ -8,7 +8,7 @@ use fieldmark_fl::schema::RecordOutcome;
 use fieldmark_node_data::{DataKind, ReadOptions, Source};
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_prediction::conditions::{DatasetConditions, reads_images};
-use fieldmark_prediction::{DatasetSchema, IS_OPTIMISED, Preparation, Record, Signature};
+use fieldmark_prediction::{DatasetSchema, IS_OPTIMISED, Prediction, Preparation, Record, Signature};
 use fieldmark_protocol::task::{ConditionFamily, Feature, LevelSet, LossEncoding, Measure, Statistics};
 
 use super::contained::contained;
@@ -35,6 +35,8 @@ mod micros {
     /// Comparing a label that is spelled differently with one class.
     pub(super) const CLASS: u64 = 3;
 }
+/// How much faster a name is compared with a class if it must be spelled the same.
+const EXACT_SPEEDUP: u64 = 50;
 /// How much slower an unoptimised build is.
 const UNOPTIMISED_FACTOR: u64 = 5;
 
@@ -88,6 +90,16 @@ impl SourceConditions {
 }
 
 impl Question<'_> {
+    /// The level of a predicted class among the true classes, if the task tests outputs.
+    pub(super) fn answer_level(&self, said: &Prediction) -> Option<u16> {
+        let conditions = Some(&self.extra.conditions).filter(|conditions| conditions.tests_outputs)?;
+        let levels = conditions
+            .families
+            .first()?
+            .levels_of(&Feature::Class(said.text()?.into_owned()));
+        u16::try_from(levels.iter().next()?).ok()
+    }
+
     /// The levels of a record of which only the label is known. `class` is the task's class for it, if the task lists any.
     pub(super) fn class_levels(&self, label: Option<&str>, class: Option<&String>) -> Vec<LevelSet> {
         self.extra.conditions.levels(|family| match family {
@@ -147,7 +159,16 @@ pub(super) fn planned_ms(
         ConditionFamily::Range { .. } => micros::COUNT,
     };
     let has_images = reads_images(conditions);
-    let work = conditions.families.iter().map(family).sum::<u64>() + u64::from(has_images) * micros::IMAGE;
+    // Each model's answer is looked up among the classes, in every slice.
+    let views = (statistics.models().len() * statistics.slices.len()) as u64;
+    let lookup = conditions
+        .families
+        .first()
+        .filter(|_| conditions.tests_outputs)
+        .map_or(0, family);
+    let answers = views * lookup.div_ceil(EXACT_SPEEDUP);
+    let work =
+        conditions.families.iter().map(family).sum::<u64>() + answers + u64::from(has_images) * micros::IMAGE;
     let mut preprocessing = Duration::ZERO;
     match images {
         Some(images) if has_images => images.add_conditions(first),

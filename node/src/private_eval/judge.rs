@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use fieldmark_fl::registry::Needs;
 use fieldmark_fl::schema::{Details, Preferred, RankedRows, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::text;
@@ -170,10 +171,14 @@ impl<'a> Question<'a> {
         }
         let credited = target.class().and_then(|label| self.rules.credited(label, said));
         let said = credited.as_ref().unwrap_or(said);
+        let view = self.scored(decoder, target, said)?;
+        let has_claim = matches!(decoder, Decoder::Class(_)) && decoder.provides() == Needs::Probabilities;
         Ok(ViewOutcome {
             observation: self.observe(decoder, target, Some(said)),
             is_unmatched: self.is_unmatched(decoder, target),
-            ..self.scored(decoder, target, said)?
+            claim: view.claim.filter(|_| has_claim),
+            answer_level: self.answer_level(said),
+            ..view
         })
     }
 

@@ -50,6 +50,8 @@ pub struct Conditions {
     pub untested: Vec<String>,
     /// The number of all such columns.
     pub untested_count: u32,
+    /// Whether a classifier's confidence, its mistaken classes and its top-5 accuracy are counted too.
+    pub tests_outputs: bool,
 }
 
 /// One way of sorting records into levels.
@@ -248,6 +250,7 @@ impl Conditions {
             conditions.loss = LossEncoding::from_wire(options)?;
             conditions.untested.clone_from(&options.untested);
             conditions.untested_count = options.untested_count;
+            conditions.tests_outputs = options.outputs;
         }
         if conditions.to_wire() != wire || conditions.options_to_wire().as_ref() != options {
             return Err(TaskError::Conditions(
@@ -605,7 +608,26 @@ impl Extra {
         !matches!(self.score, ScoreKind::WinRate | ScoreKind::Preference)
     }
 
+    /// Whether it has all that [`Conditions::tests_outputs`] needs.
+    #[must_use]
+    pub fn can_test_outputs(&self) -> bool {
+        let has_classes = self
+            .conditions
+            .families
+            .first()
+            .is_some_and(ConditionFamily::is_class);
+        let is_run = self.prompt.is_none() && self.supplied.is_none();
+        let is_current = self.counts_omissions && self.conditions.loss != LossEncoding::Released;
+        has_classes && is_run && is_current && self.score == ScoreKind::Correct
+    }
+
     pub(super) fn check_conditions(&self) -> Result<(), TaskError> {
+        if self.conditions.tests_outputs && !self.can_test_outputs() {
+            return Err(TaskError::Needs {
+                what: "findings from a model's outputs",
+                needs: "accuracy by true class, in a task from version 13",
+            });
+        }
         if !self.conditions.is_empty() && !self.has_record_scores() {
             return Err(TaskError::Needs {
                 what: "conditions",

@@ -167,6 +167,9 @@ fn findings(found: &Evaluated, is_verbose: bool) -> Vec<String> {
                 Finding::describe_absence(scored, model.detectable_drop, model.tested.as_ref(), "records");
             lines.push(format!("{} {absence}", model.name));
         }
+        let outputs =
+            fieldmark_results::ConditionsTested::describe_outputs(model.tested.as_ref(), &model.name);
+        lines.extend(outputs.into_iter().take(shown_max));
     }
     lines
 }

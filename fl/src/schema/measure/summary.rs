@@ -104,6 +104,7 @@ impl Summary {
             EntryKind::Class { .. }
             | EntryKind::Labelling { .. }
             | EntryKind::Condition { .. }
+            | EntryKind::Output { .. }
             | EntryKind::Cell { .. }
             | EntryKind::Ranked { .. }
             | EntryKind::Paired { .. } => 0,

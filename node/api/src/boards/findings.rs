@@ -143,6 +143,8 @@ impl Weaknesses {
             1 => sentences.push("The JSON has 1 more finding.".to_owned()),
             more => sentences.push(format!("The JSON has {more} more findings.")),
         }
+        let outputs = ConditionsTested::describe_outputs(self.tested.as_ref(), model);
+        sentences.extend(outputs.into_iter().map(|sentence| sentence + "."));
         let unpaired = self.since_parent.as_ref().filter(|_| self.verdicts.is_none());
         sentences.extend(unpaired.map(WeaknessChanges::sentence));
         if !self.unresolved.is_empty() {

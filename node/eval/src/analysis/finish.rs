@@ -51,6 +51,7 @@ impl Analysis {
         let metrics = metrics.unwrap_or_default();
         let leading = self.requested(&metrics).unwrap_or(&mean);
         let conditions = self.conditions.take().filter(|_| margins.identifies(RECALL.name));
+        let conditions = conditions.map(|own| own.naming(&self.scope.classes));
         let findings = conditions.map(|own| own.finish(margins, &mut self.sample.notes));
         let site_metric = self.sites.as_ref().map(|sites| sites.metric.name.to_owned());
         let sites = (self.sites.take()).map(|own| own.finish(&allowed.within_sites, &mut self.sample));

@@ -67,6 +67,13 @@ pub fn conditions_tested(scores: &ConditionScores, extra: &Extra, metric: &str) 
         untested_count: unscored.len() + conditions.untested_count as usize,
         untested_columns: [unscored, conditions.untested.clone()].concat(),
         pairs: 0,
+        outputs: scores
+            .outputs
+            .as_ref()
+            .map(|outputs| match conditions.families.first() {
+                Some(ConditionFamily::Classes(classes)) => super::outputs::named(outputs, classes),
+                _ => super::outputs::named(outputs, &[]),
+            }),
         undetected_language_share: undetected.map(|score| score.share.to_f64()),
         scores: Vec::from_iter(
             scores

@@ -77,9 +77,10 @@ impl<'r> Report<'r> {
         }
     }
 
-    pub(super) fn finish(mut self, totals: Totals, inputs: &[Vec<Partition>]) -> ModelFindings {
-        let all = Population::new(totals.all, false);
-        let class_threshold = self.add_classes(&all, &totals.by_class);
+    pub(super) fn finish(mut self, totals: &Totals, inputs: &[Vec<Partition>]) -> ModelFindings {
+        let all = Population::new(totals.all.clone(), false);
+        let (class_threshold, weak) = self.add_classes(&all, &totals.by_class);
+        self.tested.outputs = super::outputs::found(totals, &self.data.codes, &weak, self.margins);
         let classes_scored = self.scored;
         let mut weaknesses = Vec::from_iter(inputs.iter().flat_map(|partitions| self.add_input(partitions)));
         weaknesses.sort_by(|one, other| other.excess.total_cmp(&one.excess));
@@ -121,8 +122,9 @@ impl<'r> Report<'r> {
         }
     }
 
-    /// Scores and tests the true classes, and returns their threshold.
-    fn add_classes(&mut self, all: &Population, by_class: &[Tally]) -> f64 {
+    /// Scores and tests the true classes, and returns their threshold and the codes of those with a finding.
+    fn add_classes(&mut self, all: &Population, by_class: &[Tally]) -> (f64, Vec<usize>) {
+        let mut weak = Vec::new();
         let data = self.data;
         let family = ConditionFamily::Classes(data.plan.classes.clone());
         self.scored = by_class.iter().filter(|own| all.can_score(own)).count();
@@ -146,6 +148,7 @@ impl<'r> Report<'r> {
                 .finding(score.clone())
                 .filter(|_| all.deviations(own) > needed)
             {
+                weak.push(code);
                 self.found.push(Ranked {
                     finding,
                     // One of two classes nearly always has more errors, which says less than any input does.
@@ -158,7 +161,7 @@ impl<'r> Report<'r> {
             }
             self.tested.scores.push(score);
         }
-        needed
+        (needed, weak)
     }
 
     /// Scores the levels of an input's first partition, and searches all of them.

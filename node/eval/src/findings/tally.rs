@@ -145,6 +145,11 @@ impl Tally {
         (units.loss + size * size * units.weight / units.count as f64).sqrt() / self.sum.weight
     }
 
+    /// Kish's effective number of persons and other rows, divided by their weight; 0 without rows.
+    pub(super) fn units_per_weight(&self) -> f64 {
+        ratio(self.sum.weight, self.units().weight)
+    }
+
     /// Over what is independent: persons, and rows without one.
     fn units(&self) -> Squares {
         let mut units = self.without_person;

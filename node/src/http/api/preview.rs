@@ -446,6 +446,9 @@ fn words(name: &str) -> &'static str {
             "labelled and unlabelled requests by prediction, and labels by class, which shows your label rate"
         }
         ("conditions", _) => "record counts and scores by condition, which show the mix of your traffic",
+        ("outputs", _) => {
+            "right and wrong predictions by confidence, wrong ones by class, and top-5 accuracy"
+        }
         ("unmatched", _) => "how many records have a label that no model can predict",
         ("clipped", _) => "how many errors exceed the cap, and for R² how many labels are outside the range",
         ("views", _) => "record count per slice",

@@ -81,6 +81,7 @@ impl Conditions {
         let mut wire = wire::ConditionOptions {
             untested: self.untested.clone(),
             untested_count: self.untested_count,
+            outputs: self.tests_outputs,
             ..wire::ConditionOptions::default()
         };
         let kind = match self.loss {

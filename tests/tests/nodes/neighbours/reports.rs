@@ -277,8 +277,8 @@ fn series_and_challenges(harness: &Harness, kind: Kind) -> Result<()> {
     // A report waits for the worst case, which for images follows from their number and size.
     let (sample, more) = match kind {
         Kind::Table => (40, CONTRACT),
-        Kind::Texts => (40, ""),
-        Kind::Images => (4, "pixels_max = 4096"),
+        Kind::Texts => (40, "conditions = true"),
+        Kind::Images => (4, "pixels_max = 4096\nconditions = true"),
     };
     for (unit, name, commands) in [
         (Unit::Record, "rows", ["feedback", "challenge"]),
@@ -303,6 +303,11 @@ fn series_and_challenges(harness: &Harness, kind: Kind) -> Result<()> {
             };
             let sent = join(harness, command, &format!("{name}-{command}"), data)?;
             ensure!(sent.seen.reading_ms > 0, "no reading was planned");
+            let tests_outputs = sent.task.statistics.extra.conditions.tests_outputs;
+            ensure!(
+                tests_outputs || kind == Kind::Table || command == "feedback",
+                "no outputs are tested"
+            );
             // No padding can hide a large image, but a model decides how a table is read.
             let expected = (commands.first() == Some(&command)).then_some(kind == Kind::Images);
             ensure!(

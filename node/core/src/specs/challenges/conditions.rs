@@ -79,6 +79,14 @@ pub(super) fn choose(draft: Draft<'_>, extra: &mut Extra) -> Result<(), SpecErro
     Ok(())
 }
 
+/// Tests the outputs of a classifier of texts or images, if that fits beside the conditions. A table's columns need the whole budget.
+pub(super) fn choose_outputs(draft: Draft<'_>, extra: &mut Extra) {
+    if matches!(draft.input_kind(), Some("text" | "image")) && extra.can_test_outputs() {
+        extra.conditions.tests_outputs = true;
+        extra.conditions.tests_outputs = fits(draft, extra);
+    }
+}
+
 /// Whether the task fits its record, and its sums fit a report, in later windows too.
 fn fits(draft: Draft<'_>, extra: &Extra) -> bool {
     let statistics = Statistics {
@@ -238,6 +246,10 @@ pub fn describe_tested(conditions: &Conditions) -> Option<String> {
             " A report has no room for each of the {classes} classes, so they are tested in {} groups of up to {largest}.",
             groups.len()
         );
+    }
+    if conditions.tests_outputs {
+        text +=
+            " The predictions are tested for over-confidence, and with more than two classes for confusions.";
     }
     let mut untested = conditions.untested.clone();
     let unnamed = (conditions.untested_count as usize).saturating_sub(untested.len());

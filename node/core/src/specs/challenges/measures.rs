@@ -93,6 +93,7 @@ impl Draft<'_> {
         super::conditions::choose(*self, &mut extra)?;
         super::send_time::choose(*self, &mut extra)?;
         super::omissions::choose(self.task_version, &mut extra)?;
+        super::conditions::choose_outputs(*self, &mut extra);
         extra.check().map_err(SpecError::Measures)?;
         self.comparing(&extra)?;
         Ok(extra)

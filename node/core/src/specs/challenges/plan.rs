@@ -560,6 +560,10 @@ pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
             "conditions",
             &Vec::from_iter(conditions.map(|(family, _)| Family::Conditions(family))),
         ),
+        group(
+            "outputs",
+            &fieldmark_fl::schema::OutputTable::ALL.map(Family::Outputs),
+        ),
         group("unmatched", &[Family::Unmatched]),
         group("clipped", &[Family::Clipped]),
     ];

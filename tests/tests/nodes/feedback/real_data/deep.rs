@@ -33,7 +33,11 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     terminals.join_as_printed(&created, ["challenge", "show", &format!("{model}-in-use")], "")?;
     result_of(&network, model)?;
     let shown = terminals.enter(OPERATOR, &format!("show {model}"))?;
-    ensure!(shown.contains("fails on"), "{shown}");
+    ensure!(
+        shown.contains("fails on") && shown.contains("is over-confident"),
+        "{shown}"
+    );
+    ensure!(case != "office" || shown.contains("wrongly predicts"), "{shown}");
 
     let verdict = terminals.improve(model, "")?;
     ensure!(text(&verdict, "/metrics/1/outcome")? == "better", "{verdict}");

@@ -1,0 +1,184 @@
+//! What a classifier's outputs show in local rows, and the names for that and for a private result.
+//!
+//! The tests are those of a leaderboard. They take independent records, so a person's rows count together as one, and weighted rows
+//! by their effective number.
+
+use std::collections::BTreeMap;
+
+use fieldmark_fl::findings::outputs::{
+    CONFIDENCE_BINS, Claim, Confident, Counts, Mistakes, OutputScores, Rate,
+};
+use fieldmark_fl::interval::{Estimate, Interval, Micro};
+use fieldmark_fl::registry::ACCURACY;
+use fieldmark_results::{ConfidenceRange, Confusion, MetricValue, OutputFindings};
+
+use super::Totals;
+use crate::LabelMargins;
+
+/// One model's outputs on all rows, as sums of weights.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Outputs {
+    bins: [[f64; 2]; CONFIDENCE_BINS],
+    /// The sum of the squared weights in each bin.
+    squares: [f64; CONFIDENCE_BINS],
+    top_five: [f64; 2],
+    /// By true and predicted class.
+    mistakes: BTreeMap<(usize, u16), f64>,
+}
+
+impl Outputs {
+    pub(super) fn add_claim(&mut self, claim: Claim, weight: f64) {
+        let add =
+            |[right, wrong]: &mut [f64; 2], is_right: bool| *(if is_right { right } else { wrong }) += weight;
+        let bin = claim.bin();
+        if let Some((sums, squares)) = self.bins.get_mut(bin).zip(self.squares.get_mut(bin)) {
+            add(sums, claim.is_right);
+            *squares += weight * weight;
+        }
+        if let Some(is_among) = claim.is_in_top_five {
+            add(&mut self.top_five, is_among);
+        }
+    }
+
+    pub(super) fn add_mistake(&mut self, class: usize, predicted: u16, weight: f64) {
+        *self.mistakes.entry((class, predicted)).or_default() += weight;
+    }
+}
+
+/// `None` if there is nothing to show. `classes` names all codes, and `weak` are those with a finding.
+pub(super) fn found(
+    totals: &Totals,
+    classes: &[String],
+    weak: &[usize],
+    margins: &LabelMargins,
+) -> Option<OutputFindings> {
+    let own = &totals.outputs;
+    let of_bins = own
+        .bins
+        .iter()
+        .zip(own.squares)
+        .map(|([right, wrong], squares)| (right + wrong) / squares);
+    // `min` ignores the NaN of an empty bin.
+    let scale = of_bins.fold(totals.all.units_per_weight(), f64::min);
+    let mistakes = |class: &usize| {
+        let tally = totals.by_class.get(*class)?;
+        let scale = tally.units_per_weight();
+        let exact = |weight: f64| Estimate {
+            value: weight * scale,
+            variance: 0.0,
+        };
+        let predicted = own.mistakes.range((*class, 0)..=(*class, u16::MAX));
+        Some(Mistakes {
+            class: Some(u16::try_from(*class).ok()?),
+            records: exact(tally.sum.weight),
+            errors: exact(tally.sum.loss),
+            predicted: predicted
+                .map(|((_, predicted), weight)| (*predicted, weight * scale))
+                .collect(),
+            variance: 0.0,
+        })
+    };
+    let counts = Counts {
+        bins: own.bins.map(|bin| bin.map(|weight| weight * scale)),
+        top_five: own.top_five.map(|weight| weight * scale),
+        classes: classes.len(),
+        mistakes: weak.iter().filter_map(mistakes).collect(),
+        ..Counts::default()
+    };
+    let widen = |score| {
+        let MetricValue { value, lo, hi } = margins.value(ACCURACY.name, value_of(Rate::of(score)?))?;
+        let [value, low, high] = [value, lo, hi].map(Micro::from_f64);
+        Some(Rate {
+            value,
+            interval: Interval { low, high },
+        })
+    };
+    Some(named(&counts.scores(&widen), classes)).filter(|found| *found != OutputFindings::default())
+}
+
+/// The scores with the names of these classes.
+pub(super) fn named(scores: &OutputScores, classes: &[String]) -> OutputFindings {
+    let range = |own: &Confident| ConfidenceRange {
+        from: own.confidence.low.to_f64(),
+        to: own.confidence.high.to_f64(),
+        share: own.share.to_f64(),
+        accuracy: value_of(own.accuracy),
+    };
+    let name = |class: u16| classes.get(usize::from(class)).cloned();
+    let confusions = scores.confusions.iter().filter_map(|own| {
+        Some(Confusion {
+            class: own.class.and_then(name),
+            predicted: name(own.predicted)?,
+            rate: value_of(own.rate),
+        })
+    });
+    OutputFindings {
+        calibration: scores.calibration.iter().map(range).collect(),
+        overconfidence: scores.overconfidence.as_ref().map(range),
+        top_5_accuracy: scores.top_five.map(value_of),
+        confusions: confusions.collect(),
+    }
+}
+
+fn value_of(Rate { value, interval }: Rate) -> MetricValue {
+    let [value, lo, hi] = [value, interval.low, interval.high].map(Micro::to_f64);
+    MetricValue { value, lo, hi }
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_fl::registry::Observation;
+    use fieldmark_protocol::PersonId;
+
+    use crate::findings::{ByCondition, ConditionPlan};
+    use crate::{Label, LabelMargins, RecordInfo, Row, RowPrediction, Scope};
+
+    /// 49 of 68 laptops are called notebooks, and all other predictions are right. Each claims 99%.
+    fn sentences(person: impl Fn(u8) -> Option<u8>) -> Vec<String> {
+        let classes = ["laptop", "mouse", "mug", "notebook"].map(str::to_owned);
+        let scope = Scope {
+            score: "accuracy".to_owned(),
+            models: vec!["m".to_owned()],
+            ..Scope::default()
+        };
+        let mut found = ByCondition::new(ConditionPlan::of_classes(&classes[..3], "accuracy"), &scope);
+        for at in 0..204 {
+            let truth = u16::from(at / 68);
+            let code = if at < 49 { 3 } else { truth };
+            let mut logits = [0.0; 30];
+            (logits[usize::from(truth)], logits[usize::from(code)]) = (1.0, 8.0);
+            found.begin(RecordInfo {
+                person: person(at).map(|id| PersonId::new([id; 16])),
+                ..RecordInfo::default()
+            });
+            found.add(&Row {
+                label: Label::Class(truth),
+                scores: &[f64::from(code == truth)],
+                predictions: &[RowPrediction::Class { code, bin: None }],
+                observations: &[Observation::of_logits(&logits, truth, Some(code), None)],
+                ..Row::default()
+            });
+        }
+        let found = found
+            .naming(&classes)
+            .finish(&LabelMargins::default(), &mut Vec::new());
+        fieldmark_results::ConditionsTested::describe_outputs(found[0].tested.as_ref(), "m")
+    }
+
+    #[test]
+    fn a_model_that_is_sure_of_a_wrong_name_gets_all_three_sentences() {
+        assert_eq!(
+            sentences(|_| None),
+            [
+                "m is over-confident: 24% [19, 30] of the predictions that claim 95% or more are wrong",
+                "m wrongly predicts 'notebook' for 72% [60, 81] of 'laptop'",
+                "m has a top-5 accuracy of 100.0% [98.2, 100.0]",
+            ]
+        );
+    }
+
+    #[test]
+    fn the_rows_of_a_few_persons_show_nothing() {
+        assert_eq!(sentences(|at| Some(at / 49)), [""; 0]);
+    }
+}
