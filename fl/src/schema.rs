@@ -518,11 +518,11 @@ impl Schema {
     }
 }
 
-/// The entries of a block, in order.
-fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
+/// What a cell of one of a block's tables counts.
+fn entry_kind(block: &Block, params: &SchemaParams, copy: usize, cell: usize) -> EntryKind {
     let narrow = |index: usize| u16::try_from(index).unwrap_or(u16::MAX);
     let slices = usize::from(params.slices);
-    let kind = |copy: usize, cell: usize| match block.family {
+    match block.family {
         Family::Records => EntryKind::Records,
         Family::Scores => EntryKind::Correct {
             model: narrow(copy / slices),
@@ -581,11 +581,15 @@ fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
                 cell: narrow(cell),
             }
         }
-    };
+    }
+}
+
+/// The entries of a block, in order.
+fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
     let entry = |(copy, cell)| {
         let (per_record_max, weight) = block.scale(copy, cell);
         Entry {
-            kind: kind(copy, cell),
+            kind: entry_kind(block, params, copy, cell),
             per_record_max,
             weight,
             centred: block.centred,

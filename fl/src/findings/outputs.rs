@@ -215,8 +215,9 @@ impl Counts {
             loss,
             variance: self.top_five_variance,
         };
-        // A model without probabilities has only its failures there.
-        let has_claims = showable(&self.sum(0..CONFIDENCE_BINS).count());
+        // A model without probabilities, or with few classes, has only its failures there.
+        let claims = self.sum(0..CONFIDENCE_BINS);
+        let has_claims = showable(&claims.count()) && 2.0 * top_five.records() > claims.records();
         OutputScores {
             calibration: Vec::from_iter(
                 (0..CONFIDENCE_BINS).filter_map(|bin| self.confident(bin..bin + 1, widen)),

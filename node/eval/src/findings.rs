@@ -194,14 +194,14 @@ impl ByCondition {
                 own.add(self.origin, loss);
             }
             if let Some(claim) = row.observations.get(model).and_then(Observation::claim) {
-                totals.outputs.add_claim(claim, self.origin.weight);
+                totals.outputs.add_claim(self.origin, claim);
             }
             if let (Some(class), Some(RowPrediction::Class { code, .. })) =
                 (class, row.predictions.get(model))
                 && score == 0.0
                 && class != usize::from(*code)
             {
-                totals.outputs.add_mistake(class, *code, self.origin.weight);
+                totals.outputs.add_mistake(self.origin, class, *code);
             }
         }
         if self.origin.weight > 0.0 {
@@ -227,6 +227,7 @@ impl ByCondition {
         let totals = std::mem::take(&mut self.totals).into_iter().enumerate();
         let of_model = |(model, mut totals): (usize, Totals)| {
             totals.all.settle();
+            totals.outputs.settle();
             totals.by_class.iter_mut().for_each(Tally::settle);
             let search = Search::new(&self.sample, &inputs, model, self.is_regression);
             let large = search.of_large_errors(&inputs);

@@ -3,7 +3,7 @@
 use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions, LevelSet};
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
-use rand_core::SeedableRng as _;
+use rand_core::{Rng as _, SeedableRng as _};
 
 use super::*;
 use crate::cast::to_u64;
@@ -40,7 +40,7 @@ fn schema(classes: usize, models: u16, slices: u16) -> Schema {
 }
 
 fn uniform(random: &mut ChaCha8Rng) -> f64 {
-    f64::from(rand_core::Rng::next_u32(random)) / 4_294_967_296.0
+    f64::from(random.next_u32()) / 4_294_967_296.0
 }
 
 fn view(logits: &[f32], truth: u16) -> ViewOutcome {

@@ -150,9 +150,9 @@ fn of_many_classes_only_those_in_use_are_trained_and_have_a_recall() {
     let case = Case::new(400, &[0.0, 1.0], |input| USED[largest(&input[3..6])]);
     let (training, selection) = case.run();
     assert_eq!(selection.trained, USED);
-    let scored =
-        (0..400).filter(|class| selection.recalls[*class].is_some_and(|recall| recall.change.low > 0.5));
-    assert_eq!(Vec::from_iter(scored), USED);
+    let scored = (0..400).filter_map(|class| Some((class, selection.recalls[class]?.change.low > 0.5)));
+    // The parent always predicts class 1.
+    assert_eq!(Vec::from_iter(scored), [(1, false), (350, true), (399, true)]);
     let layer = training.result(selection.kept().unwrap());
     assert!(layer.outputs() == 400 && case.accuracy(&layer) > 0.85);
     assert!(

@@ -13,36 +13,54 @@ use fieldmark_fl::registry::ACCURACY;
 use fieldmark_results::{ConfidenceRange, Confusion, MetricValue, OutputFindings};
 
 use super::Totals;
+use super::tally::{Origin, Tally};
 use crate::LabelMargins;
 
-/// One model's outputs on all rows, as sums of weights.
+/// One model's outputs on all rows.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Outputs {
-    bins: [[f64; 2]; CONFIDENCE_BINS],
-    /// The sum of the squared weights in each bin.
-    squares: [f64; CONFIDENCE_BINS],
+    /// By bin of confidence. A wrong claim is a loss.
+    bins: [Tally; CONFIDENCE_BINS],
+    /// The weight of the rows whose class is among the five likeliest, and of the others.
     top_five: [f64; 2],
     /// By true and predicted class.
-    mistakes: BTreeMap<(usize, u16), f64>,
+    mistakes: BTreeMap<(usize, u16), Tally>,
 }
 
 impl Outputs {
-    pub(super) fn add_claim(&mut self, claim: Claim, weight: f64) {
-        let add =
-            |[right, wrong]: &mut [f64; 2], is_right: bool| *(if is_right { right } else { wrong }) += weight;
-        let bin = claim.bin();
-        if let Some((sums, squares)) = self.bins.get_mut(bin).zip(self.squares.get_mut(bin)) {
-            add(sums, claim.is_right);
-            *squares += weight * weight;
+    pub(super) fn add_claim(&mut self, origin: Origin, claim: Claim) {
+        if let Some(bin) = self.bins.get_mut(claim.bin()) {
+            bin.add(origin, f64::from(!claim.is_right));
         }
-        if let Some(is_among) = claim.is_in_top_five {
-            add(&mut self.top_five, is_among);
+        if let Some(sum) =
+            (claim.is_in_top_five).and_then(|is_among| self.top_five.get_mut(usize::from(!is_among)))
+        {
+            *sum += origin.weight;
         }
     }
 
-    pub(super) fn add_mistake(&mut self, class: usize, predicted: u16, weight: f64) {
-        *self.mistakes.entry((class, predicted)).or_default() += weight;
+    pub(super) fn add_mistake(&mut self, origin: Origin, class: usize, predicted: u16) {
+        self.mistakes
+            .entry((class, predicted))
+            .or_default()
+            .add(origin, 1.0);
     }
+
+    /// Call it after the last row.
+    pub(super) fn settle(&mut self) {
+        self.bins
+            .iter_mut()
+            .chain(self.mistakes.values_mut())
+            .for_each(Tally::settle);
+    }
+}
+
+/// The factor on the weights of a whole and its parts with which none counts as more independent records than it has.
+fn scale<'t>(whole: &'t Tally, parts: impl Iterator<Item = &'t Tally>) -> f64 {
+    let parts = parts.filter(|part| part.sum.weight > 0.0);
+    parts
+        .map(Tally::units_per_weight)
+        .fold(whole.units_per_weight(), f64::min)
 }
 
 /// `None` if there is nothing to show. `classes` names all codes, and `weak` are those with a finding.
@@ -53,33 +71,30 @@ pub(super) fn found(
     margins: &LabelMargins,
 ) -> Option<OutputFindings> {
     let own = &totals.outputs;
-    let of_bins = own
-        .bins
-        .iter()
-        .zip(own.squares)
-        .map(|([right, wrong], squares)| (right + wrong) / squares);
-    // `min` ignores the NaN of an empty bin.
-    let scale = of_bins.fold(totals.all.units_per_weight(), f64::min);
     let mistakes = |class: &usize| {
         let tally = totals.by_class.get(*class)?;
-        let scale = tally.units_per_weight();
+        let predicted = own.mistakes.range((*class, 0)..=(*class, u16::MAX));
+        let scale = scale(tally, predicted.clone().map(|(_, cell)| cell));
         let exact = |weight: f64| Estimate {
             value: weight * scale,
             variance: 0.0,
         };
-        let predicted = own.mistakes.range((*class, 0)..=(*class, u16::MAX));
         Some(Mistakes {
             class: Some(u16::try_from(*class).ok()?),
             records: exact(tally.sum.weight),
             errors: exact(tally.sum.loss),
             predicted: predicted
-                .map(|((_, predicted), weight)| (*predicted, weight * scale))
+                .map(|((_, predicted), cell)| (*predicted, cell.sum.weight * scale))
                 .collect(),
             variance: 0.0,
         })
     };
+    let scale = scale(&totals.all, own.bins.iter());
     let counts = Counts {
-        bins: own.bins.map(|bin| bin.map(|weight| weight * scale)),
+        bins: own
+            .bins
+            .each_ref()
+            .map(|bin| [bin.sum.weight - bin.sum.loss, bin.sum.loss].map(|weight| weight * scale)),
         top_five: own.top_five.map(|weight| weight * scale),
         classes: classes.len(),
         mistakes: weak.iter().filter_map(mistakes).collect(),
@@ -175,6 +190,11 @@ mod tests {
                 "m has a top-5 accuracy of 100.0% [98.2, 100.0]",
             ]
         );
+    }
+
+    #[test]
+    fn the_errors_of_one_person_show_nothing() {
+        assert_eq!(sentences(|at| (at < 49).then_some(0)), [""; 0]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::graphs::{Attributes, Graph, Layer};
 use super::{field, number};
 
 /// Hostile layers, and a word of the reason for refusing each.
-pub(super) const REFUSED: [(&str, Layer); 24] = [
+pub(super) const REFUSED: [(&str, Layer); 25] = [
     // These remember: by a random state, or by memory that they read but do not own or write.
     ("RandomNormalLike", |graph, x| graph.op("RandomNormalLike", &[x])),
     ("LayerNormalization", |graph, x| {
@@ -26,7 +26,7 @@ pub(super) const REFUSED: [(&str, Layer); 24] = [
         graph.with(
             "AveragePool",
             &[&image],
-            [&window[..], &[("ceil_mode", Int(1))]].concat(),
+            [&window[..], &[("ceil_mode", Int(1)), ("pads", Ints(vec![1; 4]))]].concat(),
         )
     }),
     ("Split", |graph, x| graph.listed("Split", x, &[&[2]])),
@@ -83,6 +83,14 @@ pub(super) const REFUSED: [(&str, Layer); 24] = [
     ("out of range", |graph, x| {
         let clipped = graph.listed("Clip", "at", &[&[0], &[0]]);
         graph.op("Gather", &[x, &clipped])
+    }),
+    ("out of range", |graph, x| {
+        let large = graph.ints(&[1 << 31]);
+        let clipped = graph.listed("Clip", &large, &[&[-1], &[0]]);
+        let is_first = graph.listed("Equal", "at", &[&[0]]);
+        let index = graph.listed("Where", &is_first, &[&[0], &[0]]);
+        let index = graph.op("Add", &[&index, &clipped]);
+        graph.with("Gather", &[x, &index], vec![("axis", Int(1))])
     }),
     ("GatherElements", |graph, _| {
         graph.op("GatherElements", &["x", "at"])
@@ -166,11 +174,16 @@ pub(super) fn mobile(graph: &mut Graph, x: &str) -> String {
     let features = normalise(graph, x, 2, 0);
     let activation = graph.pick(&["HardSigmoid", "HardSwish", "Sin", "Cos", "Ceil"]);
     let features = graph.op(activation, &[&features]);
-    let (stride, ceil_mode) = graph.pick(&[(1, 1), (2, 1), (2, 0), (3, 0)]);
+    let (stride, ceil_mode) = graph.pick(&[(1, 1), (2, 1), (3, 1), (2, 0), (3, 0)]);
+    let padding = if (stride, ceil_mode) == (3, 1) {
+        0
+    } else {
+        graph.pick(&[0, 1, 2])
+    };
     let window = vec![
         ("kernel_shape", Ints(vec![3; 2])),
         ("strides", Ints(vec![stride; 2])),
-        ("pads", Ints(vec![graph.pick(&[0, 1, 2]); 4])),
+        ("pads", Ints(vec![padding; 4])),
         ("ceil_mode", Int(ceil_mode)),
         ("count_include_pad", Int(graph.pick(&[0, 1]))),
     ];

@@ -147,14 +147,17 @@ impl Base {
         Err(untrainable(release, &problem))
     }
 
-    fn within_limit(self, release: &Release) -> Result<Self, CommandError> {
-        let row_bytes = cache::row_bytes(self.statistics.slices.len(), self.dimension()) as u64;
-        // A last layer's selection also holds two logits for each class.
+    /// The memory of one record. A last layer's selection also holds two logits for each class.
+    fn row_bytes(&self) -> usize {
         let logits = match &self.trainable {
             Trainable::LastLayer(setup, _) => 2 * size_of::<f32>() * setup.classes,
             Trainable::Head(_) | Trainable::Correction(_) => 0,
         };
-        let bytes = (row_bytes + logits as u64).saturating_mul(self.statistics.records_max.into());
+        cache::row_bytes(self.statistics.slices.len(), self.dimension()) + logits
+    }
+
+    fn within_limit(self, release: &Release) -> Result<Self, CommandError> {
+        let bytes = (self.row_bytes() as u64).saturating_mul(self.statistics.records_max.into());
         if bytes <= cache::BYTES_MAX {
             return Ok(self);
         }
@@ -201,7 +204,7 @@ impl Base {
 
     /// Most records of one person that train: as many as the cache has room for.
     pub(crate) fn records_each(&self, data: &Declaration) -> u32 {
-        let row = cache::row_bytes(self.statistics.slices.len(), self.dimension()) + cache::PERSON_BYTES;
+        let row = self.row_bytes() + cache::PERSON_BYTES;
         let room = cache::BYTES_MAX / (row as u64 * u64::from(self.statistics.records_max)).max(1);
         match data.has_persons {
             true => u32::try_from(room.clamp(1, PERSON_RECORDS_MAX as u64)).unwrap_or(1),

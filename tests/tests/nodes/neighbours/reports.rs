@@ -438,6 +438,9 @@ fn one_person_changes_only_bounded_sums_of_a_hostile_last_layer() -> Result<()> 
     )?;
     super::set_key(&manifest, "labels = ['day', 'night']")?;
     harness.ask(OPERATOR, "publish packages/layer")?;
+    // The campaign takes its image size from this challenge, and a report waits for the decoding of that size.
+    let keys = format!("models = ['layer']\nrecords_max = {UNITS}\nwindow_seconds = 3600\npixels_max = 4096");
+    harness.network.create("layer-challenge", &keys)?;
     let options = format!("{} --companies 2 --records 110", harness.parties);
     harness.ask(OPERATOR, &format!("campaign create --improve layer {options}"))?;
     let data = Data {

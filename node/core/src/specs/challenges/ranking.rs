@@ -226,6 +226,7 @@ impl Draft<'_> {
     /// The same, if following releases leads to at most `followed` models.
     pub(super) fn has_room_for(&self, extra: &Extra, followed: u16) -> bool {
         let mut params = self.params(extra);
+        let listed = params.models;
         if self.rule().admits != Admission::default() {
             params.models = params.models.max(MODELS_EXPECTED);
         } else if self
@@ -235,7 +236,13 @@ impl Draft<'_> {
         {
             params.models = params.models.max(followed.min(MODELS_EXPECTED));
         }
-        fits(&params, self.groups_max())
+        // Fewer models get finer tables of outputs, which can be larger.
+        let least = if extra.conditions.tests_outputs {
+            listed
+        } else {
+            params.models
+        };
+        (least..=params.models).all(|models| fits(&SchemaParams { models, ..params }, self.groups_max()))
     }
 
     /// Whether it has a ranking metric or a threshold.

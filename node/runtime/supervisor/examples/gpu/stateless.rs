@@ -43,8 +43,7 @@ pub(crate) async fn run() {
         }
         assert_eq!(gpu.status().device, "cuda:0");
         assert_eq!(gpu.status().restarts, 0);
-        let checks = gpu.self_test().await.unwrap();
-        assert!(checks.iter().all(|check| check.denied), "{checks:?}");
+        super::table::require_confined(&gpu).await;
         println!("isolated mode, {operator}: identical outputs before and after extreme records");
     }
 }

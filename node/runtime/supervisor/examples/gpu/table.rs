@@ -2,7 +2,8 @@
 
 use super::{PRODUCT, archive, on, square, try_start, write_onnx};
 use fieldmark_supervisor::{
-    Answers, Device, Gpu, LanguageRelease, Limits, LlamaServer, PythonRelease, Runner, RunnerSpec, Runtime,
+    Answers, Device, Gpu, IsolationLevel, LanguageRelease, Limits, LlamaServer, PythonRelease, Runner,
+    RunnerSpec, Runtime,
 };
 use fieldmark_tensors::Tensor;
 use std::path::Path;
@@ -171,8 +172,16 @@ async fn same(cpu: &Runner, gpu: &Runner, runtime: &Runtime) {
         .map(|(a, b)| (a - b).abs() / a.abs().max(1e-6));
     let worst = differences.fold(0.0, f64::max);
     assert!(worst < 1e-2, "{runtime}: relative difference {worst}");
-    let checks = gpu.self_test().await.unwrap();
-    assert!(checks.iter().all(|check| check.denied), "{runtime}: {checks:?}");
+    require_confined(gpu).await;
+}
+
+/// Without a mount namespace, a GPU's runner may read a file's metadata, which its driver needs.
+pub(crate) async fn require_confined(gpu: &Runner) {
+    let status = gpu.status();
+    let may_stat = status.isolation != IsolationLevel::Full;
+    let mut open = gpu.self_test().await.unwrap();
+    open.retain(|check| !(check.denied || may_stat && check.name == "stat-file"));
+    assert!(open.is_empty(), "{}: {open:?}", status.name);
 }
 
 /// A private record is answered on the processor, whichever device is asked for.

@@ -253,8 +253,8 @@ impl Instance for SimulatedDevice {
             let previous = std::mem::replace(&mut *self.previous.lock().unwrap(), value);
             let (output, millis) = match self.fault {
                 Some(Fault::RemembersNan) if previous.is_nan() => (Some(1.0 + f32::EPSILON), 10),
-                Some(Fault::SlowOnHugeValues) if value > 1e30 => (Some(1.0), 16),
-                Some(Fault::SlowAfterNan) if previous.is_nan() => (Some(1.0), 16),
+                Some(Fault::SlowOnHugeValues) if value > 1e30 => (Some(1.0), 15 + 2 + 1),
+                Some(Fault::SlowAfterNan) if previous.is_nan() => (Some(1.0), 15 + 2 + 1),
                 Some(Fault::FailsOnNan) if value.is_nan() => (None, 0),
                 _ => (Some(1.0), 10),
             };

@@ -215,9 +215,15 @@ impl Graph {
             let inputs = names
                 .map(|name| scope.find(name))
                 .collect::<Result<Vec<_>, _>>()?;
-            let step = operators::check(node, &inputs)?;
             // What no record changes takes the same time for all, so the trial measures it.
             let is_fixed = node.operator == "Shape" || inputs.iter().all(|input| input.is_fixed);
+            let is_gather = matches!(node.operator.as_str(), "Gather" | "GatherElements");
+            let assumed = (0..)
+                .zip(&inputs)
+                .map(|(at, input)| input.beside_a_record(is_fixed || is_gather && at == 1));
+            let step = operators::check(node, &Vec::from_iter(Vec::from_iter(assumed).iter()))?;
+            let is_clipped = node.operator == "Clip"
+                || node.operator != "Shape" && inputs.iter().any(|input| input.is_clipped);
             if let (Some(size), Some(input)) =
                 (step.unproved_size, inputs.last().map(|indices| indices.input))
             {
@@ -228,7 +234,13 @@ impl Graph {
                 scope.nanos = scope.nanos.saturating_add(step.nanos);
             }
             for (name, output) in node.outputs.iter().zip(step.outputs) {
-                scope.define(name, Some(output.fixed(is_fixed)))?;
+                scope.define(
+                    name,
+                    Some(Operand {
+                        is_clipped: is_fixed && is_clipped,
+                        ..output.fixed(is_fixed)
+                    }),
+                )?;
             }
         }
         Ok(scope)

@@ -133,19 +133,31 @@ pub(super) fn max_pool(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     )
 }
 
-/// `ceil_mode` must add no window, because kernels disagree on one that leaves the image. The divisors depend only on positions.
+/// Kernels disagree on a window that starts outside the image, so `ceil_mode` may add one only where it cannot: without padding or
+/// gaps between windows. The divisors depend only on positions.
 pub(super) fn average_pool(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     let [data] = inputs else { return None };
     flag(node, "count_include_pad", false)?;
     let kernel = sizes(node, "kernel_shape", [0; 2])?;
-    let pooled = slide(node, data, kernel, *data.shape.get(1)?)?;
+    let mut pooled = slide(node, data, kernel, *data.shape.get(1)?)?;
+    if !flag(node, "ceil_mode", false)? {
+        return Some(pooled);
+    }
     let [top, left, bottom, right] = sizes(node, "pads", [0; 4])?;
-    let padded = data.shape.iter().skip(2).zip([top + bottom, left + right]);
-    let travels = padded
-        .zip(kernel)
-        .map(|((size, padding), window)| size + padding - window);
-    let mut steps = travels.zip(sizes(node, "strides", [1; 2])?);
-    require(!flag(node, "ceil_mode", false)? || steps.all(|(travel, stride)| travel.is_multiple_of(stride)))?;
+    let (strides, paddings) = (sizes(node, "strides", [1; 2])?, [top + bottom, left + right]);
+    let sides = pooled
+        .outputs
+        .first_mut()?
+        .shape
+        .iter_mut()
+        .zip(&data.shape)
+        .skip(2);
+    for ((((side, size), window), stride), padding) in sides.zip(kernel).zip(strides).zip(paddings) {
+        if !(size + padding - window).is_multiple_of(stride) {
+            require(padding == 0 && stride <= window)?;
+            *side += 1;
+        }
+    }
     Some(pooled)
 }
 

@@ -9,7 +9,7 @@ use super::{BOOL, DATATYPES, DOUBLE, FLOAT, INT32, INT64, RANK_MAX, are_short, p
 const INTEGERS_MAX: usize = 2 * RANK_MAX;
 
 /// What is known about a tensor, whatever the record.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Operand {
     pub(super) datatype: i32,
     pub(super) shape: Vec<usize>,
@@ -23,6 +23,8 @@ pub(super) struct Operand {
     pub(super) is_small_exponent: bool,
     /// Whether it follows from the weights and the inputs' shapes alone.
     pub(super) is_fixed: bool,
+    /// Whether its `range` rests on `Clip`, whose kernel is wrong for some large integers.
+    pub(super) is_clipped: bool,
 }
 
 impl Operand {
@@ -105,6 +107,15 @@ impl Operand {
 
     pub(super) fn fixed(self, is_fixed: bool) -> Self {
         Self { is_fixed, ..self }
+    }
+
+    /// What a node that depends on the record may assume of this operand. A fixed index outside its range would fail every record,
+    /// and so the trial. Anywhere else, a wrong range could fail only some records.
+    pub(super) fn beside_a_record(&self, is_index: bool) -> Self {
+        Self {
+            range: self.range.filter(|_| is_index || !self.is_clipped),
+            ..self.clone()
+        }
     }
 
     /// A tensor whose values are all copied from this one.

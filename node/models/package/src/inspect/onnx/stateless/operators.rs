@@ -306,7 +306,7 @@ fn clip(_: &Node, inputs: &[&Operand]) -> Option<Step> {
     require(bounds.iter().all(|bound| bound.elements() == 1))?;
     let nanos = if data.datatype == FLOAT { 0 } else { 2 * COPY };
     let mut result = Operand::new(data.datatype, data.shape.clone());
-    // Only for a tensor that no record changes, so that an error of the kernel on some integers could not fail one record.
+    // See `Operand::beside_a_record` for where this range counts.
     if let ([low, high], true) = (bounds, data.is_fixed) {
         let ends = low.scalar().zip(high.scalar()).filter(|(low, high)| low <= high);
         result.range = ends.and_then(|(low, high)| Interval::around(&[low, high]));
