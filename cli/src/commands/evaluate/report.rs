@@ -5,7 +5,7 @@ use std::path::Path;
 use fieldmark_eval::conclusion::{headline, ranked, score_title, within_sites};
 use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_pages::{metrics, ranks};
-use fieldmark_results::{Evaluated, Finding, LocalScores, MetricInfo, MetricValue};
+use fieldmark_results::{ConditionsTested, Evaluated, Finding, LocalScores, MetricInfo, MetricValue};
 
 use crate::output::Output;
 use crate::{forest, text};
@@ -167,9 +167,12 @@ fn findings(found: &Evaluated, is_verbose: bool) -> Vec<String> {
                 Finding::describe_absence(scored, model.detectable_drop, model.tested.as_ref(), "records");
             lines.push(format!("{} {absence}", model.name));
         }
-        let outputs =
-            fieldmark_results::ConditionsTested::describe_outputs(model.tested.as_ref(), &model.name);
-        lines.extend(outputs.into_iter().take(shown_max));
+        if is_verbose || found.models.len() <= 2 {
+            lines.extend(ConditionsTested::describe_outputs(
+                model.tested.as_ref(),
+                &model.name,
+            ));
+        }
     }
     lines
 }
