@@ -217,7 +217,7 @@ impl Counts {
         };
         // A model without probabilities, or with few classes, has only its failures there.
         let claims = self.sum(0..CONFIDENCE_BINS);
-        let has_claims = showable(&claims.count()) && 2.0 * top_five.records() > claims.records();
+        let has_claims = showable(&claims.count()) && 2.0 * top_five.score > claims.score;
         OutputScores {
             calibration: Vec::from_iter(
                 (0..CONFIDENCE_BINS).filter_map(|bin| self.confident(bin..bin + 1, widen)),

@@ -21,6 +21,8 @@ use crate::LabelMargins;
 pub(super) struct Outputs {
     /// By bin of confidence. A wrong claim is a loss.
     bins: [Tally; CONFIDENCE_BINS],
+    /// The wrong claims of each bin, which may be those of far fewer persons.
+    wrong: [Tally; CONFIDENCE_BINS],
     /// The weight of the rows whose class is among the five likeliest, and of the others.
     top_five: [f64; 2],
     /// By true and predicted class.
@@ -31,6 +33,9 @@ impl Outputs {
     pub(super) fn add_claim(&mut self, origin: Origin, claim: Claim) {
         if let Some(bin) = self.bins.get_mut(claim.bin()) {
             bin.add(origin, f64::from(!claim.is_right));
+        }
+        if let Some(wrong) = self.wrong.get_mut(claim.bin()).filter(|_| !claim.is_right) {
+            wrong.add(origin, 1.0);
         }
         if let Some(sum) =
             (claim.is_in_top_five).and_then(|is_among| self.top_five.get_mut(usize::from(!is_among)))
@@ -50,6 +55,7 @@ impl Outputs {
     pub(super) fn settle(&mut self) {
         self.bins
             .iter_mut()
+            .chain(&mut self.wrong)
             .chain(self.mistakes.values_mut())
             .for_each(Tally::settle);
     }
@@ -89,7 +95,7 @@ pub(super) fn found(
             variance: 0.0,
         })
     };
-    let scale = scale(&totals.all, own.bins.iter());
+    let scale = scale(&totals.all, own.bins.iter().chain(&own.wrong));
     let counts = Counts {
         bins: own
             .bins

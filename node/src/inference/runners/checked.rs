@@ -162,10 +162,13 @@ impl Placement {
         let reason = match device {
             Device::Cpu | Device::Auto => None,
             Device::Amd(_) | Device::Intel(_) => Some("isolated mode supports only NVIDIA GPUs".to_owned()),
-            Device::Cuda(_) => match Self::timed(start(true).await, classes, true).await {
-                Ok(placed) => return Ok(placed),
-                Err(reason) => Some(reason),
-            },
+            Device::Cuda(_) => {
+                Timing::run_once(&*start(false).await?, classes).await?;
+                match Self::timed(start(true).await, classes, true).await {
+                    Ok(placed) => return Ok(placed),
+                    Err(reason) => Some(reason),
+                }
+            }
         };
         let mut placed = Self::timed(start(false).await, classes, false).await?;
         placed.device_note = reason.map(|reason| format!("it runs on the CPU instead of {device}: {reason}"));

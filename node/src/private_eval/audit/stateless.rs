@@ -165,8 +165,13 @@ fn trees_that_read_stale_memory_or_never_end_are_refused() {
 
 #[test]
 fn operators_that_read_stale_memory_crash_or_vary_are_refused_by_name() {
-    let layers: [(&str, Layer); 9] = [
+    let layers: [(&str, Layer); 10] = [
         ("ArrayFeatureExtractor", graphs::reads_before),
+        ("ArrayFeatureExtractor", |graph, _| {
+            let (table, large) = (graph.weights([2]), graph.ints(&[(1 << 32) - 5; 2]));
+            let indices = graph.listed("Clip", &large, &[&[0], &[1]]);
+            graph.op("ml.ArrayFeatureExtractor", &[&table, &indices])
+        }),
         ("Div", graphs::crashes),
         ("RandomUniformLike", |graph, x| {
             graph.op("RandomUniformLike", &[x])

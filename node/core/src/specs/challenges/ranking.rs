@@ -226,7 +226,7 @@ impl Draft<'_> {
     /// The same, if following releases leads to at most `followed` models.
     pub(super) fn has_room_for(&self, extra: &Extra, followed: u16) -> bool {
         let mut params = self.params(extra);
-        let listed = params.models;
+        let listed = params.models.min(2);
         if self.rule().admits != Admission::default() {
             params.models = params.models.max(MODELS_EXPECTED);
         } else if self

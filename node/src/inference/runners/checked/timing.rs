@@ -48,6 +48,14 @@ pub(super) struct Timing {
 }
 
 impl Timing {
+    /// Runs every class on a graph for the CPU. An index that no record changes may be out of range, which fails only there.
+    pub(super) async fn run_once(graph: &dyn Instance, classes: &Classes) -> Result<(), String> {
+        for class in &classes.padded {
+            Run::of(graph, probes(class, 1)).await?;
+        }
+        Ok(())
+    }
+
     /// Times every class while all workers are busy.
     pub(super) async fn measure(graph: &dyn Instance, classes: &Classes) -> Result<Self, String> {
         let workers = graph.status().threads.max(1);

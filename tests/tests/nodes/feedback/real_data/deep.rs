@@ -30,7 +30,8 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
         OPERATOR,
         &format!("feedback create {model} {}", participants(&network)?),
     )?;
-    terminals.join_as_printed(&created, ["challenge", "show", &format!("{model}-in-use")], "")?;
+    let series = format!("{}-in-use", model.replace('.', "-"));
+    terminals.join_as_printed(&created, ["challenge", "show", &series], "")?;
     result_of(&network, model)?;
     let shown = terminals.enter(OPERATOR, &format!("show {model}"))?;
     ensure!(
@@ -58,5 +59,5 @@ fn distilbert_is_improved_on_financial_tweets() -> Result<()> {
 #[test]
 #[ignore = "slow: downloads ResNet-18, and runs it on 5,000 images"]
 fn resnet_is_improved_on_office_photos() -> Result<()> {
-    improves("timm/resnet18.a1_in1k", "resnet18.a1_in1k", "office", 0.87)
+    improves("timm/resnet18.a1_in1k", "resnet18.a1-in1k", "office", 0.87)
 }

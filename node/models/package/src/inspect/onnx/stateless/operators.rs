@@ -352,7 +352,7 @@ fn extract(_: &Node, inputs: &[&Operand]) -> Option<Step> {
         [rows, _] => rows,
         _ => return None,
     };
-    require(indices.range?.low >= 0)?;
+    require(!indices.is_clipped && indices.range?.low >= 0)?;
     Some(output(data.datatype, vec![rows, indices.elements()], CACHE_MISS))
 }
 
