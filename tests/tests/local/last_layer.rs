@@ -33,7 +33,7 @@ struct Shift {
 
 /// The result of one campaign.
 struct Run {
-    /// The accuracy of the parent and of the best candidate, on the rows that no company has.
+    /// The accuracy of the parent and of the best candidate, on the rows that did not train.
     accuracies: [f64; 2],
     has_version: bool,
     claims_accuracy: bool,
@@ -150,7 +150,7 @@ impl Shift {
             deviation(sigma_squared),
         );
         let has_version = selection.kept().is_some();
-        let others = Vec::from_iter(others.iter().map(|row| row.2));
+        let others = Vec::from_iter(others.iter().map(|row| row.2).chain(side(true).flatten()));
         Ok(Run {
             accuracies: [&self.parent, &training.result(selection.fraction)]
                 .map(|layer| accuracy(layer, &others)),
@@ -238,8 +238,12 @@ fn a_last_layer_learns_real_shifts_and_claims_none_that_is_not_there() -> Result
         missed.extend((good.count() < 18).then(|| format!("{case:?} at ε = {epsilon}")));
     }
     let runs = campaigns(&folder, ("products", 600), 4.0, 20)?;
-    let gains = runs.iter().map(|run| run.accuracies[1] - run.accuracies[0]);
-    missed.extend((gains.sum::<f64>() / 20.0 < 2.5).then(|| "products".to_owned()));
+    let good = runs
+        .iter()
+        .filter(|run| run.accuracies[1] - run.accuracies[0] >= 2.5)
+        .count();
+    println!("products: {good} of 20 gain 2.5 points");
+    missed.extend((good < 18).then(|| "products".to_owned()));
     let runs = campaigns(&folder, ("sst", 250), 4.0, 50)?;
     let claims = runs.iter().filter(|run| run.claims_accuracy);
     missed.extend((claims.count() > 3).then(|| "no shift".to_owned()));
