@@ -34,6 +34,7 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     terminals.join_as_printed(&created, ["challenge", "show", &series], "")?;
     result_of(&network, model)?;
     let shown = terminals.enter(OPERATOR, &format!("show {model}"))?;
+    println!("{shown}");
     ensure!(
         shown.contains("fails on") && shown.contains("is over-confident"),
         "{shown}"
@@ -45,6 +46,8 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     terminals.enter(OPERATOR, &format!("pull {model} --out better"))?;
     terminals.check_counts()?;
     let accuracy: f64 = shifts(&network, &["score", case, "better"])?.trim().parse()?;
+    let verdict = terminals.enter(OPERATOR, &format!("show {model}"))?;
+    println!("{verdict}\nThe accuracy on other rows is {accuracy}.");
     ensure!(accuracy >= least, "the new version's accuracy is {accuracy}");
     Ok(())
 }
