@@ -3,7 +3,7 @@
 use fieldmark_protocol::task::{ConditionFamily, ConditionInputs, Conditions, LevelSet};
 use proptest::prelude::*;
 use rand_chacha::ChaCha8Rng;
-use rand_core::{Rng as _, SeedableRng as _};
+use rand_core::SeedableRng as _;
 
 use super::*;
 use crate::cast::to_u64;

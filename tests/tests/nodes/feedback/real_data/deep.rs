@@ -19,6 +19,7 @@ fn shifts(network: &Consortium, arguments: &[&str]) -> Result<String> {
 }
 
 /// Takes a model through the loop, and checks the new version's accuracy on the rows that no company has.
+#[allow(clippy::print_stderr, reason = "the docs quote this output")]
 fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     let Some(network) = start_with("FIELDMARK_TRANSFORMERS")? else {
         return Ok(());
@@ -34,7 +35,7 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     terminals.join_as_printed(&created, ["challenge", "show", &series], "")?;
     result_of(&network, model)?;
     let shown = terminals.enter(OPERATOR, &format!("show {model}"))?;
-    println!("{shown}");
+    eprintln!("{shown}");
     ensure!(
         shown.contains("fails on") && shown.contains("is over-confident"),
         "{shown}"
@@ -47,7 +48,7 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     terminals.check_counts()?;
     let accuracy: f64 = shifts(&network, &["score", case, "better"])?.trim().parse()?;
     let verdict = terminals.enter(OPERATOR, &format!("show {model}"))?;
-    println!("{verdict}\nThe accuracy on other rows is {accuracy}.");
+    eprintln!("{verdict}\nThe accuracy on other rows is {accuracy}.");
     ensure!(accuracy >= least, "the new version's accuracy is {accuracy}");
     Ok(())
 }
