@@ -31,7 +31,7 @@ def save_timm(folder: Path, name: str) -> None:
     model = timm.create_model(name, num_classes=3, **TIMM[name])
     timm.models._hub.save_for_hf(model, folder, model_config={"label_names": list("abc")}, safe_serialization=True)
     config = json.loads((folder / "config.json").read_text())
-    (folder / "config.json").write_text(json.dumps(config | {"model_args": TIMM[name]}))
+    (folder / "config.json").write_text(json.dumps(config | {"model_args": config.get("model_args", {}) | TIMM[name]}))
 
 
 def save_text(folder: Path, config: Any) -> None:

@@ -142,6 +142,8 @@ class Task:
     def __init__(self, folder, device):
         self.folder, self.device = folder, device
         self.config = transformers.AutoConfig.from_pretrained(folder, **OFFLINE)
+        # timm saves the number of classes here too, and transformers would pass it twice.
+        (getattr(self.config, "model_args", None) or {}).pop("num_classes", None)
         self.load()
 
     def predict(self, inputs: dict) -> dict:
