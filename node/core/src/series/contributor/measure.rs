@@ -214,7 +214,7 @@ impl Contributor {
         let Some((contribution, view)) = self.waiting(ctx, batch, &State::Reserved)? else {
             return Ok(());
         };
-        let (measured, detail) = match result {
+        let (measured, mut detail) = match result {
             Ok(measured) => (measured, String::new()),
             Err(cause) => {
                 let entries = match view.task.round() {
@@ -234,7 +234,11 @@ impl Contributor {
         } = measured;
         let noisy = self.undrawn.remove(&batch).and_then(|time| {
             let duration_ms = time.draw(workload?, &mut ChaCha20Rng::from_seed(ctx.random::<32>()))?;
-            contribution.schedule.shortened(ctx.now, duration_ms)
+            let shortened = contribution.schedule.shortened(ctx.now, duration_ms);
+            if shortened.is_none() {
+                detail.push_str("scoring was slower than in its trial, probably because of other load, so the send time is the worst case");
+            }
+            shortened
         });
         let charged = Contribution {
             state: State::Charged { values },

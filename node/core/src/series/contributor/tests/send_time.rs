@@ -152,6 +152,16 @@ fn work_that_its_sum_does_not_account_for_waits_for_the_worst_case() {
 }
 
 #[test]
+fn the_owner_is_told_if_slow_scoring_has_missed_the_noisy_time() {
+    for (work_ms, is_told) in [(0, false), (15_000, true)] {
+        let mut taking = Taking::by_size();
+        taking.work_ms = work_ms;
+        taking.duration_ms();
+        assert_eq!(taking.contribution().detail.contains("worst case"), is_told);
+    }
+}
+
+#[test]
 fn a_restart_reuses_the_drawn_time() {
     let mut taking = Taking::by_size();
     taking.sends(SCORED_MS);
