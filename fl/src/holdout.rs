@@ -100,6 +100,9 @@ pub struct Selector {
     pub counts_omissions: bool,
     /// The number of tested findings.
     pub findings: usize,
+    /// Whether the whole correction is kept whenever it passes. A last layer's learning rate already allows for the noise, so a
+    /// part of it is rarely better, and comparing their noisy losses would choose almost at random.
+    pub prefers_whole: bool,
     /// Whether the reports' loss has class weights.
     is_class_weighted: bool,
     classes: usize,
@@ -139,6 +142,7 @@ impl Selector {
             threshold: None,
             counts_omissions: false,
             findings: 0,
+            prefers_whole: false,
             is_class_weighted: false,
             trained: Vec::new(),
             temperatures: Temperatures {

@@ -46,7 +46,7 @@ pub(crate) use limits::Limit;
 pub use measure::{MeasureError, Measurement, RankedRows};
 pub(crate) use measure::{bin_of, steps_of};
 pub use outcome::{Details, Preferred, RecordOutcome, ViewOutcome};
-pub use outputs::OutputTable;
+pub use outputs::{EntityShares, OutputTable};
 
 /// Most models in one task.
 pub const MODELS_MAX: u16 = 16;

@@ -64,6 +64,11 @@ impl Training {
     /// Takes the released vector of the next round, in steps of the grid. One of another length, or beyond the last round,
     /// changes nothing.
     pub fn step(&mut self, released: &[i128]) {
+        self.step_with(released, &[]);
+    }
+
+    /// The same with the gradient of a further, public loss, which is empty if there is none.
+    pub(crate) fn step_with(&mut self, released: &[i128], public: &[f32]) {
         if released.len() != self.weights.len() || self.is_done() {
             return;
         }
@@ -82,8 +87,12 @@ impl Training {
             .iter_mut()
             .zip(&mut self.velocity)
             .zip(&mut self.later);
+        let mut public = public.iter();
         for (((weight, velocity), later), value) in all.zip(released) {
             *velocity = self.momentum * *velocity + *value as f64 * unit;
+            if let Some(public) = public.next() {
+                *velocity += f64::from(*public);
+            }
             *weight -= learning_rate * *velocity;
             if is_later {
                 *later += *weight;

@@ -71,7 +71,7 @@ pub(crate) use runnable::{check_outputs, runnable};
 pub(crate) use served::{LogSample, log_problems, replayable};
 pub use shares::draft_shares;
 pub use tables::{TableTimes, time_table_round};
-pub(crate) use trial::run_time;
+pub(crate) use trial::{Records, run_time};
 pub use trusted::Trusted;
 
 /// How a batch's report is computed.

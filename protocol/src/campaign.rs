@@ -24,7 +24,7 @@ mod notice;
 
 pub use head::{HeadPlan, RoundPlan};
 pub use improvement::{FINDINGS_MAX, Improvement, ParentFinding, TESTED_FINDINGS_MAX};
-pub use last_layer::{DIRECTIONS_MAX, LAYER_WIDTH_MAX, LastLayer};
+pub use last_layer::{DIRECTIONS_MAX, LAYER_WIDTH_MAX, LastLayer, PUBLIC_ROWS_MAX};
 pub use method::{CampaignKind, Method};
 
 /// Most parameters that are trained, by name.

@@ -13,12 +13,14 @@ use crate::{RecordId, Runtime, wire};
 
 mod decision;
 mod example;
+mod files;
 mod labels;
 mod origin;
 mod restriction;
 mod version;
 
 pub use decision::{ClassScores, Decision, Threshold};
+pub use files::{EXPORTED_ENTRY, Files};
 pub use origin::HubOrigin;
 pub use restriction::{Access, LICENSE_BYTES_MAX, MIRRORS_MAX, Restriction};
 pub use version::next_version;

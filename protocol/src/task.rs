@@ -26,7 +26,7 @@ mod training;
 
 pub use conditions::{
     CATEGORIES_MAX, CENTROID_VALUES_MAX, ColumnLevels, ConditionFamily, ConditionInputs, Conditions,
-    FAMILIES_MAX, Feature, LEVELS_MAX, LevelSet, LossEncoding, Measure, TOPICS_MAX, Topics,
+    ENTITY_TYPES_MAX, FAMILIES_MAX, Feature, LEVELS_MAX, LevelSet, LossEncoding, Measure, TOPICS_MAX, Topics,
 };
 pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn, EDGES_MAX};
 pub use images::SHORT_WINDOW_PIXELS;

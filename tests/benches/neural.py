@@ -1,4 +1,5 @@
 """Times a feedback report on a neural model in isolated mode, from `feedback join` until it is sent, with real nodes on loopback.
+`campaign-1k` times a whole campaign on its last layer instead.
 
 The baseline is ONNX Runtime on one thread at batch 1, on the same graph and records, without tokenising, decoding or preprocessing.
 
@@ -36,6 +37,7 @@ class Case:
     has_images: bool
     records: int
     goal: float
+    is_campaign: bool = False
 
 
 @dataclass(frozen=True)
@@ -56,11 +58,25 @@ class Run:
     matches_evaluate: bool
 
 
+@dataclass(frozen=True)
+class CampaignRun:
+    """Times are in seconds since `campaign join` started."""
+
+    # Until the campaign has finished, with its verdict and any new version.
+    sent: float
+    joined: float
+    first_round: float
+    rounds: int
+    # Whether the selection scored the parent on its own predictions as 1, within its noise.
+    matches_evaluate: bool
+
+
 DISTILBERT = "hf:distilbert/distilbert-base-uncased-finetuned-sst-2-english"
 CASES = {
     "distilbert-1k": Case(DISTILBERT, has_images=False, records=1_000, goal=7),
     "distilbert-10k": Case(DISTILBERT, has_images=False, records=10_000, goal=3),
-    "resnet-1k": Case("hf:microsoft/resnet-18", has_images=True, records=1_000, goal=3),
+    "resnet-1k": Case("hf:microsoft/resnet-18", has_images=True, records=1_000, goal=4),
+    "campaign-1k": Case(DISTILBERT, has_images=False, records=1_000, goal=10, is_campaign=True),
 }
 RECORDS_DEFAULT = 1_000
 # A window is released only with a second company's report, which is not timed.
@@ -266,6 +282,30 @@ def report(case: Case, options: argparse.Namespace, package: Path, datasets: lis
     )
 
 
+def campaign(options: argparse.Namespace, package: Path, datasets: list[Path]) -> CampaignRun:
+    """A whole campaign on the last layer in a new network. The partner joins first, and has few records."""
+    with ExitStack() as stack:
+        lab, _, company, partner = start_network(options.fieldmark, Path(tempfile.mkdtemp(dir=package.parent)), stack)
+        model = manifest(package)["model"]["name"]
+        lab("publish", package)
+        terms = ["--committee", "lab,helper", "--open", "--companies", 2, "--records", RECORDS_DEFAULT]
+        lab.retry("campaign", "create", "--improve", model, "--name", SERIES, *terms)
+        for node, dataset in zip((company, partner), datasets, strict=True):
+            node.retry("pull", model)
+            node.retry("campaign", "show", SERIES)
+            node("data", "add", dataset, "--name", DATASET)
+        partner("campaign", "join", SERIES, "--dataset", DATASET, "--yes")
+        events = company.spawn(stack, "events")
+        started = time.time()
+        company("campaign", "join", SERIES, "--dataset", DATASET, "--yes")
+        joined = time.time() - started
+        first_round = wait_for("uploaded", events, started, options.timeout)
+        finished = lab("campaign", "show", SERIES, "--wait")
+        sent = time.time() - started
+    parent = finished["selection"]["metrics"][1]["parent"]
+    return CampaignRun(sent, joined, first_round, finished["released"], parent["hi"] >= 0.97)
+
+
 def measure(name: str, options: argparse.Namespace, scratch: Path) -> bool:
     case = CASES[name]
     case = replace(case, model=options.model or case.model, records=options.records or case.records)
@@ -276,11 +316,12 @@ def measure(name: str, options: argparse.Namespace, scratch: Path) -> bool:
         labelled_dataset(replace(case, records=records), tool, package, options.data, scratch / owner)
         for owner, records in [("company", case.records), ("partner", PARTNER_RECORDS)]
     ]
-    runs, baselines = [], []
+    runs: list[Run | CampaignRun] = []
+    baselines = []
     for _ in range(options.runs):
         baselines.append(baseline(case, package, scratch / "company"))
         print(f"{name}: ONNX Runtime took {baselines[-1]:.1f} s", file=sys.stderr)
-        runs.append(report(case, options, package, datasets))
+        runs.append(campaign(options, package, datasets) if case.is_campaign else report(case, options, package, datasets))
         print(f"{name}: {runs[-1]}", file=sys.stderr)
     value = statistics.median(run.sent for run in runs)
     plain = statistics.median(baselines)

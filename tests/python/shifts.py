@@ -25,7 +25,7 @@ from transformers import AutoModelForSequenceClassification, AutoTokenizer
 DATA = Path(sys.argv[1])
 COMPANIES = ["acme", "globex", "initech"]
 # The records of one company.
-RECORDS = {"finance": 1000, "products": 600, "sst": 250, "office": 700}
+RECORDS = {"finance": 1000, "products": 600, "sst": 250, "sst_reference": 250, "office": 700}
 TEXT_MODEL = "distilbert/distilbert-base-uncased-finetuned-sst-2-english"
 IMAGE_MODEL = "hf-hub:timm/resnet18.a1_in1k"
 BATCH = 32
@@ -105,7 +105,7 @@ def probes(case: str) -> list[Any]:
 
 def features(out: Path) -> None:
     alone = {}
-    for cases in [["finance", "products", "sst"], ["office"]]:
+    for cases in [["finance", "products", "sst", "sst_reference"], ["office"]]:
         predict, layer = load(cases[0])
         layer.register_forward_hook(lambda _layer, inputs, _logits: inputs[0])
         shared = {"probes": run(predict, probes(cases[0])), "weights": layer.weight.detach(), "bias": layer.bias.detach()}

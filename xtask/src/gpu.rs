@@ -5,8 +5,9 @@
 //! On CUDA it also runs stateless graphs as isolated mode does.
 //! Then an end-to-end test joins a challenge in trusted mode on the GPU and on the CPU, and compares the noiseless sums.
 //!
-//! Without NVIDIA's driver, the stub-driver test ([`stub`]) runs first.
+//! Without NVIDIA's driver, the stub-driver test ([`stub`]) and the provider test ([`provider`]) run first.
 
+mod provider;
 mod stub;
 
 use std::path::Path;
@@ -42,8 +43,11 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode> {
         .path(LAUNCHER)?
         .parent()
         .context("the launcher is in no directory")?;
-    if !has_cuda {
+    if !has_cuda && rustix::process::geteuid().is_root() {
         stub::run(workspace, binaries)?;
+        provider::run(workspace, binaries)?;
+    } else if !has_cuda {
+        println!("skipped: the tests that imitate a GPU, which need root");
     }
     let mut check = Command::new(binaries.join("examples/gpu"));
     if let Some(folder) = language_models::ensure()? {

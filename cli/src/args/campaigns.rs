@@ -136,6 +136,9 @@ pub(crate) struct Improve {
     /// Most records per company [default: the series' limit, or more if its reports come near that]
     #[arg(long, value_name = "N", conflicts_with = "file")]
     pub(crate) records: Option<u32>,
+    /// Public texts or images of a classifier's original domain: training replays them, and the verdict measures the loss there
+    #[arg(long, value_name = "PATH", conflicts_with = "file")]
+    pub(crate) public_rows: Option<PathBuf>,
     /// Name of the campaign [default: MODEL-improved]
     #[arg(long, conflicts_with = "file", hide_short_help = true)]
     pub(crate) name: Option<String>,

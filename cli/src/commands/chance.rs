@@ -63,7 +63,7 @@ fn run(
         runner.device = Some(ComputeDevice(Device::Cpu));
     }
     let spinner = out.spinner("running the models on a sample of your data");
-    let scores = Models::find(&host::new(global, &runner, out), &names, &spinner).and_then(|models| {
+    let scores = Models::find(&host::joining(global, &runner, out), &names, &spinner).and_then(|models| {
         let check = ChanceCheck::new(task, &models.signatures(), client.home(), data)?;
         let models = &models;
         let prepare = |at: usize| async move {

@@ -99,7 +99,11 @@ pub(super) fn reading(task: &Task, path: &Path, mut options: ReadOptions) -> any
 pub(super) fn signatures(global: &Global, names: &[String], out: &Output) -> anyhow::Result<Vec<Signature>> {
     run_time::fetch(&Client::connect(global)?, names, out)?;
     let spinner = out.spinner("reading the models");
-    let models = Models::find(&host::new(global, &RunnerArgs::default(), out), names, &spinner);
+    let models = Models::find(
+        &host::joining(global, &RunnerArgs::default(), out),
+        names,
+        &spinner,
+    );
     spinner.finish_and_clear();
     Ok(models?.signatures().into_iter().cloned().collect())
 }

@@ -38,6 +38,7 @@ fn row(release: &HeldRow) -> Vec<String> {
     let worse = super::models::worse_mark(release.worse_than_parent);
     let here = match release.state.as_str() {
         "unfinished" => format!("{} downloaded", text::bytes(release.held_bytes)),
+        _ if !release.whole && release.runnable => "cached, ONNX only".to_owned(),
         _ if !release.whole => "files are missing; pull it again".to_owned(),
         "lent" => "cached".to_owned(),
         _ => "complete".to_owned(),
@@ -116,6 +117,7 @@ mod tests {
     #[test]
     fn a_list_tells_what_is_whole_and_what_uses_it() {
         let release = |state: &str, whole: bool| HeldRow {
+            runnable: whole,
             id: RecordId::new([1; 32]),
             name: "digits".to_owned(),
             version: "1.0".to_owned(),

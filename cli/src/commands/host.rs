@@ -18,7 +18,7 @@ use fieldmark_node_core::series::consent;
 use fieldmark_package::{Original, Package, RunnerBuilder};
 use fieldmark_pipeline::{Context, Host, Registered, TrainingSplit};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::release::Release;
+use fieldmark_protocol::release::{Files, Release};
 use fieldmark_protocol::{RecordId, Runtime};
 use indicatif::ProgressBar;
 use signal_hook::consts::SIGINT;
@@ -41,6 +41,8 @@ struct Command {
     /// The package of each `hf:` name, so that a command uses one commit throughout.
     imported: RefCell<BTreeMap<String, PathBuf>>,
     exports_onnx: bool,
+    /// What it downloads of a release.
+    files: Files,
 }
 
 /// The host of one command.
@@ -51,16 +53,32 @@ pub(super) fn new(global: &Global, runner: &RunnerArgs, out: &Output) -> Context
 /// The same for a command that may write a package to publish, for which `hf:` models are exported to ONNX.
 pub(super) fn exporting(global: &Global, runner: &RunnerArgs, exports_onnx: bool, out: &Output) -> Context {
     Rc::new(Command {
-        global: global.clone(),
-        runner: runner.clone(),
-        out: out.clone(),
-        interrupted: std::cell::OnceCell::new(),
-        imported: RefCell::default(),
         exports_onnx,
+        ..Command::new(global, runner, out)
+    })
+}
+
+/// The same for a join, which downloads only the format that it runs.
+pub(super) fn joining(global: &Global, runner: &RunnerArgs, out: &Output) -> Context {
+    Rc::new(Command {
+        files: Files::ToRun,
+        ..Command::new(global, runner, out)
     })
 }
 
 impl Command {
+    fn new(global: &Global, runner: &RunnerArgs, out: &Output) -> Self {
+        Self {
+            global: global.clone(),
+            runner: runner.clone(),
+            out: out.clone(),
+            interrupted: std::cell::OnceCell::new(),
+            imported: RefCell::default(),
+            exports_onnx: false,
+            files: Files::All,
+        }
+    }
+
     fn home(&self) -> Option<Home> {
         Home::open(&data_dir(&self.global).ok()?).ok()
     }
@@ -154,8 +172,10 @@ impl Host for Command {
     }
 
     fn release(&self, name: &str) -> anyhow::Result<(RecordId, PathBuf)> {
-        match Client::connect(&self.global).and_then(|client| pull::here(&client, name, &self.out)) {
-            Ok(release) => releases::held(&self.global, &release.row.id.to_string()),
+        match Client::connect(&self.global)
+            .and_then(|client| pull::files_here(&client, name, self.files, &self.out))
+        {
+            Ok(release) => releases::held_files(&self.global, &release.row.id.to_string(), self.files),
             Err(error) if classify(&error).0 == Exit::NoNode => {
                 releases::tell_withdrawn(&self.global, name, &self.out);
                 releases::held(&self.global, name)

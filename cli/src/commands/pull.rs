@@ -11,6 +11,7 @@ use fieldmark_api::releases::{
 };
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_protocol::release::Files;
 use fieldmark_supervisor::Machine;
 use indicatif::ProgressBar;
 use serde::{Deserialize as _, Serialize};
@@ -47,7 +48,7 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
     if let Some(fits) = &fits {
         out.note(&format!("{} {}.", title(&release.row), fits.describe()));
     }
-    let pulled = fetch(&client, &release.row, out, true)?;
+    let pulled = fetch(&client, (&release.row, Files::All), out, true)?;
     if release.row.whole {
         out.note("this node already had all files; nothing was downloaded");
     }
@@ -171,18 +172,41 @@ fn title(release: &ReleaseRow) -> String {
 
 /// A release with all its files on this machine: what is missing is fetched first.
 pub(super) fn here(client: &Client, reference: &str, out: &Output) -> anyhow::Result<ReleaseDetail> {
-    downloaded(client, reference, out).inspect(|release| print_notices(release, out))
+    files_here(client, reference, Files::All, out)
 }
 
-/// As [`here`], for a caller that has printed the release's notices.
-pub(super) fn downloaded(client: &Client, reference: &str, out: &Output) -> anyhow::Result<ReleaseDetail> {
+/// The same for these of its files.
+pub(super) fn files_here(
+    client: &Client,
+    reference: &str,
+    files: Files,
+    out: &Output,
+) -> anyhow::Result<ReleaseDetail> {
+    downloaded(client, reference, files, out).inspect(|release| print_notices(release, out))
+}
+
+/// As [`files_here`], for a caller that has printed the release's notices.
+pub(super) fn downloaded(
+    client: &Client,
+    reference: &str,
+    files: Files,
+    out: &Output,
+) -> anyhow::Result<ReleaseDetail> {
     let mut release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(reference)))?;
-    if !release.row.whole {
+    let missing = match files {
+        Files::ToRun => release.missing_to_run(),
+        Files::All => (!release.row.whole).then_some(release.row.size_bytes),
+    };
+    if let Some(size_bytes) = missing {
         out.note(&format!(
             "{} is not available locally; requesting a download",
             title(&release.row)
         ));
-        fetch(client, &release.row, out, false)?;
+        let row = ReleaseRow {
+            size_bytes,
+            ..release.row.clone()
+        };
+        fetch(client, (&row, files), out, false)?;
         // Its manifest and card are known only now.
         release = client.get(&format!("releases/{}", release.row.id))?;
     }
@@ -202,7 +226,7 @@ fn print_notices(release: &ReleaseDetail, out: &Output) {
 /// one the command at once; otherwise Ctrl-C ends the command as ever, and the node goes on.
 fn fetch(
     client: &Client,
-    release: &ReleaseRow,
+    (release, files): (&ReleaseRow, Files),
     out: &Output,
     stoppable: bool,
 ) -> anyhow::Result<Answer<Pulled>> {
@@ -212,6 +236,7 @@ fn fetch(
     let asking = client.clone();
     let body = Ask {
         release: id.to_string(),
+        to_run: files == Files::ToRun,
     };
     // Threads of their own: whatever the node does, a second Ctrl-C ends the command.
     std::thread::spawn(move || {

@@ -12,6 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::worse_warning;
+use fieldmark_api::releases::FilesToRun;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::store::Overlay;
@@ -22,7 +23,7 @@ use fieldmark_node_core::kernel::company_policy::Subject;
 use fieldmark_node_core::registry::inventory;
 use fieldmark_package::{Original, Package, PackageError, place};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::release::{Access, Artifact, Release};
+use fieldmark_protocol::release::{Access, Artifact, Files, Release};
 use fieldmark_store::{BlobHash, BlobStore};
 
 use crate::args::Global;
@@ -130,15 +131,29 @@ pub(crate) fn withdrawal(name: &str, reason: &str) -> String {
 
 /// A release, and the folder with its files.
 pub(crate) fn held(global: &Global, reference: &str) -> anyhow::Result<(RecordId, PathBuf)> {
+    held_files(global, reference, Files::All)
+}
+
+/// The same with at least these files.
+pub(crate) fn held_files(
+    global: &Global,
+    reference: &str,
+    least: Files,
+) -> anyhow::Result<(RecordId, PathBuf)> {
     let home = Home::open(&data_dir(global)?)?;
     let Found {
         id,
-        files,
+        mut files,
         allowed,
-        is_whole,
+        mut is_whole,
+        to_run,
         ..
     } = find(&home, reference)?;
     allowed?;
+    if let Some(to_run) = to_run.filter(|_| !is_whole && least == Files::ToRun) {
+        files.retain(|file| to_run.paths.contains(&file.0.path));
+        is_whole = to_run.whole;
+    }
     // Its files may be here only as those of another publisher's restricted release, which it must not get to read.
     if !is_whole {
         files
@@ -221,6 +236,8 @@ struct Found {
     files: Vec<File>,
     /// Whether its download is complete.
     is_whole: bool,
+    /// Known only while a node runs, as it does during a join.
+    to_run: Option<FilesToRun>,
     is_restricted: bool,
     /// That it was withdrawn, and why.
     withdrawn: Option<String>,
@@ -264,6 +281,7 @@ fn asked(client: &Client, home: &Home, reference: &str) -> anyhow::Result<Found>
     Ok(Found {
         id: release.row.id,
         is_whole: release.row.whole,
+        to_run: release.to_run.clone(),
         is_restricted: release.row.access != Access::Public,
         allowed: read_policy(home.path()).allows(&Subject::row(&release.row, &home.identity.public())),
         files,
@@ -292,6 +310,7 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
     Ok(Found {
         id,
         is_whole: fieldmark_node_core::registry::blobs::is_complete(&store, &id)?,
+        to_run: None,
         is_restricted: release.release.restriction.is_some(),
         allowed: home.policy_gate().check(&release),
         withdrawn: reason.map(|reason| withdrawal(&release.label(), reason)),

@@ -1,4 +1,5 @@
-//! What a classifier's own outputs show: over-confidence, what a weak class is mistaken for, and top-5 accuracy.
+//! What a classifier's own outputs show: over-confidence, what a weak class is mistaken for, and top-5 accuracy. For a token
+//! classifier, it is the recall of each type of entity.
 //!
 //! Private sums and local rows give the same [`Counts`], so both get the same tests.
 //!
@@ -8,7 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::table::Table;
-use super::tally::{Tally, deviations_from, noise_factor};
+use super::tally::{Tally, deviations, deviations_from, noise_factor};
 use super::{ConditionScores, FALSE_FINDING_RATE};
 use crate::interval::{Estimate, Interval, Micro, Release, Score, showable};
 use crate::normal::upper_quantile;
@@ -70,6 +71,9 @@ pub struct Counts {
     pub classes: usize,
     /// Those of each weak class, or of all records together.
     pub mistakes: Vec<Mistakes>,
+    /// The found and the missed annotations of each type of entity.
+    pub entities: Vec<[f64; 2]>,
+    pub entity_variance: f64,
 }
 
 /// The wrong predictions for some records.
@@ -122,6 +126,16 @@ pub struct Confusion {
     pub rate: Rate,
 }
 
+/// The fraction of one type's annotated entities that a model finds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypeRecall {
+    /// The index of the type.
+    pub entity_type: usize,
+    pub recall: Rate,
+    /// The recall of all other types together, if this one is significantly lower.
+    pub below: Option<Micro>,
+}
+
 /// What a model's outputs show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutputScores {
@@ -132,6 +146,9 @@ pub struct OutputScores {
     pub top_five: Option<Rate>,
     /// The one with the most records first.
     pub confusions: Vec<Confusion>,
+    /// Each type with enough annotations, the lowest recall first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub entities: Vec<TypeRecall>,
 }
 
 /// Gives a score the interval that the label check allows.
@@ -153,6 +170,13 @@ impl Counts {
             let values = (0..cells).filter_map(count).map(|cell| cell.value / steps);
             Some((Vec::from_iter(values), count(0)?.variance / (steps * steps)))
         };
+        if let Some((cells, entity_variance)) = read(OutputTable::Entities) {
+            return Some(Self {
+                entities: cells.as_chunks().0.to_vec(),
+                entity_variance,
+                ..Self::default()
+            });
+        }
         let (bins, bin_variance) = read(OutputTable::Confidence)?;
         let (top_five, top_five_variance) = read(OutputTable::TopFive).unwrap_or_default();
         let mut counts = Self {
@@ -161,7 +185,7 @@ impl Counts {
             top_five: top_five.try_into().unwrap_or_default(),
             top_five_variance,
             classes: classes.level_count(),
-            mistakes: Vec::new(),
+            ..Self::default()
         };
         let mut weak = scores
             .findings
@@ -225,7 +249,35 @@ impl Counts {
             overconfidence: (1..CONFIDENCE_BINS).rev().find_map(overconfident),
             top_five: rate(top_five, widen).filter(|_| has_claims),
             confusions: self.confusions(widen),
+            entities: self.recalls(widen),
         }
+    }
+
+    /// Types with few annotations would add only noise to the others, so they are left out.
+    fn recalls(&self, widen: Widen<'_>) -> Vec<TypeRecall> {
+        let variance = self.entity_variance;
+        let tallies = self.entities.iter().map(|&[score, loss]| Tally {
+            score,
+            loss,
+            variance,
+        });
+        let shown = Vec::from_iter(tallies.enumerate().filter(|(_, own)| showable(&own.count())));
+        let all = shown
+            .iter()
+            .fold(Tally::default(), |all, (_, own)| all.plus(*own));
+        let threshold = upper_quantile(FALSE_FINDING_RATE / shown.len().max(1) as f64);
+        let mut found = Vec::from_iter(shown.iter().filter_map(|&(entity_type, own)| {
+            let (recall, rest) = (rate(own, widen)?, all.without(own));
+            let others = (shown.len() > 1 && deviations(own, rest) > threshold)
+                .then(|| Micro::from_f64(rest.mean().value));
+            Some(TypeRecall {
+                entity_type,
+                recall,
+                below: others.filter(|others| recall.interval.high < *others),
+            })
+        }));
+        found.sort_by_key(|own| own.recall.value);
+        found
     }
 
     fn sum(&self, bins: std::ops::Range<usize>) -> Tally {

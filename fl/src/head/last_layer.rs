@@ -7,12 +7,14 @@
 //! ```
 //!
 //! This is linear in x, so it folds into the layer. Round 1 releases the [`statistics`] that give the centre, the radius, the slope and
-//! the classes to train. Later rounds release gradients of B and c.
+//! the classes to train. Later rounds release gradients of B and c. Everyone adds the same gradient of the basis's [`public_rows`].
 //!
 //! **Sensitivity.** In every round a record yields one vector, from that record and public values alone. It enters the report through
 //! [`GradientSum::add`], which clips it last, so the bound holds whatever the model and the basis are.
 
 mod basis;
+mod descent;
+mod public_rows;
 mod statistics;
 #[cfg(test)]
 mod tests;
@@ -22,14 +24,16 @@ use std::sync::Arc;
 use fieldmark_protocol::campaign::Campaign;
 
 pub use basis::Basis;
+use descent::Descent;
+pub use public_rows::{OriginalDomain, PublicRow};
 use statistics::Statistics;
 
-use super::kernel::{add_scaled, dot, flush, is_usable};
+use super::kernel::{flush, is_usable};
 use super::model::{BIAS_INPUT, LOGIT_RANGE};
 use super::{HeadError, Label, Linear, finite};
 use crate::gradient::{GradientSum, LENGTH_MAX, Mean, Shape};
 use crate::holdout::{Outcome, Selector, Temperatures};
-use crate::training::{Recipe, Training};
+use crate::training::Recipe;
 
 /// The length of every training round's report. It is fixed before the classes in use are known.
 #[must_use]
@@ -45,6 +49,8 @@ pub struct Setup {
     pub classes: usize,
     /// The number of the basis's directions.
     pub directions: usize,
+    /// The number of its public rows.
+    pub public_rows: usize,
     /// Steps of the released grid in one clip norm.
     pub steps: u32,
     /// The standard deviation of the committee's noise in round 1, in clip norms.
@@ -60,6 +66,7 @@ impl Setup {
         let setup = Self {
             classes: campaign.method.improvement()?.classes.len(),
             directions: campaign.method.last_layer()?.directions as usize,
+            public_rows: campaign.method.last_layer()?.public_rows as usize,
             steps: round.steps,
             noise: variance.sqrt() / f64::from(round.steps.max(1)),
         };
@@ -80,61 +87,6 @@ pub struct Row<'a> {
     pub input: &'a [f32],
     /// Without one of the layer's classes, the record adds nothing.
     pub label: Option<Label>,
-}
-
-/// The gradient rounds.
-#[derive(Clone, Debug)]
-struct Descent {
-    statistics: Statistics,
-    /// The directions in use. Beyond 38 trained classes, a report has no room for the last ones.
-    directions: usize,
-    /// One row of B and c for each trained class: where the next gradient is taken, and what the rounds so far give.
-    weights: Vec<f32>,
-    result: Vec<f32>,
-}
-
-impl Descent {
-    /// z, followed by the input of c.
-    fn features(&self, basis: &Basis, input: &[f32]) -> Vec<f32> {
-        let Statistics { centre, radius, .. } = &self.statistics;
-        let coordinates = basis.coordinates(input, self.directions).into_iter().zip(centre);
-        let features = coordinates.map(|(value, centre)| flush((value - centre) / radius));
-        features.chain([BIAS_INPUT]).collect()
-    }
-
-    fn logits(&self, parent: &[f32], weights: &[f32], features: &[f32]) -> Vec<f32> {
-        let slope = finite(self.statistics.temperatures.start);
-        let mut logits = Vec::from_iter(parent.iter().map(|logit| slope * logit));
-        for (class, row) in self
-            .statistics
-            .classes
-            .iter()
-            .zip(weights.chunks_exact(features.len()))
-        {
-            if let Some(logit) = logits.get_mut(*class) {
-                *logit += dot(row, features);
-            }
-        }
-        logits
-    }
-
-    /// The gradient of the cross-entropy over all classes, by the rows of the trained ones.
-    fn gradient(&self, parent: &[f32], features: &[f32], class: usize, vector: &mut [f32]) {
-        let logits = self.logits(parent, &self.weights, features);
-        if !logits.iter().all(|logit| logit.is_finite()) {
-            return;
-        }
-        let (odds, total) = odds(&logits, 1.0);
-        for (own, row) in self
-            .statistics
-            .classes
-            .iter()
-            .zip(vector.chunks_exact_mut(features.len()))
-        {
-            let probability = odds.get(*own).map_or(0.0, |odds| odds / total);
-            add_scaled(row, flush(probability - f32::from(*own == class)), features);
-        }
-    }
 }
 
 /// The exponentials of scaled logits, relative to the largest one, and their sum.
@@ -180,26 +132,7 @@ impl<'a> LayerTraining<'a> {
                 "the model's last layer does not fit the campaign",
             ));
         }
-        let descent = released.split_first().map(|(first, gradients)| {
-            let statistics = Statistics::read(&setup, first);
-            let room = first.len() / statistics.classes.len().max(1);
-            let directions = setup.directions.min(room.saturating_sub(1));
-            let recipe = Recipe {
-                rounds: recipe.rounds.saturating_sub(1),
-                ..recipe
-            };
-            let parameters = super::length(directions, statistics.classes.len());
-            let mut training = Training::new(recipe, &vec![0.0; parameters]);
-            for sum in gradients {
-                training.step(sum.get(..parameters).unwrap_or_default());
-            }
-            Descent {
-                statistics,
-                directions,
-                weights: flushed(&training.weights()),
-                result: flushed(&training.result()),
-            }
-        });
+        let descent = Descent::after((setup, recipe), basis, released);
         Ok(Self {
             setup,
             clip: descent.as_ref().map_or(1.0, |_| recipe.clip),
@@ -232,12 +165,19 @@ impl<'a> LayerTraining<'a> {
         };
         match &self.descent {
             _ if class >= self.setup.classes => {}
-            Some(descent) => descent.gradient(&logits, &descent.features(&self.basis, &input), class, vector),
+            Some(descent) => {
+                let target = |own| f32::from(own == class);
+                descent.gradient(&logits, &self.features(descent, &input), target, vector);
+            }
             None => {
                 let coordinates = self.basis.coordinates(&input, self.setup.directions);
                 statistics::measure(&coordinates, &logits, class, vector);
             }
         }
+    }
+
+    fn features(&self, descent: &Descent, input: &[f32]) -> Vec<f32> {
+        descent.features(&self.basis.coordinates(input, descent.directions))
     }
 
     /// A record's input and the parent's logits; `None` for a failure.
@@ -256,7 +196,7 @@ impl<'a> LayerTraining<'a> {
         let (descent, (input, parent)) = self.descent.as_ref().zip(self.parent_of(row))?;
         Some(Outcome {
             label: row.label,
-            corrected: descent.logits(&parent, &descent.result, &descent.features(&self.basis, &input)),
+            corrected: descent.logits(&parent, &descent.result, &self.features(descent, &input)),
             parent,
             findings: 0,
         })
@@ -266,7 +206,7 @@ impl<'a> LayerTraining<'a> {
     #[must_use]
     pub fn selector(&self) -> Selector {
         let mut selector = Selector::new(self.setup.classes, None);
-        selector.counts_omissions = true;
+        (selector.counts_omissions, selector.prefers_whole) = (true, true);
         let statistics = self.descent.iter().map(|descent| &descent.statistics);
         statistics.fold(selector, |selector, statistics| {
             selector

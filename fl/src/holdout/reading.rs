@@ -330,7 +330,10 @@ impl Selector {
         let omitted = self.omitted(&sums, noise);
         let all = FRACTIONS.into_iter().enumerate();
         let mut candidates = Vec::from_iter(all.map(|candidate| self.candidate(&blocks, candidate, omitted)));
-        candidates.sort_by(|one, other| one.0.total_cmp(&other.0));
+        match self.prefers_whole {
+            true => candidates.reverse(),
+            false => candidates.sort_by(|one, other| one.0.total_cmp(&other.0)),
+        }
         candidates
             .sort_by_key(|(_, one)| (one.kept().is_none(), one.decision == Decision::NoSignificantGain));
         candidates.swap_remove(0).1

@@ -56,7 +56,7 @@ pub static STRUCTURED: &[KindInfo] = &[
         inputs: ConditionInputs::Text,
         record_score: "mean F1 per text",
         bound: 8,
-        keys: &["types", "count_max", "text_bytes_max"],
+        keys: &["types", "tested_types", "count_max", "text_bytes_max"],
     },
     KindInfo {
         kind: Kind::Speech,

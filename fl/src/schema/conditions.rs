@@ -80,6 +80,9 @@ struct Options {
     /// If a classifier's outputs are tested, whether each class has a level of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     outputs: Option<bool>,
+    /// The number of tested entity types.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    entity_types: Option<u8>,
 }
 
 /// The size of the conditions' tables.
@@ -113,6 +116,9 @@ impl ConditionShape {
             scale_micro,
             outputs: (conditions.tests_outputs)
                 .then(|| matches!(families().next(), Some(ConditionFamily::Classes(_)))),
+            entity_types: u8::try_from(conditions.entity_types.len())
+                .ok()
+                .filter(|count| *count > 0),
         };
         Self {
             levels: PerFamily::of(families().map(|one| u16::try_from(one.level_count()).unwrap_or(u16::MAX))),
@@ -156,6 +162,11 @@ impl ConditionShape {
     /// If a classifier's outputs are tested: the levels of the true class, and whether each is a single class.
     pub(super) fn outputs(&self) -> Option<(usize, bool)> {
         Some((self.levels.get(0).into(), self.options.as_ref()?.outputs?))
+    }
+
+    /// The number of tested entity types, if there are any.
+    pub(super) fn entity_types(&self) -> Option<usize> {
+        self.options.as_ref()?.entity_types.map(usize::from)
     }
 
     /// How many of the family's first levels are ranges that a finding can join.

@@ -80,6 +80,9 @@ impl Schema {
         let conditions = &self.params.statistics.extra.conditions;
         let total_max = match block.family {
             Family::Conditions(family) if proves_totals => Some(conditions.total_max(family)),
+            Family::Outputs(super::OutputTable::Entities) if proves_totals => {
+                Some(super::outputs::ENTITIES_TOTAL_MAX)
+            }
             _ => None,
         };
         let mut tables = BTreeMap::new();

@@ -86,6 +86,8 @@ pub struct ViewOutcome {
     pub answer_level: Option<u16>,
     /// What the model claims, if it outputs probabilities.
     pub claim: Option<Claim>,
+    /// The annotated entities that it finds and misses, if the task tests their types.
+    pub entities: super::EntityShares,
     /// Whether the answer is the positive class.
     pub flagged: bool,
     /// The model's confidence in its answer, 0 to 1.

@@ -1,13 +1,46 @@
-//! The tables of a classifier's outputs, one of each for every model. [`crate::findings::outputs`] reads them.
+//! The tables of a model's outputs, one of each for every model. [`crate::findings::outputs`] reads them.
 //!
 //! A record divides [`STEPS`] between its views, and each view adds its part to at most one cell of a table. The record's norm in a
-//! table is therefore at most `STEPS`, whatever the model returns.
+//! table is therefore at most `STEPS`, whatever the model returns. A view divides its part between the cells of entities by [`EntityShares`].
+
+use fieldmark_protocol::task::ENTITY_TYPES_MAX;
 
 use super::{Block, Details, STEPS, Schema, SchemaParams, ViewOutcome};
+use crate::cast::to_u64;
 use crate::findings::outputs::{CONFIDENCE_BINS, TOP_FIVE_CLASSES_MIN};
 
 /// Most cells of all models' true classes and mistakes together, in an ordinary report and in one for many classes.
 const CELLS_MAX: [usize; 2] = [1_200, 4_500];
+
+/// The entities of a text count equally up to this norm of their numbers by type. A text with more is scaled down.
+const ENTITIES_NORM: f64 = 2.0;
+/// The most that a record adds to all cells of entities together.
+pub(super) const ENTITIES_TOTAL_MAX: u32 = 2 * STEPS;
+
+/// What a view adds for the found and the missed annotations of each tested type, in steps. Its norm is at most [`STEPS`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EntityShares([[u8; 2]; ENTITY_TYPES_MAX]);
+
+impl EntityShares {
+    /// From those two numbers for each type. An annotation's weight does not depend on the prediction.
+    pub fn new(counts: impl Iterator<Item = [u32; 2]> + Clone) -> Self {
+        let counts = counts.take(ENTITY_TYPES_MAX).map(|own| own.map(f64::from));
+        let squares: f64 = counts
+            .clone()
+            .map(|[found, missed]| (found + missed) * (found + missed))
+            .sum();
+        let total: f64 = counts.clone().flatten().sum();
+        let weight =
+            (f64::from(STEPS) / squares.sqrt().max(ENTITIES_NORM)).min(f64::from(ENTITIES_TOTAL_MAX) / total);
+        let mut shares = Self::default();
+        for (own, [found, missed]) in shares.0.iter_mut().zip(counts) {
+            let all = to_u64((weight * (found + missed)).floor());
+            let found = to_u64(libm::rint(all as f64 * found / (found + missed).max(1.0))).min(all);
+            *own = [found, all - found].map(|steps| u8::try_from(steps).unwrap_or(0));
+        }
+        shares
+    }
+}
 
 /// One kind of table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,17 +53,25 @@ pub enum OutputTable {
     Mistaken,
     /// The records whose class is among the five likeliest, and then the others.
     TopFive,
+    /// For each tested type of entity, the annotations that are found, and then the others.
+    Entities,
 }
 
 impl OutputTable {
     /// Every kind.
-    pub const ALL: [Self; 4] = [Self::Confidence, Self::Pairs, Self::Mistaken, Self::TopFive];
+    pub const ALL: [Self; 5] = [
+        Self::Confidence,
+        Self::Pairs,
+        Self::Mistaken,
+        Self::TopFive,
+        Self::Entities,
+    ];
 
     /// The tables of a task with their numbers of cells, in the order of the vector.
     pub(super) fn of(params: &SchemaParams) -> Vec<(Self, usize)> {
         let shape = &params.statistics.extra.conditions;
         let Some((classes, are_single)) = shape.outputs() else {
-            return Vec::new();
+            return Vec::from_iter(shape.entity_types().map(|types| (Self::Entities, 2 * types)));
         };
         let [ordinary, large] = CELLS_MAX;
         let room = if shape.has_many_classes() { large } else { ordinary };
@@ -53,6 +94,7 @@ impl OutputTable {
             Self::Confidence => 2,
             Self::Pairs | Self::Mistaken => 4,
             Self::TopFive => 1,
+            Self::Entities => 8,
         }
     }
 
@@ -69,6 +111,7 @@ impl OutputTable {
             Self::Mistaken => mistaken(),
             Self::TopFive if view.failed => Some(1),
             Self::TopFive => Some(usize::from(!view.claim?.is_in_top_five?)),
+            Self::Entities => None,
         }
     }
 }
@@ -85,6 +128,11 @@ impl Schema {
         for (model, cells) in values.chunks_mut(block.cells).enumerate() {
             let views = (0..self.slices()).filter_map(|slice| details.view(model, slice));
             let steps = u64::from(STEPS) / views.clone().count().max(1) as u64;
+            for view in views.clone().filter(|_| table == OutputTable::Entities) {
+                for (cell, share) in cells.iter_mut().zip(view.entities.0.as_flattened()) {
+                    *cell += u64::from(*share) * steps / u64::from(STEPS);
+                }
+            }
             for at in views.filter_map(|view| table.cell(block.cells, details, view)) {
                 cells.get_mut(at).into_iter().for_each(|cell| *cell += steps);
             }

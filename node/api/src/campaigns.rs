@@ -19,7 +19,9 @@ mod table;
 mod verdict;
 
 pub use improve::{CreatedImprovement, FindingForecast, ImproveModel, ImprovementForecast};
-pub use selection::{FindingChange, HeldOutScores, MetricChange, SelectionDecision, TrainedClasses};
+pub use selection::{
+    FindingChange, HeldOutScores, MetricChange, OriginalDomain, SelectionDecision, TrainedClasses,
+};
 pub use spec::CampaignSpec;
 pub use table::{AdditiveModel, ColumnEffect, JointBin, JointColumn, JointTable, LocalColumn, LocalTable};
 pub use verdict::{Outcome, Verdict, WORSE_LABEL, worse_warning};
@@ -80,6 +82,9 @@ pub struct OwnPart {
     /// State and progress of this node's report for the latest step; absent if it has none.
     #[serde(default)]
     pub report: Option<crate::challenges::OwnContribution>,
+    /// Why the model runs on the CPU although the node has a GPU for it. It is known from the first round until the node restarts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device_warning: Option<String>,
 }
 
 /// The privacy charge for one campaign step.

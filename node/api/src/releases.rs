@@ -89,6 +89,9 @@ pub struct ReleaseDetail {
     pub entry: String,
     /// The release's files.
     pub artifacts: Vec<ArtifactRow>,
+    /// The files that a join needs, if those are not all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_run: Option<FilesToRun>,
     /// Input tensors.
     pub inputs: Vec<TensorRow>,
     /// Output tensors.
@@ -224,11 +227,39 @@ pub struct Published {
     pub warnings: Vec<String>,
 }
 
+/// All files of a model that was exported to ONNX, except its original weights.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FilesToRun {
+    /// Their paths.
+    pub paths: Vec<String>,
+    /// Their total size, in bytes.
+    pub size_bytes: u64,
+    /// Whether they are all stored locally.
+    pub whole: bool,
+}
+
+impl ReleaseDetail {
+    /// The size of the files that a join needs, in bytes, unless they are stored locally.
+    #[must_use]
+    pub fn missing_to_run(&self) -> Option<u64> {
+        let (size, whole) = self
+            .to_run
+            .as_ref()
+            .map_or((self.row.size_bytes, self.row.whole), |own| {
+                (own.size_bytes, own.whole)
+            });
+        (!whole).then_some(size)
+    }
+}
+
 /// Request to download a release.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct Pull {
     /// `name`, `name@version`, `author/name` or a record ID.
     pub release: String,
+    /// Download only the files that a join needs. If those are not all, they are cached, and no name refers to the release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub to_run: bool,
 }
 
 /// A downloaded release.

@@ -6,6 +6,7 @@ use fieldmark_ledger::tasks;
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Damage, Read, StoreError};
+use fieldmark_protocol::release::Files;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, ReportId, wire};
@@ -550,7 +551,7 @@ impl Machines {
         }
         inventory::wanted(ctx, &release)?;
         self.shares.release_held(ctx, &release)?;
-        self.blobs.pull(ctx, id, release)
+        self.blobs.pull(ctx, id, (release, Files::All))
     }
 
     /// Shows the machines what took its place in the ledger and what this node told itself, until

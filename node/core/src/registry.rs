@@ -13,6 +13,7 @@ pub mod publishing;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::issue::Issue;
 use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::release::Files;
 use fieldmark_protocol::release::Release;
 
 use crate::kernel::context::Context;
@@ -49,8 +50,9 @@ pub enum RegistryCommand {
         /// Also reopen (`true`) or close (`false`) the issue.
         opens: Option<bool>,
     },
-    /// Fetch them for a client of the hub. Unlike a pull, this changes no names and does not keep the release for good.
-    Cache { release: RecordId },
+    /// Fetch a release for a client of the hub, or its files for a join. Unlike a pull, this changes no names and does not keep the
+    /// release for good.
+    Cache { release: RecordId, files: Files },
     /// End the download of a release; what has arrived stays. Whoever waits for it is told.
     CancelPull { release: RecordId },
     /// Ask the connected peers which of them hold a release whole.
@@ -77,13 +79,15 @@ impl RegistryCommand {
             }
             Self::OpenIssue(issue) => issues::open(ctx, &issue)?,
             Self::Comment { issue, body, opens } => issues::comment(ctx, issue, &body, opens)?,
-            Self::Cache { release } => match blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
-                Some(error) => Err(error),
-                None => {
-                    inventory::cache(ctx, &release)?;
-                    return blobs.pull(ctx, id, release);
+            Self::Cache { release, files } => {
+                match blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
+                    Some(error) => Err(error),
+                    None => {
+                        inventory::cache(ctx, &release)?;
+                        return blobs.pull(ctx, id, (release, files));
+                    }
                 }
-            },
+            }
             Self::CancelPull { release } => Ok(blobs.cancel(ctx, release)),
             Self::Holders { release } => return blobs.holders(ctx, id, release),
         };

@@ -110,6 +110,8 @@ pub struct Row<'r> {
     pub predictions: &'r [RowPrediction],
     /// By repetition and model, in the classes of the plan; empty without a plan.
     pub observations: &'r [Observation],
+    /// By model, the found and the missed annotations of each entity type; empty for other kinds.
+    pub entities: &'r [std::collections::BTreeMap<String, [u32; 2]>],
     /// Its levels in each of [`ConditionPlan::families`].
     pub levels: &'r [LevelSet],
     /// The numbers to which [`ConditionPlan::columns`] refer.

@@ -193,6 +193,9 @@ impl ByCondition {
             if let Some(own) = class.and_then(|class| totals.by_class.get_mut(class)) {
                 own.add(self.origin, loss);
             }
+            for (name, counts) in row.entities.get(model).into_iter().flatten() {
+                totals.outputs.add_entities(self.origin, name, *counts);
+            }
             if let Some(claim) = row.observations.get(model).and_then(Observation::claim) {
                 totals.outputs.add_claim(self.origin, claim);
             }

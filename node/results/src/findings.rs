@@ -150,7 +150,12 @@ impl Finding {
             None => format!("there are too few records to find a drop on a tenth of the {whole}"),
         };
         let others = tested.map_or(". Other conditions were not tested", |_| "");
-        format!("has no significant weakness under {scored}; {power}{others}")
+        let outputs = tested.and_then(|tested| tested.outputs.as_ref());
+        let start = match outputs.and_then(|outputs| outputs.weak_types().next()) {
+            Some(_) => "is weak only by entity type, and not significantly",
+            None => "has no significant weakness",
+        };
+        format!("{start} under {scored}; {power}{others}")
     }
 
     /// Such as `fails on dark images (11% of the records): accuracy 61% [55, 67], against 88% overall`. `whole` names what the

@@ -26,7 +26,7 @@ pub use error::{CommandError, Remedy};
 pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall, Weighting};
 pub use findings::{ConditionsTested, ErrorDirection, Finding, ScoredCondition, score_text};
 pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, MetricSummary, MetricValue};
-pub use outputs::{ConfidenceRange, Confusion, OutputFindings};
+pub use outputs::{ConfidenceRange, Confusion, EntityRecall, OutputFindings};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use sample::Sample;

@@ -1,14 +1,14 @@
-//! What a classifier's own outputs show, for local evaluations and leaderboards alike.
+//! What a model's own outputs show, for local evaluations and leaderboards alike.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{MetricValue, ScoredCondition, score_text};
 
-/// Most confusions that a sentence names. JSON and pages have the others.
-const CONFUSIONS_NAMED_MAX: usize = 3;
+/// Most confusions, and most entity types, that are put into words. JSON and pages have the others.
+const NAMED_MAX: usize = 3;
 
-/// A classifier's calibration, confusions and top-5 accuracy. Intervals are 95% confidence intervals.
+/// A classifier's calibration, confusions and top-5 accuracy, or the recall of each entity type. Intervals are 95% confidence intervals.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct OutputFindings {
@@ -22,6 +22,21 @@ pub struct OutputFindings {
     pub top_5_accuracy: Option<MetricValue>,
     /// What weak classes are mistaken for, the one with the most records first.
     pub confusions: Vec<Confusion>,
+    /// For a token classifier, each type of entity that has enough annotations, the lowest recall first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub entity_types: Vec<EntityRecall>,
+}
+
+/// The fraction of one type's annotated entities that a model finds.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct EntityRecall {
+    /// The type, in upper case.
+    pub name: String,
+    /// Its recall.
+    pub recall: MetricValue,
+    /// The recall of all other types together, if this one is significantly lower.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub below: Option<f64>,
 }
 
 /// The predictions whose likeliest class has a probability in a range.
@@ -66,7 +81,7 @@ impl OutputFindings {
                 score_text(range.from, false)
             )
         });
-        let named = Vec::from_iter(self.confusions.iter().take(CONFUSIONS_NAMED_MAX).map(|own| {
+        let named = Vec::from_iter(self.confusions.iter().take(NAMED_MAX).map(|own| {
             let (rate, predicted) = (Self::rate_text(own.rate).join(" "), &own.predicted);
             match &own.class {
                 Some(class) => format!("'{predicted}' for {rate} of '{class}'"),
@@ -84,7 +99,19 @@ impl OutputFindings {
         [overconfidence, confusions, top_five]
             .into_iter()
             .flatten()
+            .chain(self.weak_types().take(NAMED_MAX).map(|(own, others)| {
+                let (recall, others) = (Self::rate_text(own.recall).join(" "), score_text(others, false));
+                format!(
+                    "{model} misses '{}' entities: recall {recall}, against {others} for the other types",
+                    own.name
+                )
+            }))
             .collect()
+    }
+
+    /// The entity types whose recall is significantly low, each with that of the others.
+    pub(crate) fn weak_types(&self) -> impl Iterator<Item = (&EntityRecall, f64)> {
+        self.entity_types.iter().filter_map(|own| Some((own, own.below?)))
     }
 
     /// A fraction and its interval: `61%` and `[55, 67]`.

@@ -53,6 +53,8 @@ pub struct Runners {
     asked: Mutex<BTreeMap<RecordId, Option<Arc<Watched>>>>,
     /// What releases take and return, by their manifests.
     signatures: Mutex<BTreeMap<RecordId, Arc<Signature>>>,
+    /// Why a release last ran in isolated mode without the GPU that was asked for.
+    device_notes: Mutex<BTreeMap<RecordId, String>>,
     /// Shared by those who take files in that nothing in the ledger names yet, and held alone by who removes files.
     files: RwLock<()>,
     /// Checks each release before it is loaded.
@@ -76,6 +78,7 @@ impl Runners {
             blobs,
             running: Mutex::default(),
             asked: Mutex::default(),
+            device_notes: Mutex::default(),
             signatures: Mutex::default(),
             files: RwLock::default(),
             policy,
@@ -399,7 +402,7 @@ impl Runners {
     }
 
     /// A text file of a release; nothing where it is not here, too long or no text.
-    fn text(&self, release: &Release, path: &str) -> Option<String> {
+    pub(crate) fn text(&self, release: &Release, path: &str) -> Option<String> {
         let file = self.file_of(release, path)?;
         let small = std::fs::metadata(&file).is_ok_and(|found| found.len() <= TEXT_BYTES_MAX);
         small.then(|| std::fs::read_to_string(file).ok())?
@@ -445,13 +448,13 @@ impl Runners {
         prepared.map_err(|error| CommandError::new("runner", error.to_string()))
     }
 
-    /// A release that the policy allows, and whose artifacts are all here.
+    /// A release that the policy allows, and that can run here.
     fn loadable(&self, id: RecordId) -> Result<Release, CommandError> {
         let release = self.release(id)?;
         if let Some(view) = catalogue::release(&self.store, &id).map_err(storage)? {
             self.policy.check(&view)?;
         }
-        if !blobs::is_complete(&self.store, &id).map_err(storage)? {
+        if !blobs::is_runnable(&self.store, &id).map_err(storage)? {
             let name = format!("{}@{}", release.name, release.version);
             let message = format!(
                 "the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`"

@@ -19,7 +19,15 @@ const BASE_SLICE: &str = "clean";
 
 /// The task as its models run on a dataset: a feedback window has one slice then, and no sample of unlabelled requests.
 pub(super) fn scored_as<'t>(task: &'t Task, data: Option<&Dataset>) -> Cow<'t, Task> {
-    if task.recurrence.is_none() || data.is_none_or(|data| feedback::is_served(task, &data.name)) {
+    match data.is_none_or(|data| feedback::is_served(task, &data.name)) {
+        true => Cow::Borrowed(task),
+        false => on_dataset(task),
+    }
+}
+
+/// The same for any dataset.
+pub(super) fn on_dataset(task: &Task) -> Cow<'_, Task> {
+    if task.recurrence.is_none() {
         return Cow::Borrowed(task);
     }
     let mut task = task.clone();

@@ -269,7 +269,7 @@ pub(crate) async fn on_node(node: &NodeHandle, task: Task, data: Dataset) -> Fin
         let allowance = Allowance::new(&owner.store, &owner.home, &trust, &task, Mode::Isolated)?;
         let mut signatures = Vec::new();
         for id in &task.statistics.releases {
-            if !blobs::is_complete(&owner.store, id).map_err(storage)? {
+            if !blobs::is_runnable(&owner.store, id).map_err(storage)? {
                 return Err(invalid(format!(
                     "a release is not downloaded; accept its licence if it is restricted, run `fieldmark pull {}`, and reload this page",
                     id.short()

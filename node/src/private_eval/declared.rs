@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{DataKind, ReadOptions, TargetKind};
-use fieldmark_prediction::{DatasetSchema, PixelRange};
+use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Signature};
 
 use super::structured::Passages;
 use crate::datasets::{encoded_images, without_sizes};
+use crate::training::improve::generated_schema;
 
 /// All that a trial knows of a dataset, so all that can decide whether and when a report is sent.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,6 +30,21 @@ pub(super) struct Declared {
 }
 
 impl Declared {
+    /// What a file of texts or a directory of image files declares, if a classifier takes one.
+    pub(super) fn typical(signature: &Signature) -> Option<Self> {
+        let schema = generated_schema(signature)
+            .filter(|_| matches!(Decoder::of(signature), Decoder::Class(_) | Decoder::Labels(_)))?;
+        Some(Self {
+            name: "a typical dataset".to_owned(),
+            images: (schema.kind == DataKind::Pictures && schema.image.is_none()).then(ReadOptions::default),
+            schema: Some(schema),
+            has_text_targets: false,
+            passages: Passages::Own,
+            corpus: None,
+            row_time: None,
+        })
+    }
+
     pub(super) fn of(data: &Dataset) -> Self {
         Self {
             name: data.name.clone(),

@@ -167,7 +167,7 @@ impl<'a> Question<'a> {
         said: &Prediction,
     ) -> Result<ViewOutcome, String> {
         if let Some(model) = decoder.structured() {
-            return structured::outcome(model, target, said);
+            return self.structured_outcome(model, target, Some(said));
         }
         let credited = target.class().and_then(|label| self.rules.credited(label, said));
         let said = credited.as_ref().unwrap_or(said);

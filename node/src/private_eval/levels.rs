@@ -12,7 +12,9 @@ use fieldmark_node_core::registry::blobs;
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_data::{DataError, DatasetFile, View, alike, as_written, is_spelling};
 use fieldmark_package::inspect::TableFacts;
+use fieldmark_package::transformers;
 use fieldmark_prediction::{Decoder, Signature};
+use fieldmark_protocol::runtime::TRANSFORMERS_ENTRY;
 use fieldmark_protocol::task::ScoreKind;
 
 use super::{edges, invalid};
@@ -102,10 +104,26 @@ pub(super) fn add_levels(
     Ok(())
 }
 
+/// Tests the entity types of the first model, unless the specification names some.
+pub(super) fn add_entity_types(node: &NodeHandle, spec: &mut ChallengeSpec) {
+    let has_entities = Draft(spec).kind().is_some_and(|info| info.kind == Kind::Entities);
+    let first = spec
+        .models
+        .first()
+        .filter(|_| has_entities && spec.types.is_empty() && spec.tested_types.is_empty());
+    let view = first.and_then(|name| {
+        catalogue::release(&node.store, &catalogue::resolve(&node.store, name).ok()?).ok()?
+    });
+    if let Some(view) = view.filter(|view| may_publish(node, spec, view)) {
+        let config = node.runners.text(&view.release, TRANSFORMERS_ENTRY);
+        spec.tested_types = transformers::entity_types(&config.unwrap_or_default(), &view.release.labels);
+    }
+}
+
 /// The releases that would add levels if their files were here.
 pub(crate) fn missing_models(node: &NodeHandle, spec: &ChallengeSpec) -> Vec<String> {
     let is_missing = |view: &ReleaseView| {
-        may_publish(node, spec, view) && !blobs::is_complete(&node.store, &view.id).unwrap_or(false)
+        may_publish(node, spec, view) && !blobs::is_runnable(&node.store, &view.id).unwrap_or(false)
     };
     let missing = sources(node, spec).into_iter().filter(is_missing);
     missing.map(|view| view.id.to_string()).collect()
@@ -115,7 +133,7 @@ pub(crate) fn missing_models(node: &NodeHandle, spec: &ChallengeSpec) -> Vec<Str
 pub(crate) fn notes(node: &NodeHandle, spec: &ChallengeSpec) -> Vec<String> {
     let note = |view: ReleaseView| {
         let cause = withheld(node, spec, &view).or_else(|| {
-            let cause = match blobs::is_complete(&node.store, &view.id) {
+            let cause = match blobs::is_runnable(&node.store, &view.id) {
                 Ok(true) if column_names(spec).is_empty() => "does not name its columns",
                 Ok(true) => return None,
                 _ => "is not on this machine",

@@ -221,14 +221,17 @@ pub(super) fn head_round(base: &Base, released: u32) -> u64 {
     )
 }
 
-/// The same for a last layer. Every record is projected, and gets the parent's logits.
+/// The same for a last layer. Every record is projected, and gets the parent's logits. The public rows are replayed for each earlier round.
 fn layer_round(base: &Base, setup: &last_layer::Setup, released: u32) -> u64 {
     let length = u64::from(last_layer::length(setup.classes, setup.directions));
     let parameters = (base.dimension() * (setup.classes + setup.directions)) as u64;
     let record = parameters * nanos::PRODUCT + length * nanos::GRADIENT + setup.classes as u64 * nanos::LOGIT;
     let start = parameters * nanos::NUMBER + length * (nanos::SHARE + u64::from(released) * nanos::CELL);
     let records = all_views(base, base.statistics.records_max).saturating_mul(record);
-    from_cache(base, records.saturating_add(start))
+    let replayed = setup.public_rows as u64
+        * u64::from(released)
+        * (length * nanos::GRADIENT + setup.classes as u64 * nanos::LOGIT);
+    from_cache(base, records.saturating_add(start).saturating_add(replayed))
 }
 
 /// The same for a selection, which scores the parent and every candidate for the report, and again for the owner.

@@ -104,6 +104,7 @@ fn completed(node: &NodeHandle, mut spec: ChallengeSpec) -> Result<ChallengeSpec
         spec.inputs = prompt_inputs(&spec).or_else(|| first.as_deref().map(inputs_of));
     }
     levels::add_levels(node, &mut spec, first.as_deref())?;
+    levels::add_entity_types(node, &mut spec);
     let mut spec = Draft(&spec).completed(&node.store).map_err(storage)?;
     let has_default = spec
         .feedback
@@ -204,7 +205,7 @@ fn decoder(
     // What an output's scores are may follow only from the model's file.
     let extra = question.extra;
     let needs_files = release.described || extra.ranking.is_some() || extra.threshold_micro > 0;
-    if needs_files && !blobs::is_complete(&node.store, &id).map_err(storage)? {
+    if needs_files && !blobs::is_runnable(&node.store, &id).map_err(storage)? {
         return Ok(None);
     }
     let decoder = question.decoder(&signature)?;

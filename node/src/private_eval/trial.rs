@@ -1,6 +1,7 @@
 //! The trial of an isolated task: its models are loaded and timed on generated records, which fixes how long a report
 //! takes at most. No record is read.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::Task;
 
-use super::as_requests::scored_as;
+use super::as_requests::{on_dataset, scored_as};
 use super::declared::Declared;
 use super::judge::Question;
 use super::media::Images;
@@ -111,10 +112,7 @@ async fn prepare_report(
     size: u32,
 ) -> Result<Prepared, CommandError> {
     let (scored, declared) = (scored_as(task, data), data.map(Declared::of));
-    // Without its type erased, the future nests deeper than the compiler's recursion limit.
-    let prepared: futures::future::BoxFuture<'_, _> = Box::pin(prepare(node, &scored, declared.as_ref()));
-    let mut prepared = prepared.await?;
-    prepared.add_fixed(pace::members(&scored) + pace::shares(task));
+    let mut prepared = prepare_scored(node, (task, &scored), declared.as_ref()).await?;
     prepared.add_fixed(data.map_or(0, |data| drawing_ms(task, data, size)));
     if let Some(data) = data.filter(|_| scored.recurrence.is_none()) {
         prepared.splits = Split::of_task(&node.store, task, &data.source)?;
@@ -124,17 +122,72 @@ async fn prepare_report(
     Ok(prepared)
 }
 
-/// How long a task would take on this machine. Without a dataset, the time for decoding images is left out.
+/// The same without the time for choosing the records.
+async fn prepare_scored(
+    node: &NodeHandle,
+    (task, scored): (&Task, &Task),
+    declared: Option<&Declared>,
+) -> Result<Prepared, CommandError> {
+    // Without its type erased, the future nests deeper than the compiler's recursion limit.
+    let prepared: futures::future::BoxFuture<'_, _> = Box::pin(prepare(node, scored, declared));
+    let mut prepared = prepared.await?;
+    prepared.add_fixed(pace::members(scored) + pace::shares(task));
+    Ok(prepared)
+}
+
+/// The records of an estimate.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Records<'a> {
+    /// A registered dataset, or else recorded traffic.
+    Known(Option<&'a Dataset>),
+    /// For a classifier of texts or images, a file of texts or a directory of image files.
+    Typical,
+}
+
+/// The plan of a report on [`Records::Typical`], and the task as it is scored then.
+async fn prepare_typical<'t>(
+    node: &NodeHandle,
+    task: &'t Task,
+) -> Result<(Prepared, Cow<'t, Task>), CommandError> {
+    let first = task
+        .statistics
+        .releases
+        .first()
+        .and_then(|id| node.runners.signature(*id).ok());
+    let is_plain = task.statistics.extra.structure().is_none() && task.statistics.extra.prompt.is_none();
+    let Some(declared) = first
+        .filter(|_| is_plain)
+        .and_then(|signature| Declared::typical(&signature))
+    else {
+        return Ok((
+            prepare_report(node, task, None, task.statistics.records_max).await?,
+            Cow::Borrowed(task),
+        ));
+    };
+    let scored = on_dataset(task);
+    Ok((
+        prepare_scored(node, (task, &scored), Some(&declared)).await?,
+        scored,
+    ))
+}
+
+/// How long a task would take on this machine.
 pub(crate) async fn run_time(
     node: &NodeHandle,
     task: &Task,
-    data: Option<&Dataset>,
+    records: Records<'_>,
 ) -> Result<RunTime, CommandError> {
-    let prepared = prepare_report(node, task, data, task.statistics.records_max).await?;
+    let (prepared, scored) = match records {
+        Records::Known(data) => (
+            prepare_report(node, task, data, task.statistics.records_max).await?,
+            scored_as(task, data),
+        ),
+        Records::Typical => prepare_typical(node, task).await?,
+    };
     // Every window of a series leaves the same time.
     let starts_at_ms = task
         .recurrence
-        .map_or_else(now_ms, |_| pace::starts_at_ms(&scored_as(task, data)));
+        .map_or_else(now_ms, |_| pace::starts_at_ms(&scored));
     let available = available_ms(task, starts_at_ms);
     let allowance = |timed: &Timed| {
         let (device, device_note) = match &timed.isolation {

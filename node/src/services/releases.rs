@@ -5,9 +5,11 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::registry::blobs::is_complete;
 use fieldmark_node_core::series::campaigns;
 use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Release;
+use fieldmark_protocol::release::{Artifact, Files};
 use fieldmark_store::{BlobHash, BlobStore};
 
 /// Bytes of a group, the unit in which downloads make progress.
@@ -88,6 +90,26 @@ pub(crate) fn held_bytes(release: &Release, blobs: &BlobStore) -> u64 {
     files
         .map(|a| blob_bytes(blobs, a.blake3.as_bytes(), a.size))
         .sum()
+}
+
+/// Bytes of these files of a release that are not here.
+pub(crate) fn missing_bytes(release: &Release, files: Files, blobs: &BlobStore) -> u64 {
+    let missing = |file: &Artifact| {
+        file.size
+            .saturating_sub(blob_bytes(blobs, file.blake3.as_bytes(), file.size))
+    };
+    release.files(files).map(missing).fold(0, u64::saturating_add)
+}
+
+/// Whether the files that running a release needs are downloaded, and still here.
+pub(crate) fn is_runnable(
+    store: &dyn Read,
+    id: &RecordId,
+    release: &Release,
+    blobs: &BlobStore,
+) -> Result<bool, StoreError> {
+    Ok(fieldmark_node_core::registry::blobs::is_runnable(store, id)?
+        && missing_bytes(release, Files::ToRun, blobs) == 0)
 }
 
 /// Bytes of a blob that are here, to the group.

@@ -6,6 +6,7 @@ use fieldmark_fl::table::TableTraining;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::{Lesson, Trainer};
+use fieldmark_node_core::views::board::original_domain;
 use fieldmark_package::table::largest_corrections;
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::HEAD_FILE;
@@ -16,8 +17,8 @@ use crate::services::handle::NodeHandle;
 use crate::support::storage;
 
 const LAST_LAYER: &str = "Only the weights and the bias of the last layer changed, so this version loads as its parent does. \
-    **It may be worse on the domain that the parent was trained on,** which the campaign did not measure. The scores in the sections above \
-    are not this version's.";
+    **It may be worse on the domain that the parent was trained on.**";
+const NOT_MEASURED: &str = "The campaign did not measure that.";
 
 /// The campaign of a lesson, if its result has a card of its own. Nodes of [`HEAD_VERSION`] refuse to compare a result whose card
 /// differs from its base's.
@@ -94,7 +95,12 @@ pub(super) fn of_improvement(
             let trained = lesson.released.first().map(|first| setup.trained_classes(first));
             let classes = TrainedClasses::of(&base.labels, &trained.unwrap_or_default());
             let classes = classes.map(|classes| format!("\n{}\n", classes.describe()));
-            format!("\n{LAST_LAYER}\n{}", classes.unwrap_or_default())
+            let measured =
+                original_domain(lesson, kept).map_or_else(|| NOT_MEASURED.to_owned(), |own| own.describe());
+            format!(
+                "\n{LAST_LAYER} {measured} The scores in the sections above are not this version's.\n{}",
+                classes.unwrap_or_default()
+            )
         }
         Trainer::Part | Trainer::Head(_) | Trainer::Table(_) | Trainer::HeadImprovement(_) => String::new(),
     };

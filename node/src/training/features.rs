@@ -21,9 +21,10 @@ use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, View};
 use fieldmark_pipeline::models::Models;
-use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Selection};
+use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted};
 use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
 use fieldmark_protocol::campaign::Campaign;
+use fieldmark_protocol::task::Extra;
 use fieldmark_serving::Model;
 
 use crate::datasets::sample::Drawn;
@@ -48,6 +49,16 @@ pub struct Row {
     pub target: Target,
     /// Whether a campaign would hold it out from training.
     pub held_out: bool,
+}
+
+impl Row {
+    fn new(source: &Source, vectors: Vectors) -> Self {
+        Self {
+            views: vectors.views.into_iter().flatten().collect(),
+            target: source.target.clone(),
+            held_out: vectors.held_out,
+        }
+    }
 }
 
 /// The features of a dataset for one campaign.
@@ -98,22 +109,27 @@ pub fn vectors(
 ) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     let name = file.path().file_name().unwrap_or_default().to_string_lossy();
     let limit = limit.map(|limit| u32::try_from(limit).unwrap_or(u32::MAX));
-    let batched = Batched {
-        name: &name,
-        file,
-        schema: DatasetSchema::of(file),
-        extra: &fieldmark_protocol::task::Extra::default(),
-        slices: slices.to_vec(),
-        base: None,
-        selection: Selection::limited(limit, usize::try_from(file.summary().records)?),
-        secret: host.secret(),
-    };
+    let extra = Extra::default();
+    let batched = Batched::public((&name, file), (slices, &extra), limit, host.secret());
     let (models, checkpoints) = (backbone(host, model)?, host.cache().ok());
-    batched.with_progress(host, &models, checkpoints.as_deref(), |source, vectors| Row {
-        views: vectors.views.into_iter().flatten().collect(),
-        target: source.target.clone(),
-        held_out: vectors.held_out,
-    })
+    batched.with_progress(host, &models, checkpoints.as_deref(), Row::new)
+}
+
+/// The same in the node, with a loaded backbone and the slices of the file.
+pub(crate) async fn of_file(
+    entrant: &Entrant,
+    file: &DatasetFile,
+    limit: u32,
+    secret: [u8; 32],
+) -> Result<Vec<Row>, CommandError> {
+    let (name, extra) = (file.path().to_string_lossy(), Extra::default());
+    let batched = Batched::public(
+        (&name, file),
+        (&file.summary().file_slices, &extra),
+        Some(limit),
+        secret,
+    );
+    Ok(batched.run(entrant, None, &|_| {}, Row::new).await?.0)
 }
 
 /// The backbone's vector for each text; `None` if the model does not take a single text as its input.

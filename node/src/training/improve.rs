@@ -6,6 +6,7 @@
 
 mod correction;
 mod probes;
+mod public_rows;
 pub(crate) mod table;
 
 use std::fs::{self, File, OpenOptions};
@@ -24,7 +25,8 @@ use fieldmark_protocol::release::Release;
 use toml_edit::{DocumentMut, Item, value};
 
 pub(crate) use correction::correctable;
-pub(crate) use probes::basis;
+pub(crate) use probes::{basis, schema as generated_schema};
+pub(crate) use public_rows::PublicRows;
 
 use super::card;
 use crate::services::handle::NodeHandle;

@@ -1,6 +1,6 @@
 //! Improvement campaigns that train a classifier's own last layer, in a public basis of its inputs.
 
-use super::{Campaign, CampaignError, Loss, range};
+use super::{Campaign, CampaignError, Improvement, Loss, range};
 use crate::aggregation::{SHARE_BLOB_BYTES_MAX, ShareBlob};
 use crate::id::ContentHash;
 use crate::task::LABEL_VERSION;
@@ -10,6 +10,8 @@ use crate::wire;
 pub const LAYER_WIDTH_MAX: u32 = 4_096;
 /// Most directions of its basis.
 pub const DIRECTIONS_MAX: u32 = 256;
+/// Most public rows of the model's original domain that it carries.
+pub const PUBLIC_ROWS_MAX: u32 = 750;
 
 /// The basis of a last layer. It is too large for a record, so the campaign names its parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,25 +20,32 @@ pub struct LastLayer {
     pub width: u32,
     /// The number of directions.
     pub directions: u32,
+    /// The number of the layer's outputs.
+    pub classes: u32,
+    /// The number of public rows that follow the directions.
+    pub public_rows: u32,
     /// The hash of each [`Self::split`] part.
     hashes: Vec<ContentHash>,
 }
 
 impl LastLayer {
-    /// The terms for a layer with so many inputs, with a placeholder for the basis.
+    /// The terms for a layer with so many inputs and outputs, with a placeholder for the basis.
     #[must_use]
-    pub fn new(width: u32) -> Self {
+    pub fn new(width: u32, classes: u32) -> Self {
         let mut layer = Self {
             width,
             directions: width.min(DIRECTIONS_MAX),
+            classes,
+            public_rows: 0,
             hashes: Vec::new(),
         };
         layer.hashes = Vec::from_iter(layer.sizes().map(|_| ContentHash::new([0; 32])));
         layer
     }
 
-    /// Names this encoded basis.
-    pub fn set_basis(&mut self, basis: &[u8]) {
+    /// Names this encoded basis, which has so many public rows.
+    pub fn set_basis(&mut self, basis: &[u8], public_rows: u32) {
+        self.public_rows = public_rows;
         self.hashes = Self::split(basis).map(ContentHash::of).collect();
     }
 
@@ -53,6 +62,8 @@ impl LastLayer {
 
     fn sizes(&self) -> impl Iterator<Item = usize> + use<> {
         let numbers = (self.width as usize).saturating_mul(self.directions as usize + 1);
+        let row = self.directions as usize + self.classes as usize + 1;
+        let numbers = numbers.saturating_add(row.saturating_mul(self.public_rows as usize));
         let total = numbers.saturating_mul(size_of::<f32>());
         let starts = (0..total).step_by(SHARE_BLOB_BYTES_MAX);
         starts.map(move |start| (total - start).min(SHARE_BLOB_BYTES_MAX))
@@ -74,6 +85,17 @@ impl LastLayer {
         range("the width of the last layer", widths, self.width.into())?;
         let directions = (1, self.width.min(DIRECTIONS_MAX).into());
         range("the number of directions", directions, self.directions.into())?;
+        let classes = campaign
+            .method
+            .improvement()
+            .map_or(0, |terms| terms.classes.len() as u64);
+        range(
+            "the number of the last layer's outputs",
+            (classes, classes),
+            self.classes.into(),
+        )?;
+        let rows = (0, PUBLIC_ROWS_MAX.into());
+        range("the number of public rows", rows, self.public_rows.into())?;
         let parts = self.sizes().count() as u64;
         range(
             "the number of parts of the basis",
@@ -85,11 +107,13 @@ impl LastLayer {
         range("the number of training rounds", (2, u64::MAX), rounds)
     }
 
-    pub(super) fn from_wire(wire: &wire::LastLayer) -> Result<Self, CampaignError> {
+    pub(super) fn from_wire(wire: &wire::LastLayer, terms: &Improvement) -> Result<Self, CampaignError> {
         let hashes = wire.parts.iter().map(|hash| ContentHash::from_slice(hash));
         Ok(Self {
             width: wire.width,
             directions: wire.directions,
+            classes: u32::try_from(terms.classes.len()).unwrap_or(u32::MAX),
+            public_rows: wire.public_rows,
             hashes: hashes.collect::<Result<_, _>>().map_err(CampaignError::Id)?,
         })
     }
@@ -98,6 +122,7 @@ impl LastLayer {
         wire::LastLayer {
             width: self.width,
             directions: self.directions,
+            public_rows: self.public_rows,
             parts: self.hashes.iter().map(|hash| hash.to_vec()).collect(),
         }
     }

@@ -103,7 +103,8 @@ impl Method {
         match (self, layer) {
             (method, None) => Ok(method),
             (Self::HeadImprovement(plan, terms), Some(layer)) => {
-                Ok(Self::LastLayer(plan, terms, LastLayer::from_wire(layer)?))
+                let layer = LastLayer::from_wire(layer, &terms)?;
+                Ok(Self::LastLayer(plan, terms, layer))
             }
             (_, Some(_)) => Err(CampaignError::Missing("selection, which a last layer needs")),
         }

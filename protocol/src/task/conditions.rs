@@ -29,6 +29,8 @@ const RELEASED_FAMILIES_MAX: usize = 8;
 const RELEASED_LEVELS_MAX: usize = 32;
 /// Most untested columns that a task names.
 const UNTESTED_MAX: usize = 64;
+/// Most types of entities that a task tests.
+pub const ENTITY_TYPES_MAX: usize = 32;
 /// Most topics.
 pub const TOPICS_MAX: usize = 15;
 /// Most numbers in all centroids together.
@@ -52,6 +54,8 @@ pub struct Conditions {
     pub untested_count: u32,
     /// Whether a classifier's confidence, its mistaken classes and its top-5 accuracy are counted too.
     pub tests_outputs: bool,
+    /// The types of entities whose recall is counted too, in upper case.
+    pub entity_types: Vec<String>,
 }
 
 /// One way of sorting records into levels.
@@ -194,7 +198,18 @@ impl Conditions {
             named_max,
             self.untested.len() as u64,
         )?;
-        self.untested.iter().try_for_each(|name| check_name(name))?;
+        let types = &self.entity_types;
+        range(
+            "the number of tested entity types",
+            0,
+            ENTITY_TYPES_MAX as u64,
+            types.len() as u64,
+        )?;
+        distinct("the tested entity types", types)?;
+        self.untested
+            .iter()
+            .chain(types)
+            .try_for_each(|name| check_name(name))?;
         let most = if is_released {
             RELEASED_FAMILIES_MAX
         } else {
@@ -251,6 +266,7 @@ impl Conditions {
             conditions.untested.clone_from(&options.untested);
             conditions.untested_count = options.untested_count;
             conditions.tests_outputs = options.outputs;
+            conditions.entity_types.clone_from(&options.entity_types);
         }
         if conditions.to_wire() != wire || conditions.options_to_wire().as_ref() != options {
             return Err(TaskError::Conditions(
@@ -621,7 +637,23 @@ impl Extra {
         has_classes && is_run && is_current && self.score == ScoreKind::Correct
     }
 
+    /// Whether it has all that [`Conditions::entity_types`] needs.
+    #[must_use]
+    pub fn can_test_entities(&self) -> bool {
+        let is_current = self.counts_omissions && self.conditions.loss != LossEncoding::Released;
+        is_current
+            && !self.conditions.is_empty()
+            && self.structure().is_some()
+            && self.metric().starts_with("entity-")
+    }
+
     pub(super) fn check_conditions(&self) -> Result<(), TaskError> {
+        if !self.conditions.entity_types.is_empty() && !self.can_test_entities() {
+            return Err(TaskError::Needs {
+                what: "tests of entity types",
+                needs: "a metric of entities and conditions, in a task from version 13",
+            });
+        }
         if self.conditions.tests_outputs && !self.can_test_outputs() {
             return Err(TaskError::Needs {
                 what: "findings from a model's outputs",

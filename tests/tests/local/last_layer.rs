@@ -35,6 +35,8 @@ struct Shift {
 struct Run {
     /// The accuracy of the parent and of the best candidate, on the rows that did not train.
     accuracies: [f64; 2],
+    /// The best candidate.
+    layer: Linear,
     has_version: bool,
     claims_accuracy: bool,
 }
@@ -85,12 +87,17 @@ impl Shift {
         })
     }
 
+    fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+        self.records.iter().map(|(input, class)| Row {
+            input,
+            label: Some(Label::Class(*class)),
+        })
+    }
+
     /// A campaign with the defaults, among three companies with so many random records each.
     fn campaign(&self, records: u32, epsilon: f64, random: &mut Random) -> Result<Run> {
-        let mut rows = Vec::from_iter(self.records.iter().map(|(input, class)| {
-            let label = Some(Label::Class(*class));
-            (random.uniform(), random.uniform() < 0.2, Row { input, label })
-        }));
+        let drawn = |row| (random.uniform(), random.uniform() < 0.2, row);
+        let mut rows = Vec::from_iter(self.rows().map(drawn));
         rows.sort_by(|one, other| one.0.total_cmp(&other.0));
         let (own, others) = rows.split_at(3 * records as usize);
         let side = |is_held_out: bool| {
@@ -118,6 +125,7 @@ impl Shift {
         let setup = Setup {
             classes,
             directions: DIRECTIONS,
+            public_rows: self.basis.public_rows().len(),
             steps,
             noise: deviation(sigmas[0]),
         };
@@ -151,9 +159,10 @@ impl Shift {
         );
         let has_version = selection.kept().is_some();
         let others = Vec::from_iter(others.iter().map(|row| row.2).chain(side(true).flatten()));
+        let layer = training.result(selection.fraction);
         Ok(Run {
-            accuracies: [&self.parent, &training.result(selection.fraction)]
-                .map(|layer| accuracy(layer, &others)),
+            accuracies: [&self.parent, &layer].map(|layer| accuracy(layer, &others)),
+            layer,
             has_version,
             claims_accuracy: has_version && selection.headline.is_some_and(|own| own.change.low > 0.0),
         })
@@ -192,7 +201,7 @@ fn features() -> Result<Option<PathBuf>> {
     let Some(packages) = prepared("FIELDMARK_TRANSFORMERS") else {
         return Ok(None);
     };
-    let folder = user_cache()?.join("shift-features-1");
+    let folder = user_cache()?.join("shift-features-2");
     if !folder.join("alone.json").exists() {
         fs::create_dir_all(&folder)?;
         let mut python = python3(&Programs::beside_this_test()?.with_env("PYTHONPATH", packages))?;
@@ -202,9 +211,20 @@ fn features() -> Result<Option<PathBuf>> {
     Ok(Some(folder))
 }
 
-/// Prints the results of so many campaigns.
-fn campaigns(folder: &Path, (case, records): (&str, u32), epsilon: f64, count: usize) -> Result<Vec<Run>> {
-    let (shift, mut random) = (Shift::read(folder, case)?, Random(0));
+/// Prints the results of so many campaigns, which replay the case `public` if there is one.
+fn campaigns(
+    folder: &Path,
+    (case, records): (&str, u32),
+    epsilon: f64,
+    count: usize,
+    public: Option<&str>,
+) -> Result<Vec<Run>> {
+    let (mut shift, mut random) = (Shift::read(folder, case)?, Random(0));
+    if let Some(public) = public {
+        shift.basis = Arc::new(
+            Basis::clone(&shift.basis).with_public_rows(&shift.parent, Shift::read(folder, public)?.rows()),
+        );
+    }
     let runs = (0..count).map(|_| shift.campaign(records, epsilon, &mut random));
     let runs = runs.collect::<Result<Vec<_>>>()?;
     let alone: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("alone.json"))?)?;
@@ -226,25 +246,36 @@ fn campaigns(folder: &Path, (case, records): (&str, u32), epsilon: f64, count: u
 fn a_last_layer_learns_real_shifts_and_claims_none_that_is_not_there() -> Result<()> {
     let Some(folder) = features()? else { return Ok(()) };
     let mut missed = Vec::new();
-    for (case, epsilon, least) in [
-        (("finance", 1_000), 4.0, 81.5),
-        (("finance", 1_000), 2.0, 80.0),
-        (("office", 700), 4.0, 88.0),
+    let sst = Shift::read(&folder, "sst")?;
+    for (case, epsilon, public, least, on_sst) in [
+        (("finance", 1_000), 4.0, None, 81.5, Some(82.0)),
+        (("finance", 1_000), 4.0, Some("sst_reference"), 81.5, Some(88.0)),
+        (("finance", 1_000), 2.0, None, 80.0, None),
+        (("office", 700), 4.0, None, 88.0, None),
     ] {
-        let runs = campaigns(&folder, case, epsilon, 20)?;
-        let good = runs
-            .iter()
-            .filter(|run| run.has_version && run.accuracies[1] >= least);
-        missed.extend((good.count() < 18).then(|| format!("{case:?} at ε = {epsilon}")));
+        let runs = campaigns(&folder, case, epsilon, 20, public)?;
+        let original = |run: &Run| accuracy(&run.layer, &Vec::from_iter(sst.rows()));
+        if on_sst.is_some() {
+            println!(
+                "  on SST-2, replaying {public:?}: {:.1?}",
+                Vec::from_iter(runs.iter().map(original))
+            );
+        }
+        let is_good = |run: &&Run| {
+            run.has_version && run.accuracies[1] >= least && on_sst.is_none_or(|least| original(run) >= least)
+        };
+        let good = runs.iter().filter(is_good).count();
+        println!("  {good} of 20 meet all requirements");
+        missed.extend((good < 18).then(|| format!("{case:?} at ε = {epsilon}, replaying {public:?}")));
     }
-    let runs = campaigns(&folder, ("products", 600), 4.0, 20)?;
+    let runs = campaigns(&folder, ("products", 600), 4.0, 20, None)?;
     let good = runs
         .iter()
         .filter(|run| run.accuracies[1] - run.accuracies[0] >= 2.5)
         .count();
     println!("products: {good} of 20 gain 2.5 points");
     missed.extend((good < 18).then(|| "products".to_owned()));
-    let runs = campaigns(&folder, ("sst", 250), 4.0, 50)?;
+    let runs = campaigns(&folder, ("sst", 250), 4.0, 50, None)?;
     let claims = runs.iter().filter(|run| run.claims_accuracy);
     missed.extend((claims.count() > 3).then(|| "no shift".to_owned()));
     ensure!(missed.is_empty(), "{missed:?}");

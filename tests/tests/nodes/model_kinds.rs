@@ -30,7 +30,7 @@ const CASES: [[&str; 4]; 4] = [
     ["sentences", "public_corpus = true", "ndcg-10", "beir"],
     [
         "ner",
-        "text_bytes_max = 64\ncount_max = 4",
+        "text_bytes_max = 64\ncount_max = 4\nconditions = true",
         "entity-f1",
         "tags.conll",
     ],
@@ -102,10 +102,8 @@ fn compare(network: &Consortium, [model, _, metric, path]: [&str; 4]) -> Result<
             .as_f64()
             .with_context(|| format!("{pointer} of {value}"))
     };
-    let local = number(
-        &network.ask(trusted, &format!("evaluate {model} --dataset {path}"))?,
-        "/models/0/overall/value",
-    )?;
+    let evaluated = network.ask(trusted, &format!("evaluate {model} --dataset {path}"))?;
+    let local = number(&evaluated, "/models/0/overall/value")?;
     let shown = until("the isolated report", Duration::from_secs(600), || {
         let shown = network.ask(isolated, &format!("challenge show {model}"))?;
         Ok(
@@ -128,6 +126,9 @@ fn compare(network: &Consortium, [model, _, metric, path]: [&str; 4]) -> Result<
         &schema.release(&Measurement::new(&schema, sums.values)?),
         0,
     )?;
+    if model == "ner" {
+        compare_types(&task, &exact, &evaluated)?;
+    }
     let exact = field_score(&exact, 0).value().context("no score")?.to_f64();
     ensure!(
         local > 0.0 && (exact - local).abs() < 1e-3,
@@ -151,6 +152,29 @@ fn compare(network: &Consortium, [model, _, metric, path]: [&str; 4]) -> Result<
         at(&board, "/models/0/calibration_gap")?.is_null() && !board.to_string().contains("accuracy"),
         "{board}"
     );
+    Ok(())
+}
+
+/// The task tests the model's own entity types, and the report has the recalls of `evaluate`.
+fn compare_types(task: &Task, exact: &Release, evaluated: &Value) -> Result<()> {
+    let scores = fieldmark_fl::findings::of_release(exact, 0).and_then(|scores| scores.outputs);
+    let (recalls, types) = (
+        scores.context("no outputs")?.entities,
+        &task.statistics.extra.conditions.entity_types,
+    );
+    ensure!(recalls.len() == 2, "{recalls:?} of {types:?}");
+    for own in recalls {
+        let name = types.get(own.entity_type).context("no type")?;
+        let local = at(
+            evaluated,
+            &format!("/models/0/breakdown/types/{name}/metrics/recall"),
+        )?
+        .as_f64();
+        ensure!(
+            local.is_some_and(|local| (local - own.recall.value.to_f64()).abs() < 1e-3),
+            "{name}: {own:?}, {local:?}"
+        );
+    }
     Ok(())
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct PrivateOptions {
     #[arg(long, value_name = "DIR")]
     distilbert: Option<PathBuf>,
     /// Measure only the cost of forks, the pilot's challenge in isolated mode, trusted mode, or all or one of the neural models
-    #[arg(long, value_parser = ["forks", "pilot", "trusted", "neural", "distilbert-1k", "distilbert-10k", "resnet-1k"])]
+    #[arg(long, value_parser = ["forks", "pilot", "trusted", "neural", "distilbert-1k", "distilbert-10k", "resnet-1k", "campaign-1k"])]
     only: Option<String>,
 }
 

@@ -50,10 +50,6 @@ struct Test<'a> {
 /// # Errors
 /// When a download fails, or a runtime does not get through the stub's `cuInit`.
 pub(super) fn run(workspace: &Workspace, binaries: &Path) -> Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: the stub-driver test, which needs root to imitate a GPU");
-        return Ok(());
-    }
     let test = Test {
         machine: workspace.root().join("tests/gpu/machine.sh"),
         binaries,

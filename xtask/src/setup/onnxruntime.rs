@@ -2,8 +2,8 @@
 //!
 //! The runner for ONNX models opens `libonnxruntime.so` by its path, which is compiled in; here that name is
 //! a link to the library with its version. With `--gpu` the package for CUDA is taken in its place, whose
-//! provider libraries lie beside it, and so does `nvidia` with the libraries of CUDA 12 and cuDNN that they ask
-//! for: libtorch has others, of CUDA 13.
+//! provider libraries lie beside it, and so does `nvidia` with the libraries of CUDA 13 and cuDNN that they ask
+//! for. That package has the version that pip gives users.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -16,16 +16,15 @@ use crate::cache::Cache;
 
 const PLACE: &str = "onnxruntime-1.23.2";
 const CPU: &[&str] = &["onnxruntime==1.23.2"];
-/// With what the CUDA provider is linked against, and what cuDNN and cuFFT open: one release of CUDA, 12.8.1.
+/// With what the CUDA provider is linked against, and what cuDNN opens: one release of CUDA, 13.0.2.
 const GPU: &[&str] = &[
-    "onnxruntime-gpu==1.23.2",
-    "nvidia-cublas-cu12==12.8.4.1",
-    "nvidia-cuda-nvrtc-cu12==12.8.93",
-    "nvidia-cuda-runtime-cu12==12.8.90",
-    "nvidia-cudnn-cu12==9.10.2.21",
-    "nvidia-cufft-cu12==11.3.3.83",
-    "nvidia-curand-cu12==10.3.9.90",
-    "nvidia-nvjitlink-cu12==12.8.93",
+    "onnxruntime-gpu==1.32.0",
+    "nvidia-cublas==13.1.0.3",
+    "nvidia-cuda-nvrtc==13.0.88",
+    "nvidia-cuda-runtime==13.0.96",
+    "nvidia-cudnn-cu13==9.19.0.56",
+    "nvidia-curand==10.4.0.35",
+    "nvidia-nvjitlink==13.0.88",
 ];
 
 /// Any version that the package is built for serves: only its C library is used.
@@ -35,8 +34,11 @@ const PYTHON: &str = "3.12";
 const LIBRARY: &str = "libonnxruntime.so";
 /// Where the package keeps its libraries.
 const CAPI: &str = "onnxruntime/capi";
+/// Tells the runner for which CUDA the package was built.
+const BUILD: &str = "build_and_package_info.py";
 /// By which the packages for CUDA are recognised.
-const CUDA: [&str; 2] = [
+const CUDA: [&str; 3] = [
+    BUILD,
     "libonnxruntime_providers_cuda.so",
     "nvidia/cudnn/lib/libcudnn.so.9",
 ];
@@ -48,8 +50,10 @@ pub(super) struct OnnxRuntime {
 
 impl Download for OnnxRuntime {
     fn title(&self) -> String {
-        let megabytes = if self.gpu { 2000 } else { 17 };
-        format!("ONNX Runtime 1.23.2 ({megabytes} MB)")
+        match self.gpu {
+            true => "ONNX Runtime 1.32.0 for CUDA 13 (1,300 MB)".to_owned(),
+            false => "ONNX Runtime 1.23.2 (17 MB)".to_owned(),
+        }
     }
 
     fn path(&self) -> &'static str {
@@ -80,6 +84,7 @@ fn keep(package: &Path, made: &Path) -> Result<()> {
     let lib = made.join("lib");
     fs::create_dir_all(&lib).with_context(|| format!("cannot create {}", lib.display()))?;
     move_named("nvidia", package, &lib)?;
+    move_named(BUILD, &package.join(CAPI), &lib)?;
     for name in move_named("libonnxruntime", &package.join(CAPI), &lib)? {
         if name.starts_with(LIBRARY) && name != LIBRARY {
             symlink(&name, lib.join(LIBRARY)).with_context(|| format!("cannot link {name}"))?;
@@ -139,8 +144,9 @@ mod tests {
         for file in [
             "onnxruntime/capi/libonnxruntime.so.1.23.2",
             "onnxruntime/capi/libonnxruntime_providers_cuda.so",
+            "onnxruntime/capi/build_and_package_info.py",
             "nvidia/cudnn/lib/libcudnn.so.9",
-            "nvidia_cudnn_cu12.dist-info/License.txt",
+            "nvidia_cudnn_cu13.dist-info/License.txt",
         ] {
             let path = package.join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -150,7 +156,7 @@ mod tests {
         keep(&package, &made).unwrap();
         let cache = Cache::at(root.path());
         assert!(OnnxRuntime { gpu: true }.ready(&cache));
-        assert!(made.join("lib/nvidia_cudnn_cu12.dist-info/License.txt").exists());
+        assert!(made.join("lib/nvidia_cudnn_cu13.dist-info/License.txt").exists());
         fs::remove_dir_all(made.join("lib/nvidia")).unwrap();
         assert!(!OnnxRuntime { gpu: true }.ready(&cache), "cuDNN is missing");
     }

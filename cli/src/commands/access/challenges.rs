@@ -32,8 +32,8 @@ fn is_missing(client: &Client, release: &str) -> anyhow::Result<bool> {
         anyhow::Ok(
             client
                 .get::<ReleaseDetail>(&format!("releases/{release}"))?
-                .row
-                .whole,
+                .missing_to_run()
+                .is_none(),
         )
     };
     Ok(offer.license_hash.is_some() && !offer.standing.allows_fetch() && !is_whole()?)

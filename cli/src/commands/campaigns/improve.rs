@@ -1,5 +1,8 @@
 //! `campaign create --improve`, and the verdict of such a campaign as text.
 
+use std::path::PathBuf;
+
+use anyhow::Context as _;
 use fieldmark_api::campaigns::{
     CampaignDetail, Campaigns, CreatedImprovement, HeldOutScores, ImproveModel, ImprovementForecast,
 };
@@ -27,7 +30,14 @@ pub(super) fn create(
     allow_private_data: bool,
     out: &Output,
 ) -> anyhow::Result<()> {
+    let absolute = |path: &PathBuf| {
+        let found = path
+            .canonicalize()
+            .with_context(|| format!("{}: cannot read the public rows", path.display()));
+        found.map(|found| found.to_string_lossy().into_owned())
+    };
     let request = ImproveModel {
+        public_rows: args.public_rows.as_ref().map(absolute).transpose()?,
         model: args.improve.clone().unwrap_or_default(),
         name: args.name.clone(),
         epsilon: args.epsilon,
@@ -130,6 +140,10 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
             ),
         };
         format!("With {companies} companies of about {records} records at ε = {epsilon}, {outlook}.")
+    }));
+    lines.extend(forecast.last_layer.then(|| match forecast.public_rows {
+        Some(rows) => format!("It publishes the features of {rows} public rows. Training replays two thirds, and the others measure the loss on the original domain."),
+        None => "The version may be worse on the model's original domain; --public-rows limits and measures that.".to_owned(),
     }));
     // No verdict is expected, so no finding is expected to improve.
     if !forecast.warnings.is_empty() {

@@ -424,7 +424,7 @@ impl<'a> Joining<'a> {
         let campaign = signed(&self.campaign)?;
         self.post(dataset, Mode::Trusted, true)?;
         self.check_level()?;
-        let host = host::new(self.global, &self.args.runner, self.out);
+        let host = host::joining(self.global, &self.args.runner, self.out);
         let draw = Draw::new(
             self.global,
             Some(&self.session.client),

@@ -139,9 +139,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
             );
         Vec::from_iter([show_text(&found, args.verbose)].into_iter().chain(joint)).join("\n\n")
     })?;
-    if let Some(difference) = campaign.worse_than_parent() {
-        out.warning(&worse_warning("the result", difference));
-    }
+    warn(&found, out);
     if args.wait && campaign.stage == "stopped" {
         let reason = text::plain(campaign.stopped.as_deref().unwrap_or_default());
         let message = format!("the campaign was stopped by its operator: {reason}");
@@ -151,6 +149,15 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         out.note(&text::plain(&next));
     }
     Ok(())
+}
+
+fn warn(found: &CampaignDetail, out: &Output) {
+    if let Some(warning) = found.own.as_ref().and_then(|own| own.device_warning.as_ref()) {
+        out.warning(&text::plain(warning));
+    }
+    if let Some(difference) = found.summary.worse_than_parent() {
+        out.warning(&worse_warning("the result", difference));
+    }
 }
 
 /// Follows a campaign until it has ended. The bar counts the rounds and the comparison.

@@ -98,6 +98,7 @@ pub(in crate::commands) fn set_conditions(
     if let Some(completed) = found.completed.filter(|_| are_models_known) {
         spec.inputs = completed.inputs;
         spec.levels = completed.levels;
+        spec.tested_types = completed.tested_types;
     }
 }
 

@@ -521,7 +521,7 @@ impl<'a> Joining<'a> {
             Some(&dataset.name),
         )?;
         let isolation = self.own_isolation()?;
-        let host = host::new(self.global, &args.runner, self.out);
+        let host = host::joining(self.global, &args.runner, self.out);
         let only = draw
             .map(|draw| trusted.draw(draw.drawn(), &host.secret()))
             .transpose()?;

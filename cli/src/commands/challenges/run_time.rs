@@ -5,6 +5,7 @@ use std::time::Duration;
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSpec, RunTime};
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_node_core::specs::challenges::Draft;
+use fieldmark_protocol::release::Files;
 
 use crate::answer::Answer;
 use crate::client::{Client, encoded};
@@ -29,7 +30,7 @@ pub(super) fn of_spec(client: &Client, spec: &ChallengeSpec, out: &Output) -> Op
 pub(in crate::commands) fn of_series(client: &Client, spec: &ChallengeSpec, out: &Output) -> Option<RunTime> {
     let is_here = |name: &String| {
         let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)));
-        release.is_ok_and(|release| release.row.whole)
+        release.is_ok_and(|release| release.missing_to_run().is_none())
     };
     // A plan may have the name of a series that is under way.
     let is_valid = || {
@@ -76,16 +77,18 @@ fn estimate(
     timed.inspect_err(note).ok().map(Answer::into_read)
 }
 
-/// Downloads the releases that are missing, unless they are large.
+/// Downloads the missing files that running the releases needs, unless they are large.
 pub(crate) fn fetch(client: &Client, releases: &[String], out: &Output) -> anyhow::Result<()> {
     let mut missing = Vec::new();
     for name in releases {
         let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))?;
-        missing.extend((!release.row.whole).then(|| release.into_read().row));
+        missing.extend(release.missing_to_run().map(|bytes| (release.row.id, bytes)));
     }
-    let bytes: u64 = missing.iter().map(|release| release.size_bytes).sum();
+    let bytes: u64 = missing
+        .iter()
+        .fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes));
     if bytes > DOWNLOAD_BYTES_MAX {
-        let names: Vec<String> = missing.iter().map(|release| release.id.short()).collect();
+        let names: Vec<String> = missing.iter().map(|(id, _)| id.short()).collect();
         anyhow::bail!(
             "{} of models are not on this machine; download each with `fieldmark pull`: {}",
             text::bytes(bytes),
@@ -94,7 +97,7 @@ pub(crate) fn fetch(client: &Client, releases: &[String], out: &Output) -> anyho
     }
     missing
         .iter()
-        .try_for_each(|release| pull::here(client, &release.id.to_string(), out).map(drop))
+        .try_for_each(|(id, _)| pull::files_here(client, &id.to_string(), Files::ToRun, out).map(drop))
 }
 
 /// A time in words, rounded up.

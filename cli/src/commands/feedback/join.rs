@@ -11,6 +11,7 @@ use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_core::series::consent::earlier_choice;
 use fieldmark_pipeline::binding::describe_map;
+use fieldmark_protocol::release::Files;
 use fieldmark_protocol::task::Task;
 
 use super::series::{PERSON_SCOPE, cost_scope, precision};
@@ -115,7 +116,7 @@ impl Route for Joining<'_> {
     fn download(&self, has_data: bool) -> anyhow::Result<Check<'_>> {
         if self.task.recurrence.is_some() && !self.task.reports_ratings() {
             for release in &self.task.statistics.releases {
-                pull::downloaded(&self.session.client, &release.to_string(), self.out)?;
+                pull::downloaded(&self.session.client, &release.to_string(), Files::ToRun, self.out)?;
             }
         }
         let check = self.check()?;

@@ -218,3 +218,61 @@ proptest! {
         }
     }
 }
+
+fn entity_schema() -> Schema {
+    let mut conditions = Conditions::for_model(ConditionInputs::Text, &[], &[]);
+    conditions.entity_types = ["LOC", "ORG", "PER"].map(str::to_owned).into();
+    let mut params = schema(2, 1, 1).params();
+    params.statistics.extra.conditions = ConditionShape::of(&conditions);
+    Schema::new(&params).unwrap()
+}
+
+fn tagged(counts: [[u32; 2]; 3]) -> RecordOutcome {
+    let view = ViewOutcome {
+        entities: crate::schema::EntityShares::new(counts.into_iter()),
+        ..ViewOutcome::of_score(0.5)
+    };
+    record(vec![vec![Some(view)]], 0)
+}
+
+/// A text's entities of one type are all found or all missed, which is the worst case for a test.
+#[test]
+fn a_weak_entity_type_is_found_and_an_equal_one_rarely() {
+    let (schema, mut random) = (entity_schema(), ChaCha8Rng::seed_from_u64(5));
+    let mut runs_with = |recalls: [f64; 3], weak: fn(&TypeRecall) -> bool| {
+        let is_found = |_: &u32| {
+            let text = |_| {
+                tagged(recalls.map(|recall| {
+                    let count = [0, 0, 0, 1, 1, 4][random.next_u32() as usize % 6];
+                    if uniform(&mut random) < recall {
+                        [count, 0]
+                    } else {
+                        [0, count]
+                    }
+                }))
+            };
+            let records = Vec::from_iter((0..1_000).map(text));
+            let found = released(&schema, &records, NOISE, &mut random).entities;
+            found.iter().any(|own| own.below.is_some() && weak(own))
+        };
+        (0..100).filter(is_found).count()
+    };
+    assert!(runs_with([0.85, 0.58, 0.96], |own| own.entity_type == 1) >= 90);
+    assert!(runs_with([0.8; 3], |_| true) <= 6);
+}
+
+proptest! {
+    #[test]
+    fn a_text_adds_a_bounded_vector_whatever_its_entities(
+        counts in any::<[[u32; 2]; 3]>(),
+        shifts in any::<[[u8; 2]; 3]>(),
+    ) {
+        let counts = [0, 1, 2].map(|at| [0, 1].map(|side| counts[at][side] >> (shifts[at][side] % 32)));
+        let (schema, steps) = (entity_schema(), u64::from(STEPS));
+        let block = schema.block(Family::Outputs(OutputTable::Entities)).unwrap();
+        let values = schema.measure(&[tagged(counts)]).unwrap();
+        let own = &values.values()[block.start..block.start + block.cells];
+        prop_assert!(own.iter().map(|value| value * value).sum::<u64>() <= steps * steps);
+        prop_assert!(own.iter().sum::<u64>() <= 2 * steps);
+    }
+}

@@ -4,10 +4,11 @@
 //! gradient. Generated inputs reveal those directions as well as real ones do. Inference differs between machines, so the author
 //! publishes the basis, and nobody recomputes it.
 
-use super::flushed;
+use super::{PublicRow, Row, flushed};
+use crate::cast::to_usize;
 use crate::head::kernel::{add_scaled, dot, is_usable, norm, normalise, scale};
 use crate::head::plan::leading;
-use crate::head::{HeadError, Projection, finite};
+use crate::head::{HeadError, Label, Linear, Projection, finite};
 use crate::synthetic::Draws;
 
 /// So many leading directions are scaled down to the variance of the next one.
@@ -15,9 +16,9 @@ const FLATTENED: usize = 16;
 /// Smaller fractions of the whole variance are rounding errors.
 const VARIANCE_MIN: f32 = 1e-6;
 
-/// An origin, and directions in order of their variance.
+/// An origin, directions in order of their variance, and any public rows.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Basis(Projection);
+pub struct Basis(Projection, Vec<PublicRow>);
 
 impl Basis {
     /// The basis of a layer's inputs on probes, scaled so that their mean squared norm is 1. `directions` is at most `width`.
@@ -72,23 +73,80 @@ impl Basis {
 
     /// Tiny numbers become zero. Their products could be subnormal, which would make some records slow.
     fn new(origin: &[f32], matrix: &[f32]) -> Result<Self, HeadError> {
-        Projection::new(flushed(origin), flushed(matrix)).map(Self)
+        Projection::new(flushed(origin), flushed(matrix)).map(|projection| Self(projection, Vec::new()))
     }
 
-    /// The origin and then each direction, as little-endian FP32.
+    /// With these public rows of the `parent`'s original domain. It leaves out failures, and copies, which would be measured after
+    /// they were replayed.
+    #[must_use]
+    pub fn with_public_rows<'r>(mut self, parent: &Linear, rows: impl IntoIterator<Item = Row<'r>>) -> Self {
+        for Row { input, label } in rows {
+            let row = PublicRow {
+                coordinates: self.coordinates(input, self.directions()),
+                logits: flushed(&parent.apply(input)),
+                class: match label {
+                    Some(Label::Class(class)) if class < parent.outputs() => Some(class),
+                    _ => None,
+                },
+            };
+            let is_finite = row
+                .coordinates
+                .iter()
+                .chain(&row.logits)
+                .all(|number| number.is_finite());
+            let is_new = self.1.iter().all(|known| known.coordinates != row.coordinates);
+            if is_usable(input, self.width()) && is_finite && is_new {
+                self.1.push(row);
+            }
+        }
+        self
+    }
+
+    /// Its public rows.
+    #[must_use]
+    pub fn public_rows(&self) -> &[PublicRow] {
+        &self.1
+    }
+
+    /// The origin, each direction and then each public row, as little-endian FP32.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let numbers = self.0.mean().iter().chain(self.0.matrix());
-        numbers.flat_map(|number| number.to_le_bytes()).collect()
+        let rows = self.1.iter().flat_map(|row| {
+            let class = row.class.map_or(-1.0, |class| class as f32);
+            row.coordinates.iter().chain(&row.logits).copied().chain([class])
+        });
+        let numbers = self.0.mean().iter().chain(self.0.matrix()).copied().chain(rows);
+        numbers.flat_map(f32::to_le_bytes).collect()
     }
 
-    /// The inverse of [`Self::encode`]; `None` if the size does not fit this width, or a number is not finite.
+    /// The inverse of [`Self::encode`]; `None` if the size does not fit these numbers of inputs, directions and classes, or a number
+    /// is not finite.
     #[must_use]
-    pub fn decode(bytes: &[u8], width: usize) -> Option<Self> {
+    pub fn decode(bytes: &[u8], [width, directions, classes]: [usize; 3]) -> Option<Self> {
         let (numbers, rest) = bytes.as_chunks::<4>();
         let numbers = Vec::from_iter(numbers.iter().copied().map(f32::from_le_bytes));
-        let (origin, matrix) = numbers.split_at_checked(width).filter(|_| rest.is_empty())?;
-        Self::new(origin, matrix).ok()
+        let (origin, others) = numbers.split_at_checked(width)?;
+        let (matrix, rows) = others.split_at_checked(width.checked_mul(directions)?)?;
+        let rows = rows.chunks_exact(directions.checked_add(classes)?.checked_add(1)?);
+        if !(rest.is_empty()
+            && rows.remainder().is_empty()
+            && numbers.iter().all(|number| number.is_finite()))
+        {
+            return None;
+        }
+        let row = |numbers: &[f32]| {
+            let (class, numbers) = numbers.split_last()?;
+            let (coordinates, logits) = numbers.split_at_checked(directions)?;
+            Some(PublicRow {
+                coordinates: flushed(coordinates),
+                logits: flushed(logits),
+                class: Some(to_usize((*class).into())).filter(|own| *class >= 0.0 && *own < classes),
+            })
+        };
+        Some(Self(
+            Self::new(origin, matrix).ok()?.0,
+            rows.map(row).collect::<Option<_>>()?,
+        ))
     }
 
     pub(super) fn width(&self) -> usize {

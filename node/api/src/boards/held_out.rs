@@ -4,7 +4,9 @@
 
 use fieldmark_results::ConditionVerdict;
 
-use crate::campaigns::{FindingChange, HeldOutScores, MetricChange, Outcome, SelectionDecision};
+use crate::campaigns::{
+    FindingChange, HeldOutScores, MetricChange, OriginalDomain, Outcome, SelectionDecision,
+};
 
 /// Most recalls that are put into words.
 const RECALLS_MAX: usize = 3;
@@ -54,7 +56,32 @@ pub(crate) fn statements(scores: &HeldOutScores, candidate: &str) -> Vec<String>
         untested.map(|one| one.condition.clone()).collect(),
     ));
     lines.extend(unnamed);
+    lines.extend(
+        scores
+            .original_domain
+            .iter()
+            .filter(|_| scores.kept.is_some())
+            .map(original_domain),
+    );
     lines
+}
+
+pub(crate) fn original_domain(
+    OriginalDomain {
+        rows,
+        is_labelled,
+        change,
+    }: &OriginalDomain,
+) -> String {
+    let place = format!("{rows} public rows of the original domain");
+    match change.candidate.filter(|_| !is_labelled) {
+        Some(own) => {
+            let [value, lo, hi] = [own.value, own.lo, own.hi].map(|end| change.score_text(end));
+            let interval = format!("[{lo}, {hi}]").replace('%', "");
+            format!("On {place}, {value} {interval} of the predictions stay the same.")
+        }
+        None => line(None, &format!("accuracy on {place}"), change),
+    }
 }
 
 /// Whether there is a new version, and why. `leading` is the metric in which it is significantly better.

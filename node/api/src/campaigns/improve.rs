@@ -29,10 +29,13 @@ pub struct ImproveModel {
     /// Whether anyone may participate.
     #[serde(default)]
     pub open: bool,
+    /// For a last layer: the absolute path of public texts or images of the model's original domain. Their features are published.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_rows: Option<String>,
     /// Return only the forecast, and sign nothing.
     #[serde(default)]
     pub dry_run: bool,
-    /// Sign levels that single out records of a registered dataset, or the basis of a restricted model's last layer.
+    /// Sign levels or public rows that disclose records of a registered dataset, or the basis of a restricted model's last layer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_private_data: bool,
 }
@@ -66,6 +69,9 @@ pub struct ImprovementForecast {
     /// Whether the model's own last layer is trained.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub last_layer: bool,
+    /// How many public rows of the original domain are used; in a dry run, at most.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_rows: Option<u32>,
     /// Whether the model predicts a value.
     pub regression: bool,
     /// About the fall in log-loss, or the relative fall in a regressor's RMSE, that gets a version four times in five.

@@ -35,6 +35,10 @@ pub struct HeldOutScores {
     /// Which classes were trained; absent if all were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub classes: Option<TrainedClasses>,
+    /// The candidate on the author's public rows that training did not replay. Absent without such rows, and unless the campaign's
+    /// basis and sums are on this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original_domain: Option<OriginalDomain>,
     /// The held-out records that are not scored, because they have none of the classes; from task version 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmatched: Option<RecordShare>,
@@ -53,6 +57,25 @@ pub struct HeldOutScores {
     /// The reasons to doubt these figures, as on their leaderboard.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
+}
+
+/// What a candidate loses on its parent's original domain. The figures have no noise.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OriginalDomain {
+    /// The number of public rows.
+    pub rows: u64,
+    /// Whether they have labels. Otherwise the parent's predictions stand for them.
+    pub is_labelled: bool,
+    /// The accuracy on them.
+    pub change: MetricChange,
+}
+
+impl OriginalDomain {
+    /// One sentence.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        crate::boards::held_out::original_domain(self)
+    }
 }
 
 /// The classes of a last layer, if the companies had too few records to train all.

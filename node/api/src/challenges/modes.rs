@@ -129,7 +129,7 @@ pub struct ScoredSums {
 /// Request for the run time of a challenge.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct RunTimeWith {
-    /// Name of the dataset. Without one, the time for decoding images is left out.
+    /// Name of the dataset. Without one, a file of texts or a directory of image files is assumed.
     #[serde(default)]
     pub dataset: Option<String>,
 }

@@ -139,6 +139,9 @@ section! {
         /// The types of entities or objects that count. Default: all.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub types: Vec<String>,
+        /// With conditions: up to 32 types of entities whose recall is tested. Default: `types`, or those of the first model.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub tested_types: Vec<String>,
         /// How transcripts are normalised: `basic` (default), `english` or `none`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub normaliser: Option<String>,

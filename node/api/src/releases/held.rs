@@ -36,6 +36,9 @@ pub struct HeldRow {
     pub held_bytes: u64,
     /// Whether all files are stored locally.
     pub whole: bool,
+    /// Whether those that running it needs are.
+    #[serde(default)]
+    pub runnable: bool,
     /// `held` (kept until removed), `lent` (cached for a challenge, peers or the hub) or `unfinished` (partly downloaded).
     pub state: String,
     /// Shortest reference that identifies the release on this node.

@@ -23,6 +23,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::release::Files;
 use fieldmark_results::Remedy;
 
 use crate::kernel::context::{Context, Work};
@@ -61,11 +62,15 @@ const REDIAL_MS: u64 = 250;
 /// A larger public file comes through a relay only if no public node fetches it: that node's copy serves every downloader.
 pub const RELAYED_AT_ONCE_BYTES_MAX: u64 = 16_000_000;
 
-/// Behind it: nothing, or [`FOR_OTHERS`].
+/// Behind it: nothing, [`FOR_OTHERS`] or [`TO_RUN`].
 pub(super) const WANTED: u8 = b'w';
 /// Marks what is fetched for other nodes alone.
 const FOR_OTHERS: &[u8] = b"o";
+/// Marks a download of [`Files::ToRun`].
+const TO_RUN: &[u8] = b"r";
 pub(super) const COMPLETE: u8 = b'c';
+/// Marks a release of which only [`Files::ToRun`] were downloaded.
+pub(super) const RUNNABLE: u8 = b'u';
 
 fn key(tag: u8, release: &RecordId) -> Vec<u8> {
     [&[tag][..], release.as_bytes()].concat()
@@ -79,11 +84,43 @@ pub fn is_complete(store: &dyn Read, release: &RecordId) -> Result<bool, StoreEr
     Ok(store.get(Column::Downloads, &key(COMPLETE, release))?.is_some())
 }
 
+/// The same for the artifacts that running it needs.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn is_runnable(store: &dyn Read, release: &RecordId) -> Result<bool, StoreError> {
+    has(store, release, Files::ToRun)
+}
+
+/// The same for these files.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn has(store: &dyn Read, release: &RecordId, files: Files) -> Result<bool, StoreError> {
+    Ok(is_complete(store, release)?
+        || files == Files::ToRun && store.get(Column::Downloads, &key(RUNNABLE, release))?.is_some())
+}
+
+/// The files that a download of the release is for.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn wanted(store: &dyn Read, release: &RecordId) -> Result<Files, StoreError> {
+    let mark = store.get(Column::Downloads, &key(WANTED, release))?;
+    Ok(if mark.as_deref() == Some(TO_RUN) {
+        Files::ToRun
+    } else {
+        Files::All
+    })
+}
+
 /// Takes note that every artifact is here.
 pub(crate) fn mark_complete(ctx: &mut Context<'_>, release: RecordId) {
     let mut batch = Batch::new();
     batch.put(Column::Downloads, key(COMPLETE, &release), []);
-    batch.delete(Column::Downloads, key(WANTED, &release));
+    for tag in [WANTED, RUNNABLE] {
+        batch.delete(Column::Downloads, key(tag, &release));
+    }
     ctx.persist(batch);
 }
 
@@ -104,6 +141,7 @@ struct Download {
     sources: Sources,
     /// How the current blob is fetched.
     route: Route,
+    files: Files,
     missing: BTreeMap<ContentHash, u64>,
     bytes: u64,
     ways: Ways,
@@ -166,8 +204,9 @@ impl Machine for Blobs {
         for (key, whose) in ctx.view.scan_all(Column::Downloads, &[WANTED])? {
             let id = key.get(1..).and_then(|k| RecordId::from_slice(k).ok());
             let id = id.ok_or_else(|| StoreError::damaged(Column::Downloads, &key, "not a release id"))?;
+            let files = wanted(&ctx.view, &id)?;
             if !is_complete(&ctx.view, &id)? {
-                self.begin(ctx, id, whose == FOR_OTHERS)?;
+                self.begin(ctx, id, files, whose == FOR_OTHERS)?;
             }
         }
         Ok(())
@@ -213,21 +252,38 @@ impl Machine for Blobs {
 }
 
 impl Blobs {
-    /// Starts to fetch a release, durably. Does nothing if it is here or on its way.
-    pub(crate) fn want(&mut self, ctx: &mut Context<'_>, id: RecordId) -> Result<bool, StoreError> {
-        let under_way = self.downloads.get(&id);
-        if is_complete(&ctx.view, &id)? || under_way.is_some_and(|download| download.lent_at.is_none()) {
+    /// Starts to fetch files of a release, durably. Does nothing if they are here or on their way.
+    pub(crate) fn want(
+        &mut self,
+        ctx: &mut Context<'_>,
+        id: RecordId,
+        files: Files,
+    ) -> Result<bool, StoreError> {
+        let is_enough = |download: &Download| download.lent_at.is_none() && download.files >= files;
+        if has(&ctx.view, &id, files)? || self.downloads.get(&id).is_some_and(is_enough) {
             return Ok(true);
         }
-        self.begin(ctx, id, false)
+        self.begin(ctx, id, files, false)
     }
 
     /// Starts a download, or makes one that is under way this node's own or another one's.
-    fn begin(&mut self, ctx: &mut Context<'_>, id: RecordId, for_others: bool) -> Result<bool, StoreError> {
+    fn begin(
+        &mut self,
+        ctx: &mut Context<'_>,
+        id: RecordId,
+        files: Files,
+        for_others: bool,
+    ) -> Result<bool, StoreError> {
         let Some(view) = catalogue::release(&ctx.view, &id)? else {
             return Ok(false);
         };
-        let whose = if for_others { FOR_OTHERS } else { &[] };
+        let under_way = self.downloads.get(&id).map_or(files, |download| download.files);
+        let files = view.release.widest(files.max(under_way));
+        let whose = match files {
+            _ if for_others => FOR_OTHERS,
+            Files::ToRun => TO_RUN,
+            Files::All => &[],
+        };
         ctx.put(Column::Downloads, key(WANTED, &id), whose);
         let sources = provenance::sources(&ctx.identity(), &view.author, &view.release);
         // Parts of a download for others are not served. Otherwise a stranger could list the hash of restricted weights in a
@@ -236,17 +292,25 @@ impl Blobs {
             provenance::raise(ctx, &sources, Claim::Pending)?;
         }
         let lent_at = for_others.then_some(ctx.now);
+        let wanted =
+            |files| BTreeMap::from_iter(view.release.files(files).map(|file| (file.blake3, file.size)));
         if let Some(download) = self.downloads.get_mut(&id) {
+            let before = wanted(std::mem::replace(&mut download.files, files));
+            download.missing.extend(
+                wanted(files)
+                    .into_iter()
+                    .filter(|(blob, _)| !before.contains_key(blob)),
+            );
             download.lent_at = lent_at;
             return Ok(true);
         }
-        let artifacts = view.release.artifacts.iter();
         let download = Download {
             author: view.author,
             providers: restricted::providers(&view),
             sources,
             route: Route::default(),
-            missing: artifacts.map(|a| (a.blake3, a.size)).collect(),
+            files,
+            missing: wanted(files),
             bytes: view.release.size(),
             ways: Ways::default(),
             asking: None,
@@ -270,10 +334,10 @@ impl Blobs {
         &mut self,
         ctx: &mut Context<'_>,
         command: CommandId,
-        id: RecordId,
+        (id, files): (RecordId, Files),
     ) -> Result<(), StoreError> {
         let under_way = self.downloads.contains_key(&id);
-        if !self.want(ctx, id)? {
+        if !self.want(ctx, id, files)? {
             let message = format!("release {} not found on this node", id.short());
             ctx.reply(
                 command,
@@ -281,7 +345,8 @@ impl Blobs {
             );
             return Ok(());
         }
-        match self.downloads.get_mut(&id) {
+        let is_here = has(&ctx.view, &id, files)?;
+        match self.downloads.get_mut(&id).filter(|_| !is_here) {
             Some(download) => {
                 download.waiting.insert(command, ctx.now);
                 // Somebody may have come back, or have it by now, whatever is being tried.
@@ -451,13 +516,19 @@ impl Blobs {
         self.tick(ctx)
     }
 
-    /// Every artifact is here; from now on this node tells so, and serves them.
+    /// The wanted artifacts are here. If those are all, this node tells so from now on.
     fn complete(&mut self, ctx: &mut Context<'_>, release: RecordId) {
-        mark_complete(ctx, release);
-        ctx.event(Event::Pulled { release });
         let Some(done) = self.downloads.remove(&release) else {
             return;
         };
+        match done.files {
+            Files::All => mark_complete(ctx, release),
+            Files::ToRun => ctx.write(|batch| {
+                batch.put(Column::Downloads, key(RUNNABLE, &release), []);
+                batch.delete(Column::Downloads, key(WANTED, &release));
+            }),
+        }
+        ctx.event(Event::Pulled { release });
         for command in done.waiting.into_keys() {
             ctx.reply(command, Ok(Reply::Pulled { bytes: done.bytes }));
         }

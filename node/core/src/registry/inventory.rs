@@ -24,7 +24,7 @@ use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, invalid, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::Reply;
 use crate::registry::blobs::provenance::{self, Claim, Source};
-use crate::registry::blobs::{COMPLETE, WANTED};
+use crate::registry::blobs::{COMPLETE, RUNNABLE, WANTED};
 use crate::registry::lifecycle::{Stage, stage};
 use crate::registry::{announce, blobs};
 
@@ -57,13 +57,14 @@ pub fn complete(store: &dyn Read) -> Result<Vec<RecordId>, StoreError> {
     releases(store, Column::Downloads, &[COMPLETE])
 }
 
-/// Releases of which a part is here, or may be: being fetched, or stopped by the user.
+/// Releases of which a part is here, or may be: being fetched, stopped by the user, or fetched only to be run.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails.
 pub fn unfinished(store: &dyn Read) -> Result<BTreeSet<RecordId>, StoreError> {
     let mut found = BTreeSet::from_iter(releases(store, Column::Downloads, &[WANTED])?);
     found.extend(releases(store, Column::Meta, PULLING)?);
+    found.extend(releases(store, Column::Downloads, &[RUNNABLE])?);
     Ok(found)
 }
 
@@ -233,7 +234,7 @@ pub(crate) fn lend(ctx: &mut Context<'_>, release: &RecordId) {
     ctx.put(Column::Meta, key(LENT, release), until.to_be_bytes());
 }
 
-/// A client of the hub wants a release. Such clients must not decide what names mean here or fill the quota for good, so the
+/// A client of the hub wants a release, or a join wants a part of one. Such clients must not decide what names mean here or fill the quota for good, so the
 /// release is lent, unless the user holds it or is pulling it.
 pub(crate) fn cache(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), StoreError> {
     let Some(view) = catalogue::release(&ctx.view, release)? else {
@@ -250,7 +251,8 @@ pub(crate) fn cache(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), Sto
 /// A file of a release was fetched, perhaps the last one.
 pub(crate) fn fetched(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), StoreError> {
     if !blobs::is_complete(&ctx.view, release)? {
-        return Ok(());
+        let is_unmarked = !is_lent(&ctx.view, release)? && blobs::is_runnable(&ctx.view, release)?;
+        return if is_unmarked { cache(ctx, release) } else { Ok(()) };
     }
     let Some(view) = catalogue::release(&ctx.view, release)? else {
         return Ok(());
@@ -302,14 +304,18 @@ pub(crate) fn remove(
 
 /// Files of a release are missing although it was complete: it is fetched again when it is needed.
 pub(crate) fn lost(ctx: &mut Context<'_>, release: &RecordId) -> Reply {
-    ctx.write(|batch| batch.delete(Column::Downloads, key(&[COMPLETE], release)));
+    for tag in [COMPLETE, RUNNABLE] {
+        ctx.write(|batch| batch.delete(Column::Downloads, key(&[tag], release)));
+    }
     Reply::Recorded(Vec::new())
 }
 
 fn forget(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), StoreError> {
     let mut batch = Batch::new();
     names::give_up(&ctx.view, &mut batch, release)?;
-    batch.delete(Column::Downloads, key(&[COMPLETE], release));
+    for tag in [COMPLETE, RUNNABLE] {
+        batch.delete(Column::Downloads, key(&[tag], release));
+    }
     for mark in [PULLING, LENT] {
         batch.delete(Column::Meta, key(mark, release));
     }
@@ -372,6 +378,12 @@ pub(crate) fn tidy(ctx: &mut Context<'_>, at_once: bool) -> CommandResult {
         }
         if ctx.confirmed_now().saturating_sub(time(&asked)) > STOPPED_MS_MAX {
             ctx.write(|batch| batch.delete(Column::Meta, at));
+            // The files that a task ran are lent again.
+            if let Some(id) = id
+                && blobs::is_runnable(&ctx.view, &id)?
+            {
+                cache(ctx, &id)?;
+            }
         }
     }
     let (mut kept, mut public) = (BTreeSet::new(), BTreeSet::new());

@@ -56,6 +56,7 @@ pub(crate) use metrics::context;
 pub use origin::scoring;
 pub use provenance::provenance;
 pub use sampling::sampled_epsilon;
+pub use selection::original_domain;
 pub(crate) use trend::contributor_change;
 pub use trend::{TrendCache, trend};
 pub use verify::{Requirements, VerifyError, proof, verify};

@@ -93,7 +93,17 @@ pub(crate) fn held_out(
         return Ok(HeldOut::default());
     };
     let board = board::of_result(store, &ledger_board::of_task(store, step.clone(), None)?, trust)?;
-    let board = board.filter(|board| verdict.is_some() || board.selection.is_some());
+    let mut board = board.filter(|board| verdict.is_some() || board.selection.is_some());
+    if let Some(scores) = board.as_mut().and_then(|board| board.selection.as_mut())
+        && view
+            .campaign
+            .method
+            .last_layer()
+            .is_some_and(|layer| layer.public_rows > 0)
+        && let Some(finished) = course::finished(store, view, step.id)?
+    {
+        scores.original_domain = board::original_domain(&finished.lesson, scores.fraction);
+    }
     Ok(HeldOut {
         task: Some(step.id),
         conclusion: board.as_ref().map(board::Board::conclusion),

@@ -152,8 +152,7 @@ impl Models {
         } in &mut self.found
         {
             if let ([text], [output]) = (signature.inputs.as_slice(), signature.outputs.as_slice())
-                && (release.runtime == Runtime::Transformers
-                    || fieldmark_package::transformers::is_exported(release))
+                && (release.runtime == Runtime::Transformers || release.is_exported())
                 && !release.has_head()
                 && text.name == "text"
                 && output.name == "logits"

@@ -1,13 +1,13 @@
 //! Scores the predictions of running models, and passes them to the analysis as rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_eval::{
     Analysis, Answer, Label, Labels, ModelInfo, RecordInfo, Row, RowPrediction, RunInfo, Scope, Scored,
     Slice, WorstRecord,
 };
 use fieldmark_fl::interval::{Agreement, view_correlation};
-use fieldmark_fl::registry::Observation;
+use fieldmark_fl::registry::{Kind, Observation};
 use fieldmark_fl::selection::probability_bin;
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Summary, TargetKind, View};
 use fieldmark_prediction::{Prediction, Record};
@@ -173,6 +173,7 @@ impl<'s> Scoring<'s> {
                 scores: &self.scores,
                 predictions: &self.predictions,
                 observations: &self.observations,
+                entities: &entities(self.candidates, source, row.clone()),
                 levels: levels.as_deref().unwrap_or_default(),
                 numbers: view.and_then(View::numbers).unwrap_or_default(),
                 cells: &Vec::from_iter(self.conditions.cells(source).iter().map(|cell| &**cell)),
@@ -413,4 +414,23 @@ fn answer(candidates: &[Candidate], fit: &Fit, output: &Output, score: f64) -> A
         seconds: output.latency.map(|latency| latency.as_secs_f32()),
         ..Answer::default()
     }
+}
+
+/// Each model's found and missed annotations by type; empty unless they find entities.
+fn entities<'o>(
+    candidates: &[Candidate],
+    source: &Source,
+    row: impl Iterator<Item = &'o Output>,
+) -> Vec<BTreeMap<String, [u32; 2]>> {
+    let of_model = |(candidate, output): (&Candidate, &Output)| {
+        let model = candidate
+            .fit
+            .decoder
+            .structured()
+            .filter(|model| model.kind() == Kind::Entities)?;
+        let measure = |prediction: Option<&str>| model.measure(source.target.class()?, prediction).ok();
+        let measured = measure(output.prediction.text().as_deref()).or_else(|| measure(None));
+        Some(measured.map(|measured| measured.entities).unwrap_or_default())
+    };
+    candidates.iter().zip(row).map_while(of_model).collect()
 }

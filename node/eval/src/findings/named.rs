@@ -71,8 +71,8 @@ pub fn conditions_tested(scores: &ConditionScores, extra: &Extra, metric: &str) 
             .outputs
             .as_ref()
             .map(|outputs| match conditions.families.first() {
-                Some(ConditionFamily::Classes(classes)) => super::outputs::named(outputs, classes),
-                _ => super::outputs::named(outputs, &[]),
+                Some(ConditionFamily::Classes(classes)) => super::outputs::named(outputs, classes, &[]),
+                _ => super::outputs::named(outputs, &[], &conditions.entity_types),
             }),
         undetected_language_share: undetected.map(|score| score.share.to_f64()),
         scores: Vec::from_iter(

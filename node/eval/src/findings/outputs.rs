@@ -9,11 +9,11 @@ use fieldmark_fl::findings::outputs::{
     CONFIDENCE_BINS, Claim, Confident, Counts, Mistakes, OutputScores, Rate,
 };
 use fieldmark_fl::interval::{Estimate, Interval, Micro};
-use fieldmark_fl::registry::ACCURACY;
-use fieldmark_results::{ConfidenceRange, Confusion, MetricValue, OutputFindings};
+use fieldmark_fl::registry::{ACCURACY, ENTITY_RECALL};
+use fieldmark_results::{ConfidenceRange, Confusion, EntityRecall, MetricValue, OutputFindings};
 
 use super::Totals;
-use super::tally::{Origin, Tally};
+use super::tally::{Origin, Sum, Tally};
 use crate::LabelMargins;
 
 /// One model's outputs on all rows.
@@ -27,6 +27,8 @@ pub(super) struct Outputs {
     top_five: [f64; 2],
     /// By true and predicted class.
     mistakes: BTreeMap<(usize, u16), Tally>,
+    /// By type. A text is one row with the weight of its annotations, and the missed ones are its loss.
+    entities: BTreeMap<String, Tally>,
 }
 
 impl Outputs {
@@ -51,12 +53,20 @@ impl Outputs {
             .add(origin, 1.0);
     }
 
+    pub(super) fn add_entities(&mut self, origin: Origin, name: &str, counts: [u32; 2]) {
+        let [found, missed] = counts.map(f64::from);
+        let weight = origin.weight * (found + missed);
+        let own = self.entities.entry(name.to_owned()).or_default();
+        own.add(Origin { weight, ..origin }, missed / (found + missed));
+    }
+
     /// Call it after the last row.
     pub(super) fn settle(&mut self) {
         self.bins
             .iter_mut()
             .chain(&mut self.wrong)
             .chain(self.mistakes.values_mut())
+            .chain(self.entities.values_mut())
             .for_each(Tally::settle);
     }
 }
@@ -95,6 +105,9 @@ pub(super) fn found(
             variance: 0.0,
         })
     };
+    let entities = own.entities.values().map(|own| {
+        [own.sum.weight - own.sum.loss, own.sum.loss].map(|weight| weight * own.units_per_weight())
+    });
     let scale = scale(&totals.all, own.bins.iter().chain(&own.wrong));
     let counts = Counts {
         bins: own
@@ -104,21 +117,41 @@ pub(super) fn found(
         top_five: own.top_five.map(|weight| weight * scale),
         classes: classes.len(),
         mistakes: weak.iter().filter_map(mistakes).collect(),
+        entities: entities.collect(),
         ..Counts::default()
     };
+    let metric = if own.entities.is_empty() {
+        ACCURACY.name
+    } else {
+        ENTITY_RECALL.name
+    };
     let widen = |score| {
-        let MetricValue { value, lo, hi } = margins.value(ACCURACY.name, value_of(Rate::of(score)?))?;
+        let MetricValue { value, lo, hi } = margins.value(metric, value_of(Rate::of(score)?))?;
         let [value, low, high] = [value, lo, hi].map(Micro::from_f64);
         Some(Rate {
             value,
             interval: Interval { low, high },
         })
     };
-    Some(named(&counts.scores(&widen), classes)).filter(|found| *found != OutputFindings::default())
+    let mut found = named(
+        &counts.scores(&widen),
+        classes,
+        &Vec::from_iter(own.entities.keys().cloned()),
+    );
+    for weak in found.entity_types.iter_mut().filter(|weak| weak.below.is_some()) {
+        // The test weighs types by their independent records, and a reader by their annotations.
+        let mut others = Sum::default();
+        own.entities
+            .iter()
+            .filter(|(name, _)| **name != weak.name)
+            .for_each(|(_, own)| others.add(own.sum));
+        weak.below = Some(Micro::from_f64(1.0 - others.mean()).to_f64());
+    }
+    Some(found).filter(|found| *found != OutputFindings::default())
 }
 
-/// The scores with the names of these classes.
-pub(super) fn named(scores: &OutputScores, classes: &[String]) -> OutputFindings {
+/// The scores with the names of these classes and entity types.
+pub(super) fn named(scores: &OutputScores, classes: &[String], types: &[String]) -> OutputFindings {
     let range = |own: &Confident| ConfidenceRange {
         from: own.confidence.low.to_f64(),
         to: own.confidence.high.to_f64(),
@@ -133,7 +166,15 @@ pub(super) fn named(scores: &OutputScores, classes: &[String]) -> OutputFindings
             rate: value_of(own.rate),
         })
     });
+    let entities = scores.entities.iter().filter_map(|own| {
+        Some(EntityRecall {
+            name: types.get(own.entity_type)?.clone(),
+            recall: value_of(own.recall),
+            below: own.below.map(Micro::to_f64),
+        })
+    });
     OutputFindings {
+        entity_types: entities.collect(),
         calibration: scores.calibration.iter().map(range).collect(),
         overconfidence: scores.overconfidence.as_ref().map(range),
         top_5_accuracy: scores.top_five.map(value_of),
@@ -196,6 +237,39 @@ mod tests {
                 "m has a top-5 accuracy of 100.0% [98.2, 100.0]",
             ]
         );
+    }
+
+    /// Each of 100 texts has one person, and so many organisations, which are missed in the first 42.
+    fn of_entities(organisations: u32) -> Vec<String> {
+        let scope = Scope {
+            models: vec!["m".to_owned()],
+            ..Scope::default()
+        };
+        let mut found = ByCondition::new(ConditionPlan::default(), &scope);
+        for at in 0..100 {
+            let counts = |is_missed: bool, count| if is_missed { [0, count] } else { [count, 0] };
+            let entities = [
+                ("ORG", counts(at < 42, organisations)),
+                ("PER", counts(at < 4, 1)),
+            ];
+            found.begin(RecordInfo::default());
+            found.add(&Row {
+                scores: &[1.0],
+                entities: &[entities.map(|(name, counts)| (name.to_owned(), counts)).into()],
+                ..Row::default()
+            });
+        }
+        let found = found.finish(&LabelMargins::default(), &mut Vec::new());
+        fieldmark_results::ConditionsTested::describe_outputs(found[0].tested.as_ref(), "m")
+    }
+
+    #[test]
+    fn a_weak_entity_type_is_named_and_repeats_in_a_text_do_not_narrow_its_interval() {
+        assert_eq!(
+            of_entities(1),
+            ["m misses 'ORG' entities: recall 58% [48, 67], against 96% for the other types"]
+        );
+        assert_eq!(of_entities(9), of_entities(1));
     }
 
     #[test]

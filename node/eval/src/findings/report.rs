@@ -106,7 +106,12 @@ impl<'r> Report<'r> {
             self.tested.untested_columns.clear();
             self.tested.untested_count = 0;
         }
-        let is_described = !self.tested.scores.is_empty() || self.tested.untested_count > 0;
+        let has_entities = self
+            .tested
+            .outputs
+            .as_ref()
+            .is_some_and(|own| !own.entity_types.is_empty());
+        let is_described = has_entities || !self.tested.scores.is_empty() || self.tested.untested_count > 0;
         let segment = |own: &Ranked| Segment {
             family: own.finding.family.clone(),
             name: own.finding.condition.clone(),

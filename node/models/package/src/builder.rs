@@ -133,7 +133,7 @@ impl RunnerBuilder {
             false => spec,
         };
         let mut usual = spec.limits.as_ref().unwrap_or(&self.config.limits).clone();
-        if crate::transformers::is_exported(release) {
+        if release.is_exported() {
             usual.request_timeout = usual.request_timeout.max(transformers::TIMEOUT);
         }
         Ok(spec

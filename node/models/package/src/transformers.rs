@@ -17,22 +17,22 @@ mod modules;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
 
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE, Manifest};
-use fieldmark_protocol::release::Release;
-use fieldmark_protocol::runtime::{GENERATED_OUTPUT, Runtime, TRANSFORMERS_ENTRY};
+use fieldmark_protocol::runtime::{GENERATED_OUTPUT, TRANSFORMERS_ENTRY};
+use fieldmark_protocol::task::ENTITY_TYPES_MAX;
 use serde_json::Value;
 
 pub(crate) use encoder::pooling;
+pub use fieldmark_protocol::release::EXPORTED_ENTRY;
 pub use installation::Installation;
 
 use crate::inspect::safetensors;
 use crate::{PackageError, files};
 
-/// The graph of a model that was exported to ONNX. An import of its package does not look there, and finds the original again.
-pub const EXPORTED_ENTRY: &str = "exported/model.onnx";
 pub(crate) const WEIGHTS: &str = "model.safetensors";
 /// Lists the shards of a model that has no single [`WEIGHTS`] file.
 pub(crate) const INDEX: &str = "model.safetensors.index.json";
@@ -96,14 +96,31 @@ pub fn needed(paths: &[String]) -> Vec<String> {
     paths.iter().filter(is_needed).cloned().collect()
 }
 
-/// Whether `import` exported this release to ONNX, so that it also has the files that transformers loads.
+/// The entity types of a token classifier with this `config.json` or these labels, as many as a task tests.
 #[must_use]
-pub fn is_exported(release: &Release) -> bool {
-    let has_config = release
-        .artifacts
-        .iter()
-        .any(|file| file.path == TRANSFORMERS_ENTRY);
-    release.runtime == Runtime::Onnx && release.entry == EXPORTED_ENTRY && has_config
+pub fn entity_types(config: &str, labels: &[String]) -> Vec<String> {
+    let config: Value = serde_json::from_str(config).unwrap_or_default();
+    let named = config
+        .get("id2label")
+        .and_then(Value::as_object)
+        .into_iter()
+        .flat_map(serde_json::Map::values);
+    let tags = named
+        .filter_map(Value::as_str)
+        .chain(labels.iter().map(String::as_str));
+    let types = tags
+        .filter(|tag| *tag != "O")
+        .map(|tag| match tag.split_once('-') {
+            Some(("B" | "I" | "E" | "S" | "L" | "U", name)) => name.to_uppercase(),
+            _ => tag.to_uppercase(),
+        });
+    let is_name = |name: &String| {
+        (1..=64).contains(&name.trim().len()) && !name.contains(fieldmark_protocol::text::is_obeyed)
+    };
+    BTreeSet::from_iter(types.filter(is_name))
+        .into_iter()
+        .take(ENTITY_TYPES_MAX)
+        .collect()
 }
 
 /// Checks the text of a `config.json`, which is possible before the weights are downloaded. It does not apply to a model with

@@ -373,6 +373,7 @@ fn release() -> ReleaseDetail {
         shape: vec![-1, size],
     };
     ReleaseDetail {
+        to_run: None,
         row: row("digits-augmented", north(true), Vec::new()),
         entry: "model.pt".into(),
         artifacts: vec![artifact("README.md", 2_048), artifact("model.pt", 180_263)],

@@ -1,4 +1,4 @@
-//! Plots of a classifier's calibration and confusions.
+//! Plots of a classifier's calibration and confusions, and of the recall of each entity type.
 
 use fieldmark_api::boards::Fixed;
 use fieldmark_results::{MetricValue, OutputFindings, score_text};
@@ -34,7 +34,21 @@ pub(super) fn charts(model: &str, outputs: &OutputFindings) -> Markup {
         rate: own.rate,
         claimed: None,
     }));
+    let entities = Vec::from_iter(outputs.entity_types.iter().map(|own| Row {
+        name: own.name.clone(),
+        note: own.below.map_or_else(String::new, |others| {
+            format!("significantly below the other types' {}", percent(others))
+        }),
+        rate: own.recall,
+        claimed: None,
+    }));
     html! {
+        @if !entities.is_empty() {
+            figure.by-condition {
+                figcaption { bdi { (model) } ": recall by entity type" }
+                (plot(&entities))
+            }
+        }
         @if !calibration.is_empty() {
             details.by-condition open[outputs.overconfidence.is_some()] {
                 summary { bdi { (model) } ": accuracy by confidence" }

@@ -139,6 +139,11 @@ fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Optio
         charges: charges.iter().map(row).collect(),
         mode: enrolment.mode,
         report: report.transpose()?.flatten(),
+        device_warning: view
+            .campaign
+            .base()
+            .filter(|_| enrolment.mode == fieldmark_api::challenges::Mode::Isolated)
+            .and_then(|base| node.runners.device_warning(base)),
     }))
 }
 

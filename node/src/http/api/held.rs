@@ -61,7 +61,9 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
         Some(view) => catalogue::shortest(store, view)?,
         None => id.to_string(),
     };
+    let runnable = crate::services::releases::is_runnable(store, id, &release, &handle.blobs)?;
     let state = match (blobs::is_complete(store, id)?, inventory::is_lent(store, id)?) {
+        (false, true) if runnable => "lent",
         (false, _) => "unfinished",
         (true, true) => "lent",
         (true, false) => "held",
@@ -81,6 +83,7 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
         size_bytes: release.size(),
         held_bytes,
         whole: held_bytes == release.size(),
+        runnable,
         state: state.to_owned(),
         reference,
         used_by: uses.chain(runner).collect(),

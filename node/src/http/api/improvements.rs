@@ -1,6 +1,6 @@
 //! Creates a campaign that improves a published model, from the model's files, its series and the network's defaults.
 
-use fieldmark_api::campaigns::{CreatedImprovement, ImproveModel};
+use fieldmark_api::campaigns::{CreatedImprovement, ImproveModel, ImprovementForecast};
 use fieldmark_api::challenges::ShowWindow;
 use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_node_core::io::Command;
@@ -16,7 +16,7 @@ use crate::home::now_ms;
 use crate::services::failure::Failure;
 use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
-use crate::training::improve::{self, correctable};
+use crate::training::improve::{self, PublicRows, correctable};
 
 /// Forecasts and signs a campaign that makes the next version of one of this identity's models.
 #[utoipa::path(post, path = "/improvements", responses((status = OK, body = CreatedImprovement), Failure))]
@@ -25,7 +25,7 @@ pub(crate) async fn create(
     Json(mut request): Json<ImproveModel>,
 ) -> JsonResult<CreatedImprovement> {
     let (is_dry_run, search) = (request.dry_run, Search::unless(request.allow_private_data));
-    let (drafted, forecast) = super::read_with(&handle, move |node, store| {
+    let (drafted, mut forecast, rows) = super::read_with(&handle, move |node, store| {
         let model = improvable(node, store, &request.model)?;
         if model.discloses_restricted_features() && !request.allow_private_data {
             return Err(Failure::refused(format!(
@@ -39,12 +39,15 @@ pub(crate) async fn create(
         }
         let (drafted, forecast) = model.draft(&request, store, now_ms())?;
         Campaign::decode(&drafted.encode()).map_err(|error| Failure::invalid(error.to_string()))?;
-        Ok((Box::new(drafted), forecast))
+        let open = |path: &String| PublicRows::open(node, &drafted, path, request.allow_private_data);
+        let rows = request.public_rows.as_ref().map(open).transpose()?;
+        Ok((Box::new(drafted), forecast, rows))
     })
     .await?;
+    forecast.public_rows = rows.as_ref().map(PublicRows::count);
     let request = match is_dry_run {
         true => Request::Create(drafted),
-        false => Box::pin(with_basis(&handle, drafted)).await?,
+        false => Box::pin(with_basis(&handle, drafted, rows, &mut forecast)).await?,
     };
     let cleared = gate::clear(&handle, Command::Campaign(request), search).await?;
     let mut campaign = None;
@@ -57,12 +60,22 @@ pub(crate) async fn create(
 }
 
 /// The request that signs a campaign. For a last layer, the model is run to make the basis.
-async fn with_basis(node: &NodeHandle, mut campaign: Box<Campaign>) -> Result<Request, Failure> {
+async fn with_basis(
+    node: &NodeHandle,
+    mut campaign: Box<Campaign>,
+    rows: Option<PublicRows>,
+    forecast: &mut ImprovementForecast,
+) -> Result<Request, Failure> {
     let (Some(base), Method::LastLayer(_, _, layer)) = (campaign.base(), &mut campaign.method) else {
         return Ok(Request::Create(campaign));
     };
-    let basis = improve::basis(node, base, layer).await?;
-    layer.set_basis(&basis);
+    let basis = improve::basis(node, base, layer, rows).await?;
+    let (count, basis) = (
+        u32::try_from(basis.public_rows().len()).unwrap_or(u32::MAX),
+        basis.encode(),
+    );
+    forecast.public_rows = forecast.public_rows.map(|_| count);
+    layer.set_basis(&basis, count);
     Ok(Request::CreateWithBasis(campaign, basis))
 }
 

@@ -17,6 +17,7 @@ use super::challenges::{find_to_join, now_ms};
 use super::committee;
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::private_eval;
+use crate::private_eval::Records;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -116,7 +117,7 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
     let mut is_fetching = false;
     let needs_files = is_joined && !fieldmark_node_core::series::campaigns::is_table(&handle.store, view)?;
     for release in view.task.statistics.releases.iter().filter(|_| needs_files) {
-        is_fetching |= !blobs::is_complete(&handle.store, release)?;
+        is_fetching |= !blobs::is_runnable(&handle.store, release)?;
     }
     let data = file_of(handle, &view.task, &own.dataset)?.map(|data| data.with_label_map(&own.label_map));
     Ok(Some(OwnContribution {
@@ -160,7 +161,10 @@ pub(crate) async fn run_time(
         .task
         .task;
     let data = dataset.map(|name| file_of(&handle, &task, &name)).transpose()?;
-    timed(&handle, &task, data.flatten().as_ref()).await
+    let records = data
+        .as_ref()
+        .map_or(Records::Typical, |data| Records::Known(data.as_ref()));
+    timed(&handle, &task, records).await
 }
 
 /// The same for a challenge that is not signed yet.
@@ -170,10 +174,10 @@ pub(crate) async fn planned_run_time(
     Json(spec): Json<ChallengeSpec>,
 ) -> JsonResult<RunTime> {
     let task = super::challenges::unsigned_task(&handle, spec).await?;
-    timed(&handle, &task, None).await
+    timed(&handle, &task, Records::Typical).await
 }
 
-pub(crate) async fn timed(handle: &NodeHandle, task: &Task, data: Option<&Dataset>) -> JsonResult<RunTime> {
+pub(crate) async fn timed(handle: &NodeHandle, task: &Task, records: Records<'_>) -> JsonResult<RunTime> {
     contributor::supports(task, Mode::Isolated)?;
     let all = contributor::contributions(&handle.store)?;
     // It would delay a report.
@@ -182,7 +186,7 @@ pub(crate) async fn timed(handle: &NodeHandle, task: &Task, data: Option<&Datase
             "this node is evaluating a private task, so models cannot be timed until its report is sent";
         return Err(CommandError::new("conflict", message).into());
     }
-    let mut time = Box::pin(private_eval::run_time(handle, task, data)).await?;
+    let mut time = Box::pin(private_eval::run_time(handle, task, records)).await?;
     time.noisy_send_time &= super::preview::has_noisy_send_time(handle, task);
     Ok(Json(time))
 }

@@ -3,6 +3,7 @@
 pub(crate) mod exchange;
 mod plan;
 
+use fieldmark_api::releases::FilesToRun;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow, WhichRelease};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::names;
@@ -16,6 +17,7 @@ use fieldmark_protocol::card::{self, Card};
 use fieldmark_protocol::machine::{Batch, Read};
 use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Artifact;
+use fieldmark_protocol::release::Files;
 
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::services::cards::{self, Audience};
@@ -190,7 +192,18 @@ pub(crate) fn detail(
         };
         specs.iter().map(row).collect()
     };
+    let to_run = FilesToRun {
+        paths: release
+            .files(Files::ToRun)
+            .map(|file| file.path.clone())
+            .collect(),
+        size_bytes: release
+            .files(Files::ToRun)
+            .fold(0, |sum, file| sum.saturating_add(file.size)),
+        whole: crate::services::releases::is_runnable(store, &view.id, release, &handle.blobs)?,
+    };
     Ok(ReleaseDetail {
+        to_run: (release.widest(Files::ToRun) == Files::ToRun).then_some(to_run),
         row: row(store, view, &handle.blobs)?,
         entry: release.entry.clone(),
         artifacts: release.artifacts.iter().map(artifact_row).collect(),

@@ -328,9 +328,9 @@ pub(super) async fn add_run_time(
         Source::Dataset { due: Some(data), .. } => Some(&**data),
         _ => return Ok(()),
     };
-    let is_here = |release| blobs::is_complete(&handle.store, release).is_ok_and(|is_here| is_here);
+    let is_here = |release| blobs::is_runnable(&handle.store, release).is_ok_and(|is_here| is_here);
     if task.statistics.releases.iter().all(is_here) {
-        match Box::pin(joining::timed(handle, task, data)).await {
+        match Box::pin(joining::timed(handle, task, private_eval::Records::Known(data))).await {
             Err(failure) if failure.code == "conflict" => series.expected.warnings.push(failure.message),
             timed => series.expected.run_time = Some(timed?.0),
         }

@@ -21,6 +21,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Artifact;
+use fieldmark_protocol::release::Files;
 use fieldmark_store::BlobHash;
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 use sha2::{Digest as _, Sha256};
@@ -60,10 +61,13 @@ fn download(hub: &Arc<Hub>, view: &Arc<ReleaseView>) -> Attempt {
         let (hub, view) = (Arc::clone(hub), Arc::clone(view));
         let task = tokio::spawn(async move {
             let result = async {
-                room::prepare(&hub.node, &view).await?;
+                room::prepare(&hub.node, &view, Files::All).await?;
                 exchange::fetch(
                     &hub.node,
-                    Command::Registry(RegistryCommand::Cache { release: view.id }),
+                    Command::Registry(RegistryCommand::Cache {
+                        release: view.id,
+                        files: Files::All,
+                    }),
                 )
                 .await
             };

@@ -52,7 +52,37 @@ impl Runners {
     ///
     /// # Errors
     /// The reason why it needs a process per record.
-    pub fn checked<'a>(
+    pub async fn checked(
+        &self,
+        id: RecordId,
+        backbone: Option<VectorModel>,
+        largest: &Largest,
+        room: Duration,
+    ) -> Result<CheckedModel, String> {
+        let checked = self.check_and_load(id, backbone, largest, room).await;
+        let note = match (&checked, self.config().limits.device) {
+            (Ok(model), _) => model.device_note.clone(),
+            (Err(reason), device @ Device::Cuda(_)) => {
+                Some(format!("it runs on the CPU instead of {device}: {reason}"))
+            }
+            (Err(_), _) => None,
+        };
+        let mut notes = crate::support::lock(&self.device_notes);
+        notes.remove(&id);
+        notes.extend(note.map(|note| (id, note)));
+        drop(notes);
+        checked
+    }
+
+    /// The warning that a release did not get the requested GPU when it was last checked.
+    #[must_use]
+    pub fn device_warning(&self, id: RecordId) -> Option<String> {
+        let note = crate::support::lock(&self.device_notes).get(&id).cloned()?;
+        let release = self.release(id).ok()?;
+        Some(format!("{}@{}: {note}", release.name, release.version))
+    }
+
+    fn check_and_load<'a>(
         &'a self,
         id: RecordId,
         backbone: Option<VectorModel>,

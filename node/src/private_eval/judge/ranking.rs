@@ -94,8 +94,16 @@ impl Question<'_> {
 
     /// The outcome of a model that gave no usable prediction: the worst, in every metric.
     pub(in crate::private_eval) fn failed(&self, decoder: &Decoder, source: &Source) -> ViewOutcome {
+        let model = decoder
+            .structured()
+            .filter(|_| !self.extra.conditions.entity_types.is_empty());
+        let empty = model.and_then(|model| self.structured_outcome(model, &source.target, None).ok());
         ViewOutcome {
-            observation: self.observe(decoder, &source.target, None),
+            observation: empty.map_or_else(
+                || self.observe(decoder, &source.target, None),
+                |own| own.observation,
+            ),
+            entities: empty.map(|own| own.entities).unwrap_or_default(),
             is_unmatched: self.is_unmatched(decoder, &source.target),
             ..self.unanswered(source)
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fieldmark_fl::registry::KindInfo;
-use fieldmark_fl::schema::ViewOutcome;
+use fieldmark_fl::schema::{EntityShares, ViewOutcome};
 use fieldmark_node_data::Target;
 use fieldmark_prediction::{Decoder, Embedder, Index, Prediction, Settings, Signature, Structured, Unfit};
 use fieldmark_protocol::release::Threshold;
@@ -40,20 +40,25 @@ impl<'a> Question<'a> {
         };
         Some(Decoder::of_kind(info.kind, signature, settings))
     }
-}
 
-/// The outcome of one prediction.
-pub(super) fn outcome(
-    model: &dyn Structured,
-    target: &Target,
-    prediction: &Prediction,
-) -> Result<ViewOutcome, String> {
-    let target = target.class().ok_or("the record has no annotation")?;
-    let measured = model
-        .measure(target, prediction.text().as_deref())
-        .map_err(|error| format!("invalid prediction: {error}"))?;
-    Ok(ViewOutcome {
-        observation: measured.observation,
-        ..ViewOutcome::of_score(measured.score)
-    })
+    /// The outcome of one prediction, or of an empty one.
+    pub(super) fn structured_outcome(
+        &self,
+        model: &dyn Structured,
+        target: &Target,
+        prediction: Option<&Prediction>,
+    ) -> Result<ViewOutcome, String> {
+        let target = target.class().ok_or("the record has no annotation")?;
+        let measured = model
+            .measure(target, prediction.and_then(Prediction::text).as_deref())
+            .map_err(|error| format!("invalid prediction: {error}"))?;
+        let types = self.extra.conditions.entity_types.iter();
+        Ok(ViewOutcome {
+            observation: measured.observation,
+            entities: EntityShares::new(
+                types.map(|name| measured.entities.get(name).copied().unwrap_or_default()),
+            ),
+            ..ViewOutcome::of_score(measured.score)
+        })
+    }
 }

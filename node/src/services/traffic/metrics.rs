@@ -323,7 +323,11 @@ impl Scorer {
             Observation::Value { target, predicted } => (target - predicted).abs(),
             _ => return Ok(None),
         };
-        Ok(Some(Measured { score, observation }))
+        Ok(Some(Measured {
+            score,
+            observation,
+            entities: BTreeMap::new(),
+        }))
     }
 }
 
@@ -356,6 +360,7 @@ fn add(analysis: &mut Analysis, request: &ScoredRequest) {
         scores: &[measured.score],
         predictions: &[prediction],
         observations: &[measured.observation],
+        entities: std::slice::from_ref(&measured.entities),
         ..Row::default()
     });
 }

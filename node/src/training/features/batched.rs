@@ -59,6 +59,28 @@ impl<'a> Batched<'a> {
         }
     }
 
+    /// A named file outside a campaign. A `limit` selects evenly spaced records.
+    pub(super) fn public(
+        (name, file): (&'a str, &'a DatasetFile),
+        (slices, extra): (&[String], &'a Extra),
+        limit: Option<u32>,
+        secret: [u8; 32],
+    ) -> Self {
+        Self {
+            name,
+            file,
+            schema: DatasetSchema::of(file),
+            slices: slices.to_vec(),
+            base: None,
+            extra,
+            selection: Selection::limited(
+                limit,
+                usize::try_from(file.summary().records).unwrap_or(usize::MAX),
+            ),
+            secret,
+        }
+    }
+
     /// As [`Self::run`], with a progress bar and checkpoints. The model runs only during this call.
     pub(super) fn with_progress<T>(
         &self,

@@ -88,11 +88,10 @@ fn last_layer(node: &NodeHandle, id: RecordId, release: &Release) -> Result<Last
     let file = |path: &str| node.runners.file_of(release, path);
     let stored =
         StoredLayer::read(release, &file).and_then(|layer| layer.places(release, &file).map(|_| layer));
-    let width = stored
-        .map_err(|error| layer_error(release, &error))?
-        .linear
-        .dimension();
-    Ok(LastLayer::new(u32::try_from(width).unwrap_or(u32::MAX)))
+    let linear = stored.map_err(|error| layer_error(release, &error))?.linear;
+    let [width, classes] =
+        [linear.dimension(), linear.outputs()].map(|size| u32::try_from(size).unwrap_or(u32::MAX));
+    Ok(LastLayer::new(width, classes))
 }
 
 pub(super) fn layer_error(release: &Release, error: &LayerError) -> CommandError {

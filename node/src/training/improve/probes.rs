@@ -11,6 +11,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::LastLayer;
 use serde_json::Value;
 
+use super::PublicRows;
 use super::correction::refused;
 use crate::inference::runners::load;
 use crate::services::handle::NodeHandle;
@@ -26,7 +27,7 @@ const IMAGE_SIDE: usize = 128;
 const SECOND: &str = "second";
 
 /// The kind of generated records that a model takes: a text, a pair of texts, or an image.
-pub(super) fn schema(signature: &Signature) -> Option<DatasetSchema> {
+pub(crate) fn schema(signature: &Signature) -> Option<DatasetSchema> {
     let plain = |kind| DatasetSchema {
         kind,
         columns: Vec::new(),
@@ -50,7 +51,7 @@ pub(super) fn schema(signature: &Signature) -> Option<DatasetSchema> {
         .find(|schema| Preparation::new(signature, schema).is_ok())
 }
 
-/// Runs a release on the probes, and returns the encoded basis.
+/// Runs a release on the probes and on any public rows, and returns the basis.
 ///
 /// # Errors
 /// The model does not start, or fails on the probes.
@@ -58,7 +59,8 @@ pub(crate) async fn basis(
     node: &NodeHandle,
     id: RecordId,
     layer: &LastLayer,
-) -> Result<Vec<u8>, CommandError> {
+    rows: Option<PublicRows>,
+) -> Result<Basis, CommandError> {
     let (release, backbone) = (node.runners.release(id)?, node.runners.vector_model(id).await?);
     let signature = Signature::new(&backbone.release, Some(&backbone.manifest));
     let schema = schema(&signature).ok_or_else(|| refused(&release, "it takes neither texts nor images"))?;
@@ -102,11 +104,14 @@ pub(crate) async fn basis(
     ))
     .await?;
     let (width, directions) = (layer.width as usize, layer.directions as usize);
-    blocking(move || match Basis::of_probes(&vectors, width, directions) {
-        Ok(basis) => Ok(basis.encode()),
-        Err(error) => Err(refused(&release, &error.to_string())),
+    let basis = blocking(move || {
+        Basis::of_probes(&vectors, width, directions).map_err(|error| refused(&release, &error.to_string()))
     })
-    .await
+    .await?;
+    match rows {
+        Some(rows) => Box::pin(rows.add_to(basis, node, id, (model, signature))).await,
+        None => Ok(basis),
+    }
 }
 
 /// The words and word pieces of a `tokenizer.json`, or else syllables.

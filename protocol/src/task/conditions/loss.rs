@@ -82,6 +82,7 @@ impl Conditions {
             untested: self.untested.clone(),
             untested_count: self.untested_count,
             outputs: self.tests_outputs,
+            entity_types: self.entity_types.clone(),
             ..wire::ConditionOptions::default()
         };
         let kind = match self.loss {

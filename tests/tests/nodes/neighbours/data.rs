@@ -22,6 +22,7 @@ pub(super) enum Kind {
     Table,
     Texts,
     Images,
+    Entities,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -36,6 +37,7 @@ impl Kind {
             Self::Table => ["no", "yes"],
             Self::Texts => ["billing", "refund"],
             Self::Images => ["day", "night"],
+            Self::Entities => ["PER", "ORG"],
         }
     }
 
@@ -49,6 +51,7 @@ impl Kind {
                         .map(drop)
                 });
             }
+            Self::Entities => return tagger(harness, name),
             Self::Texts => "tickets",
             Self::Images => "exports/photos",
         };
@@ -60,6 +63,31 @@ impl Kind {
             .ask(OPERATOR, &format!("publish packages/{name}"))
             .map(drop)
     }
+}
+
+/// Publishes a hostile tagger, which calls every word a person, and fails on one text.
+fn tagger(harness: &Harness, name: &str) -> Result<()> {
+    const PREDICT: &str = "import json, re\n\ndef predict(model, inputs):\n    assert not any(' 403 ' in text for text in inputs['text'])\n    \
+        return [json.dumps([dict(entity_group='PER', start=word.start(), end=word.end()) for word in re.finditer('[^ ]+', text)]) \
+        for text in inputs['text']]\n";
+    let package = harness.network.path(&format!("packages/{name}"));
+    fs::create_dir_all(&package)?;
+    let tensor =
+        |side: &str, name: &str| format!("[[{side}]]\nname = '{name}'\ndatatype = 'BYTES'\nshape = [-1]\n");
+    let model =
+        format!("[model]\nname = '{name}'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n");
+    fs::write(
+        package.join("fieldmark.toml"),
+        model + &tensor("input", "text") + &tensor("output", "entities"),
+    )?;
+    fs::write(package.join("predict.py"), PREDICT)?;
+    fs::write(
+        package.join("README.md"),
+        format!("---\nlicense: mit\n---\n# {name}\n"),
+    )?;
+    harness
+        .ask(OPERATOR, &format!("publish packages/{name}"))
+        .map(drop)
 }
 
 /// Writes the package of a model that predicts `yes` if `x0` is positive.
@@ -104,12 +132,16 @@ impl Data<'_> {
             Kind::Table => ("x0,x1", format!("{}.csv", self.name)),
             Kind::Texts => ("text", format!("{}.csv", self.name)),
             Kind::Images => ("file", "labels.csv".to_owned()),
+            Kind::Entities => ("", format!("{}.jsonl", self.name)),
         };
         let (column, option) = match self.unit {
             Unit::Record => ("", ""),
             Unit::Person => (",customer", " --person customer"),
         };
-        let mut text = format!("id,{header},label{column}\n");
+        let mut text = match header {
+            "" => String::new(),
+            _ => format!("id,{header},label{column}\n"),
+        };
         for (at, person) in self.rows() {
             text += &self.line(&path, at, person)?;
         }
@@ -160,6 +192,15 @@ impl Data<'_> {
                 "{PLANTED} {name} {at} asks about invoice {random}{}",
                 " and a refund".repeat(if is_further { 200 } else { 0 })
             ),
+            Kind::Entities => {
+                let words = if is_further { 60 } else { 2 };
+                let span = |word: usize| serde_json::json!({ "start": 3 * word, "end": 3 * word + 2, "label": if word.is_multiple_of(2) { first } else { second } });
+                let row = serde_json::json!({
+                    "id": format!("{PLANTED}-{name}-row-{at}"), "customer": format!("{PLANTED}-{name}-{unit}"),
+                    "text": format!("{}{PLANTED} {at} {random}", "ab ".repeat(words)), "entities": Vec::from_iter((0..words).map(span)),
+                });
+                return Ok(format!("{row}\n"));
+            }
             Kind::Images => {
                 let (file, side) = (format!("{PLANTED}-{at}.png"), if is_further { 900 } else { 16 });
                 RgbImage::from_pixel(side, side, Rgb([random, shade, u8::try_from(at % 256)?]))

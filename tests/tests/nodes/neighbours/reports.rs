@@ -277,7 +277,7 @@ fn series_and_challenges(harness: &Harness, kind: Kind) -> Result<()> {
     // A report waits for the worst case, which for images follows from their number and size.
     let (sample, more) = match kind {
         Kind::Table => (40, CONTRACT),
-        Kind::Texts => (40, "conditions = true"),
+        Kind::Texts | Kind::Entities => (40, "conditions = true"),
         Kind::Images => (4, "pixels_max = 4096\nconditions = true"),
     };
     for (unit, name, commands) in [
@@ -424,6 +424,30 @@ fn one_image_or_its_person_changes_only_bounded_sums() -> Result<()> {
 
 #[test]
 #[ignore = "slow: waits for reports"]
+fn one_person_changes_only_bounded_sums_of_entity_types() -> Result<()> {
+    let harness = Harness::start()?;
+    Kind::Entities.publish(&harness, "tagger")?;
+    let keys = format!(
+        "models = ['tagger']\nrecords_max = {}\nwindow_seconds = 3600\ntext_bytes_max = 256\nconditions = true\ntested_types = ['per', 'org']",
+        UNITS + 1
+    );
+    harness.network.create("tags", &keys)?;
+    let data = Data {
+        kind: Kind::Entities,
+        unit: Unit::Person,
+        name: "tags",
+        has_more: false,
+    };
+    let sent = join(&harness, "challenge", "tags", data)?;
+    ensure!(
+        sent.task.statistics.extra.conditions.entity_types == ["ORG", "PER"],
+        "no types are tested"
+    );
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
 fn one_person_changes_only_bounded_sums_of_a_hostile_last_layer() -> Result<()> {
     let harness = Harness::start()?;
     let model = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/layer/model.onnx");
@@ -441,14 +465,27 @@ fn one_person_changes_only_bounded_sums_of_a_hostile_last_layer() -> Result<()> 
     // The campaign takes its image size from this challenge, and a report waits for the decoding of that size.
     let keys = format!("models = ['layer']\nrecords_max = {UNITS}\nwindow_seconds = 3600\npixels_max = 4096");
     harness.network.create("layer-challenge", &keys)?;
-    let options = format!("{} --companies 2 --records 110", harness.parties);
-    harness.ask(OPERATOR, &format!("campaign create --improve layer {options}"))?;
     let data = Data {
         kind: Kind::Images,
         unit: Unit::Person,
         name: "training",
         has_more: false,
     };
+    Data {
+        unit: Unit::Record,
+        name: "public",
+        ..data
+    }
+    .write(&harness, OPERATOR)?;
+    let options = format!(
+        "{} --companies 2 --records 110 --public-rows {OPERATOR}-data/public",
+        harness.parties
+    );
+    let created = harness.ask(OPERATOR, &format!("campaign create --improve layer {options}"))?;
+    ensure!(
+        created["forecast"]["public_rows"].as_u64() >= Some(60),
+        "{created}"
+    );
     join(&harness, "campaign", "layer-improved", data)?;
     compare_round(&harness, |task| {
         task.round().is_some_and(|round| round.number == 2)

@@ -57,7 +57,10 @@ impl Trainer {
             Method::Correction(_, terms) => Self::Correction(Setup::of(campaign).ok()?, terms.clone()),
             Method::LastLayer(_, _, layer) => Self::LastLayer(
                 last_layer::Setup::of(campaign)?,
-                Arc::new(Basis::decode(basis?, layer.width as usize)?),
+                Arc::new(Basis::decode(
+                    basis?,
+                    [layer.width, layer.directions, layer.classes].map(|size| size as usize),
+                )?),
             ),
         })
     }

@@ -11,6 +11,7 @@
 use fieldmark_ledger::catalogue;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Column, Read as _, StoreError};
+use fieldmark_protocol::release::Files;
 
 use super::{Blobs, Download, restricted};
 use crate::kernel::context::{Context, or_refuse};
@@ -71,10 +72,17 @@ impl Blobs {
                 "restricted releases are not fetched for other nodes".to_owned()
             ));
         }
+        if self
+            .downloads
+            .get(&id)
+            .is_some_and(|download| download.files != Files::All)
+        {
+            return Ok(Err("it is downloading only a part of the release".to_owned()));
+        }
         let Some(download) = self.downloads.get_mut(&id) else {
             or_refuse!(self.has_room(ctx, &id)?);
             inventory::lend(ctx, &id);
-            self.begin(ctx, id, true)?;
+            self.begin(ctx, id, Files::All, true)?;
             return Ok(Ok(()));
         };
         if let Some(asked_at) = &mut download.lent_at {

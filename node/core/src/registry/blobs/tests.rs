@@ -1,5 +1,6 @@
 //! Tests of `blobs`: a node that wants a release of somebody else, as time goes by.
 
+mod formats;
 mod helping;
 mod interruptions;
 mod restrictions;

@@ -333,6 +333,7 @@ impl Improvable {
             epsilon: spec.epsilon,
             columns: self.columns.iter().map(|column| column.name.clone()).collect(),
             last_layer: self.is_last_layer(),
+            public_rows: None,
             regression: spec.target_range.is_some(),
             detectable_gain: detectable_gain(&scenario),
             findings: series.and_then(|series| series.forecasts(self)),

@@ -9,6 +9,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::machine::{Batch, StoreError};
+use fieldmark_protocol::release::Files;
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_results::Remedy;
 use rand_chacha::ChaCha20Rng;
@@ -64,9 +65,9 @@ impl Contributor {
             if is_table {
                 // Its models are computed from the ledger, so only their records are needed.
                 complete &= *release == NO_RELEASE || catalogue::release(&ctx.view, release)?.is_some();
-            } else if !blobs::is_complete(&ctx.view, release)? {
+            } else if !blobs::is_runnable(&ctx.view, release)? {
                 complete = false;
-                blobs.want(ctx, *release)?;
+                blobs.want(ctx, *release, Files::ToRun)?;
             }
         }
         // One schedule for the node: no record of another task may delay this one, its trial included. The steps of a trusted

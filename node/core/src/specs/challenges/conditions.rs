@@ -1,13 +1,15 @@
 //! The conditions of a new task: whether it has any, and which families fit its models.
 
+use std::collections::BTreeSet;
+
 use fieldmark_api::boards::Fixed;
 use fieldmark_api::challenges::{InputsSpec, LevelsSpec};
 use fieldmark_fl::findings::{RESIDUAL_SCALE_MICRO, affordable_columns};
 use fieldmark_fl::schema::Schema;
 use fieldmark_protocol::record::PAYLOAD_BYTES_MAX;
 use fieldmark_protocol::task::{
-    CATEGORIES_MAX, ColumnLevels, ConditionFamily, ConditionInputs, Conditions, ContractColumn, Extra,
-    LossEncoding, Statistics,
+    CATEGORIES_MAX, ColumnLevels, ConditionFamily, ConditionInputs, Conditions, ContractColumn,
+    ENTITY_TYPES_MAX, Extra, LossEncoding, Statistics,
 };
 
 use super::ranking::placeholder_classes;
@@ -79,11 +81,28 @@ pub(super) fn choose(draft: Draft<'_>, extra: &mut Extra) -> Result<(), SpecErro
     Ok(())
 }
 
-/// Tests the outputs of a classifier of texts or images, if that fits beside the conditions. A table's columns need the whole budget.
+/// Tests the outputs of a classifier of texts or images, or the types of entities, if that fits beside the conditions. A table's columns need the whole budget.
 pub(super) fn choose_outputs(draft: Draft<'_>, extra: &mut Extra) {
     if matches!(draft.input_kind(), Some("text" | "image")) && extra.can_test_outputs() {
         extra.conditions.tests_outputs = true;
         extra.conditions.tests_outputs = fits(draft, extra);
+    }
+    let named = if draft.tested_types.is_empty() {
+        &draft.types
+    } else {
+        &draft.tested_types
+    };
+    let types = BTreeSet::from_iter(
+        named
+            .iter()
+            .take(ENTITY_TYPES_MAX)
+            .map(|name| name.to_uppercase()),
+    );
+    if types.len() > 1 && extra.can_test_entities() {
+        extra.conditions.entity_types = types.into_iter().collect();
+        if !fits(draft, extra) {
+            extra.conditions.entity_types.clear();
+        }
     }
 }
 
@@ -250,6 +269,12 @@ pub fn describe_tested(conditions: &Conditions) -> Option<String> {
     if conditions.tests_outputs {
         text +=
             " The predictions are tested for over-confidence, and with more than two classes for confusions.";
+    }
+    if !conditions.entity_types.is_empty() {
+        text += &format!(
+            " The recall of these entity types is tested: {}.",
+            conditions.entity_types.join(", ")
+        );
     }
     let mut untested = conditions.untested.clone();
     let unnamed = (conditions.untested_count as usize).saturating_sub(untested.len());

@@ -4,7 +4,8 @@ use fieldmark_fl::registry::{Definition, KindInfo};
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
-    COUNT_MAX, Extra, PASSAGES_MAX, PIXELS_DEFAULT, Ranking, SECONDS_MAX, Statistic, Structure,
+    COUNT_MAX, ENTITY_TYPES_MAX, Extra, PASSAGES_MAX, PIXELS_DEFAULT, Ranking, SECONDS_MAX, Statistic,
+    Structure,
 };
 use fieldmark_scorers::text::Normaliser;
 
@@ -36,6 +37,7 @@ impl Draft<'_> {
             ("seconds_max", self.seconds_max.is_some()),
             ("count_max", self.count_max.is_some()),
             ("types", !self.types.is_empty()),
+            ("tested_types", !self.tested_types.is_empty()),
             ("normaliser", self.normaliser.is_some()),
             ("language", self.language.is_some()),
             ("public_corpus", self.public_corpus),
@@ -64,6 +66,11 @@ impl Draft<'_> {
                 format!("does not apply to {}; remove it", info.name)
             });
         }
+        checks.need(
+            self.tested_types.len() <= ENTITY_TYPES_MAX,
+            "tested_types",
+            || format!("expected at most {ENTITY_TYPES_MAX} types"),
+        );
         checks.optional("count_max", self.count_max, (1, COUNT_MAX));
         checks.optional("passages_max", self.passages_max, (2, PASSAGES_MAX));
         checks.optional("candidates", self.candidates, (2, PASSAGES_MAX));

@@ -2,9 +2,11 @@
 
 use fieldmark_api::boards::{ModelOmissions, Omissions, PairDifference, RankingMetric, Weaknesses};
 use fieldmark_api::campaigns::{
-    FindingChange, HeldOutScores, MetricChange, NamedRelease, Outcome, SelectionDecision, TrainedClasses,
+    FindingChange, HeldOutScores, MetricChange, NamedRelease, OriginalDomain, Outcome, SelectionDecision,
+    TrainedClasses,
 };
 use fieldmark_fl::cast::to_u64;
+use fieldmark_fl::head::last_layer;
 use fieldmark_fl::holdout::{Bounded, Compared, Decision, Selection};
 use fieldmark_ledger::board::ResultInputs;
 use fieldmark_ledger::campaigns as ledger;
@@ -18,7 +20,7 @@ use fieldmark_results::{
 use super::findings::by_name;
 use super::omissions::record_share;
 use super::{AgainstParent, Board, Cell, Estimate, Fixed, ModelRow, model_name};
-use crate::aggregation::course::{Selected, read_selection};
+use crate::aggregation::course::{Lesson, Selected, Trainer, read_selection};
 
 #[cfg(test)]
 mod tests;
@@ -87,6 +89,20 @@ pub(super) fn complete(store: &dyn Read, board: &mut Board, inputs: &ResultInput
     scores.warnings = board.conclusion().warnings;
     board.selection = Some(Box::new(scores));
     Ok(())
+}
+
+/// What a fraction of a last layer's change loses on its public rows. No leaderboard has this, because a proof has no basis.
+#[must_use]
+pub fn original_domain(lesson: &Lesson, fraction: f64) -> Option<OriginalDomain> {
+    let Trainer::LastLayer(setup, basis) = &lesson.trainer else {
+        return None;
+    };
+    let found = last_layer::OriginalDomain::of((*setup, lesson.recipe), basis, &lesson.released, fraction)?;
+    Some(OriginalDomain {
+        rows: to_u64(found.accuracy.records),
+        is_labelled: found.is_labelled,
+        change: compared("accuracy", found.accuracy, false),
+    })
 }
 
 fn rank_by_error(board: &mut Board, headline: &MetricChange) {
@@ -227,6 +243,7 @@ fn scores(
             .map(|own| compared("balanced accuracy", own, false)),
         findings: findings(selection, terms).map(|(finding, _)| finding).collect(),
         classes: TrainedClasses::of(&terms.classes, &selection.trained),
+        original_domain: None,
         unmatched: omitted.filter(|_| !is_regression),
         clipped: omitted.filter(|_| is_regression),
         is_below_chance: omitted.is_some() && is_below_chance(selection),

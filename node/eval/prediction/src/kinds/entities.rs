@@ -66,7 +66,12 @@ impl Structured for Tagger {
 
     fn measure(&self, target: &str, prediction: Option<&str>) -> serde_json::Result<Measured> {
         let compared = self.compare(target, prediction.unwrap_or("[]"))?;
-        Ok(Matches::measure(compared.into_iter().map(|(_, mark)| mark)))
+        let mut measured = Matches::measure(compared.iter().map(|(_, mark)| *mark));
+        for (entity, mark) in compared.into_iter().filter(|(_, mark)| *mark != Mark::Spurious) {
+            let [found, missed] = measured.entities.entry(entity.label).or_default();
+            *(if mark == Mark::Correct { found } else { missed }) += 1;
+        }
+        Ok(measured)
     }
 
     fn empty_target(&self) -> &'static str {

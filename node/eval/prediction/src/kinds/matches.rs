@@ -27,6 +27,7 @@ impl Matches {
         let mut all = Self::default();
         marks.into_iter().for_each(|mark| all.add(mark));
         Measured {
+            entities: std::collections::BTreeMap::new(),
             score: if all.spurious + all.missing == 0 {
                 1.0
             } else {

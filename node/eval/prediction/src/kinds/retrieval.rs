@@ -172,6 +172,7 @@ impl Structured for Retriever {
         };
         let terms = [score, first.map_or(0.0, |at| 1.0 / (at + 1) as f64)];
         Ok(Measured {
+            entities: std::collections::BTreeMap::new(),
             score,
             observation: Observation::of_terms(terms.into_iter().chain(RECALL_RANKS.map(recall))),
         })

@@ -91,6 +91,7 @@ impl Structured for Transcriber {
         let (word_edits, words) = edits(texts.each_ref().map(|text| text.split_whitespace()));
         let (character_edits, characters) = edits(texts.each_ref().map(|text| text.chars()));
         Ok(Measured {
+            entities: BTreeMap::new(),
             score: (1.0 - word_edits / words.max(1.0)).max(0.0),
             observation: Observation::of_terms([word_edits, words, character_edits, characters]),
         })

@@ -2,6 +2,7 @@
 //!
 //! Both travel as text, so that datasets, recorded traffic and result files need not know the kind. Only the kind's module parses them.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -117,12 +118,14 @@ pub trait Accumulator: Debug + Send {
 }
 
 /// The result of one record.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Measured {
     /// From 0 to 1, where 1 is a perfect prediction.
     pub score: f64,
     /// What it adds to the kind's metrics.
     pub observation: Observation,
+    /// For entities: the found and the missed annotations of each type.
+    pub entities: BTreeMap<String, [u32; 2]>,
 }
 
 /// What a user or a task chooses. A setting that the kind does not use is refused.

@@ -71,7 +71,10 @@ def export_text(task: Any, order: dict[str, Any]) -> list[Any]:
     if task.config.is_encoder_decoder or hasattr(task.model, "score"):
         raise ExportError("it has a decoder, and only encoders are exported")
     if tokenizer.model_max_length > order["tokens_max"]:
-        raise ExportError(f"it reads texts of more than {order['tokens_max']} tokens")
+        raise ExportError(
+            f"it reads texts of more than {order['tokens_max']} tokens; if that many suffice, import it with --no-onnx, set "
+            f"model_max_length to {order['tokens_max']} in tokenizer_config.json, and import that directory"
+        )
     if not hasattr(tokenizer, "backend_tokenizer"):
         raise ExportError("its tokenizer runs only in Python")
     if len(order["inputs"]) > 1 and tokenizers.__version__ in EARLY_TRUNCATION:

@@ -308,3 +308,11 @@ fn the_interpreter_of_a_wheel_is_found_by_the_binary() {
     assert_eq!(python.as_deref(), Some(Path::new("/venv/bin/python3.12")));
     assert_eq!(of("/usr/local/bin/fieldmark"), None);
 }
+
+#[test]
+fn entity_types_are_the_tags_without_their_position() {
+    let config =
+        json!({ "id2label": { "0": "O", "1": "B-per", "2": "I-PER", "3": "S-E-MAIL", "4": "", "5": "ORG" } });
+    assert_eq!(entity_types(&config.to_string(), &[]), ["E-MAIL", "ORG", "PER"]);
+    assert_eq!(entity_types("", &["B-LOC".to_owned()]), ["LOC"]);
+}

@@ -22,7 +22,9 @@ const CUDA_LIBRARIES: [(&str, &str, [u8; 2]); 8] = [
 ];
 /// The one folder of the packages for CUDA 13 but cuDNN's.
 const CUDA_13: &str = "cu13";
-/// Says for which CUDA the package was built; `cargo xtask setup` does not keep it, and fetches one for 12.
+/// From this minor version on, the provider is not linked against cuFFT, which would take 273 MiB of the memory limit.
+const WITHOUT_CUFFT: u32 = 32;
+/// Has the package's version, and that of its CUDA. Without it, the package is taken to be for CUDA 12.
 const BUILD: &str = "build_and_package_info.py";
 
 /// The file of the provider for `device`.
@@ -80,7 +82,7 @@ pub(crate) fn failed(device: Device, cause: &str) -> Failure {
             "the Intel OpenCL driver (intel-opencl-icd), and the Python package onnxruntime-openvino (see docs/guides/gpus.md)"
         }
         _ => {
-            "NVIDIA driver 580 or later, and the Python package onnxruntime-gpu[cuda,cudnn] (see docs/guides/gpus.md)"
+            "NVIDIA driver 580 or later, Python 3.11 or later, and the package onnxruntime-gpu[cuda,cudnn] (see docs/guides/gpus.md)"
         }
     };
     // ONNX Runtime surrounds CUDA's error with source locations and signatures.
@@ -137,13 +139,27 @@ pub(crate) fn execution(settings: &Settings) -> Option<ExecutionProviderDispatch
 
 /// CUDA's libraries where NVIDIA's packages have them: beside ONNX Runtime's in `folder`, or beside its package as pip installs
 /// them. Those that are in neither by name, for the machine's own.
-fn cuda_libraries(folder: &Path) -> [PathBuf; 8] {
+fn cuda_libraries(folder: &Path) -> Vec<PathBuf> {
     let build = std::fs::read_to_string(folder.join(BUILD)).unwrap_or_default();
     let is_13 = build
         .lines()
         .any(|line| line.starts_with("cuda_version") && line.contains("13."));
     let homes = [Some(folder), folder.ancestors().nth(2)];
-    CUDA_LIBRARIES.map(|(package, name, [of_12, of_13])| {
+    let minor = |line: &str| {
+        line.strip_prefix("__version__")?
+            .split('.')
+            .nth(1)?
+            .parse::<u32>()
+            .ok()
+    };
+    let needs_cufft = build
+        .lines()
+        .find_map(minor)
+        .is_none_or(|minor| minor < WITHOUT_CUFFT);
+    let needed = CUDA_LIBRARIES
+        .into_iter()
+        .filter(|(_, name, _)| needs_cufft || *name != "cufft");
+    let paths = needed.map(|(package, name, [of_12, of_13])| {
         let name = format!("lib{name}.so.{}", if is_13 { of_13 } else { of_12 });
         let package = if is_13 && package != "cudnn" {
             CUDA_13
@@ -157,7 +173,8 @@ fn cuda_libraries(folder: &Path) -> [PathBuf; 8] {
         places
             .find(|path| path.is_file())
             .unwrap_or_else(|| name.clone().into())
-    })
+    });
+    paths.collect()
 }
 
 #[expect(unsafe_code, reason = "setting a variable before a library reads it")]
@@ -192,14 +209,14 @@ mod tests {
         let of_13 = add("nvidia/cu13/lib/libcudart.so.13", "");
         let cudnn = add("onnxruntime/capi/nvidia/cudnn/lib/libcudnn.so.9", "");
         let found = || {
-            let [runtime, .., fft, cudnn] = cuda_libraries(&site.path().join("onnxruntime/capi"));
-            [runtime, fft, cudnn]
+            let all = cuda_libraries(&site.path().join("onnxruntime/capi"));
+            [0, all.len() - 2, all.len() - 1].map(|at| all[at].clone())
         };
         assert_eq!(found(), [of_12, "libcufft.so.11".into(), cudnn.clone()]);
         add(
             "onnxruntime/capi/build_and_package_info.py",
             "__version__ = '1.32.0'\ncuda_version = '13.0'\n",
         );
-        assert_eq!(found(), [of_13, "libcufft.so.12".into(), cudnn]);
+        assert_eq!(found(), [of_13, "libcurand.so.10".into(), cudnn]);
     }
 }

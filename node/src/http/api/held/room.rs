@@ -9,6 +9,7 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::io::{Event, RegistryCommand, Reply};
 use fieldmark_node_core::registry::blobs;
 use fieldmark_package::PackageError;
+use fieldmark_protocol::release::Files;
 use fieldmark_store::{BlobError, BlobHash, Collected};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use crate::http::blocking;
 use crate::inference::runners::laid_out;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
-use crate::services::releases::held_bytes;
+use crate::services::releases::missing_bytes;
 
 /// Code of a failure for want of room, in the quota or on the disk.
 pub(crate) const FULL: &str = "full";
@@ -79,15 +80,11 @@ pub(crate) async fn collect(handle: &NodeHandle, at_once: bool) -> Result<Collec
 
 /// Sees to it that a release can be fetched: that this identity has access, that there is room for what is missing of it,
 /// and that nobody takes it for complete when files of it were lost.
-pub(crate) async fn prepare(handle: &NodeHandle, view: &ReleaseView) -> Result<(), Failure> {
-    let missing = view
-        .release
-        .size()
-        .saturating_sub(held_bytes(&view.release, &handle.blobs));
-    if missing == 0 {
+pub(crate) async fn prepare(handle: &NodeHandle, view: &ReleaseView, files: Files) -> Result<(), Failure> {
+    if missing_bytes(&view.release, files, &handle.blobs) == 0 {
         return Ok(());
     }
-    if blobs::is_complete(&handle.store, &view.id)? {
+    if blobs::has(&handle.store, &view.id, files)? {
         handle.command(RegistryCommand::Lost { release: view.id }).await?;
     }
     let (now, me) = (crate::home::now_ms(), handle.home.identity.public());
@@ -95,8 +92,8 @@ pub(crate) async fn prepare(handle: &NodeHandle, view: &ReleaseView) -> Result<(
         return Err(refusal.into());
     }
     let _files = handle.runners.tidying().await;
-    if make_room(handle, view, false).await?.is_err() {
-        let made = make_room(handle, view, true).await?;
+    if make_room(handle, view, files, false).await?.is_err() {
+        let made = make_room(handle, view, files, true).await?;
         made.map_err(|error| full(&error))?;
     }
     Ok(())
@@ -105,10 +102,11 @@ pub(crate) async fn prepare(handle: &NodeHandle, view: &ReleaseView) -> Result<(
 async fn make_room(
     handle: &NodeHandle,
     view: &ReleaseView,
+    files: Files,
     at_once: bool,
 ) -> Result<Result<(), BlobError>, Failure> {
     let (kept, blobs) = (kept(handle, at_once).await?, handle.blobs.clone());
-    let files = view.release.artifacts.iter();
+    let files = view.release.files(files);
     let files = files.map(|a| (BlobHash(*a.blake3.as_bytes()), a.size)).collect();
     let home = handle.home.path().to_owned();
     blocking(move || {
@@ -141,8 +139,10 @@ pub async fn follow(handle: NodeHandle) {
         match event {
             Ok(Event::PullFailed { release, .. }) if Instant::now() >= room_at => {
                 room_at = Instant::now() + ROOM_EVERY;
-                if let Ok(Some(view)) = catalogue::release(&handle.store, &release) {
-                    tell(prepare(&handle, &view).await);
+                if let Ok(Some(view)) = catalogue::release(&handle.store, &release)
+                    && let Ok(files) = blobs::wanted(&handle.store, &release)
+                {
+                    tell(prepare(&handle, &view, files).await);
                 }
             }
             Err(RecvError::Closed) => return,

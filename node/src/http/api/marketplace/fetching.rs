@@ -3,7 +3,6 @@
 use fieldmark_api::marketplace::{FetchInstructions, FetchStep};
 use fieldmark_ledger::catalogue::resolve::exact;
 use fieldmark_ledger::catalogue::{self, ReleaseView, ResolveError};
-use fieldmark_package::transformers::is_exported;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::id::FINGERPRINT_DIGITS;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -62,7 +61,7 @@ fn steps(view: &ReleaseView, is_unique: bool, options: Options) -> FetchInstruct
         ),
         false => ("", ""),
     };
-    let has_checkpoint = view.release.runtime == Runtime::Transformers || is_exported(&view.release);
+    let has_checkpoint = view.release.runtime == Runtime::Transformers || view.release.is_exported();
     let client = match view.release.runtime {
         // Other clients would run the backbone without its head.
         _ if view.release.has_head() => None,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use fieldmark_api::releases::{Publish, Published, Pull, Pulled, ReleasePreview};
 use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
+use fieldmark_node_core::io::RegistryCommand;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
 use fieldmark_node_core::registry::announce;
 use fieldmark_node_core::series::feedback::{VERSION_WINDOWS_DEFAULT, VersionObstacle, version_obstacles};
@@ -15,6 +16,7 @@ use fieldmark_package::{self as package, Packed};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::Access;
+use fieldmark_protocol::release::Files;
 use fieldmark_store::BlobHash;
 
 use super::plan::Plan;
@@ -150,6 +152,7 @@ async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), 
 /// A model name resolves to its newest release, and refers to that release from then on.
 #[utoipa::path(post, path = "/pulls", responses((status = OK, body = Pulled), Failure))]
 pub(crate) async fn pull(handle: NodeHandle, Json(pull): Json<Pull>) -> JsonResult<Pulled> {
+    let files = if pull.to_run { Files::ToRun } else { Files::All };
     let view = read(&handle, move |store| {
         let view = known(store, &catalogue::newest(store, &pull.release)?)?;
         let worse = fieldmark_node_core::series::campaigns::worse_than_parent(store, &view)?;
@@ -157,8 +160,13 @@ pub(crate) async fn pull(handle: NodeHandle, Json(pull): Json<Pull>) -> JsonResu
     });
     let (view, worse_than_parent) = view.await?;
     handle.home.policy_gate().check(&view)?;
-    room::prepare(&handle, &view).await?;
-    match fetch(&handle, Command::Pull { release: view.id }).await? {
+    let (release, files) = (view.id, view.release.widest(files));
+    room::prepare(&handle, &view, files).await?;
+    let command = match files {
+        Files::ToRun => RegistryCommand::Cache { release, files }.into(),
+        Files::All => Command::Pull { release },
+    };
+    match fetch(&handle, command).await? {
         Reply::Pulled { bytes } => Ok(Json(Pulled {
             release: view.id,
             size_bytes: bytes,

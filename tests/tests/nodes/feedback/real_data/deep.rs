@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use fieldmark_tests::{Consortium, OPERATOR, python3};
 
 use super::improving::{Terminals, result_of};
-use super::{DATA, participants, start_with, text};
+use super::{DATA, at, number, participants, start_with, text};
 
 const SHIFTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/shifts.py");
 
@@ -43,6 +43,14 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     ensure!(case != "office" || shown.contains("wrongly predicts"), "{shown}");
 
     let verdict = terminals.improve(model, "")?;
+    // The company that verified the result has all files.
+    let held = network.ask("globex", "list")?;
+    let parent = at(&held, "/releases/0")?;
+    ensure!(
+        at(parent, "/runnable")? == true
+            && number(parent, "/held_bytes")? < 0.6 * number(parent, "/size_bytes")?,
+        "the joins downloaded both formats: {held}"
+    );
     ensure!(text(&verdict, "/metrics/1/outcome")? == "better", "{verdict}");
     terminals.enter(OPERATOR, &format!("pull {model} --out better"))?;
     terminals.check_counts()?;

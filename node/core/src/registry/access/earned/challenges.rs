@@ -201,7 +201,10 @@ pub(crate) fn refusal(ctx: &Context<'_>, view: &TaskView) -> Result<Option<Comma
         return Ok(Some(objection));
     }
     for release in restricted(&ctx.view, &view.task)? {
-        let Some(mut error) = blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release.id)? else {
+        let is_here = blobs::is_runnable(&ctx.view, &release.id)?;
+        let Some(mut error) =
+            blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release.id)?.filter(|_| !is_here)
+        else {
             continue;
         };
         let case = Case::load(&ctx.view, &access::subject(&release, ctx.identity()))?;

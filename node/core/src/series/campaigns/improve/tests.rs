@@ -111,7 +111,7 @@ fn a_last_layer_has_a_round_of_statistics_and_names_its_basis() {
     let (field, model) = measured(&["a", "b", "c"]);
     let model = Improvable {
         columns: Vec::new(),
-        part: ImprovedPart::LastLayer(LastLayer::new(768)),
+        part: ImprovedPart::LastLayer(LastLayer::new(768, 3)),
         ..table_model(&field, model)
     };
     let (campaign, forecast) = drafted(&field, &model);

@@ -199,7 +199,8 @@ class Generation:
 class TextGeneration(Task):
     def load(self) -> None:
         self.is_seq2seq = getattr(self.config, "is_encoder_decoder", False)
-        self.load_model(transformers.AutoModelForSeq2SeqLM if self.is_seq2seq else transformers.AutoModelForCausalLM)
+        # In FP32, most language models would not fit a GPU.
+        self.load_model(transformers.AutoModelForSeq2SeqLM if self.is_seq2seq else transformers.AutoModelForCausalLM, keeps_precision=True)
         self.load_tokenizer()
         self.model.register_forward_hook(
             lambda _, inputs, output: setattr(self, "logits", output.logits[0, -1].float().clone())

@@ -161,9 +161,12 @@ class Task:
                 raise Failure(INPUT, f"the parameter {key!r} must be {expected}")
         return self.run(inputs, **parameters)
 
-    def load_model(self, auto_class, unused=()):
-        """Loads the weights. Parameters whose names start with one of `unused` may be missing."""
-        dtype = torch.float32 if self.device.type == "cpu" else "auto"
+    def load_model(self, auto_class, unused=(), keeps_precision=False):
+        """Loads the weights. Parameters whose names start with one of `unused` may be missing.
+
+        They become FP32, so that scores do not depend on the device. With `keeps_precision`, a GPU gets them as they are stored.
+        """
+        dtype = "auto" if keeps_precision and self.device.type != "cpu" else torch.float32
         model, report = auto_class.from_pretrained(
             self.folder, config=self.config, dtype=dtype, use_safetensors=True, output_loading_info=True, **OFFLINE
         )

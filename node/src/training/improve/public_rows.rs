@@ -1,0 +1,137 @@
+//! The author's public rows of a classifier's original domain, on their way into the basis of a campaign.
+
+use std::sync::Arc;
+
+use fieldmark_fl::head::Label;
+use fieldmark_fl::head::last_layer::{Basis, Row};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_data::DatasetFile;
+use fieldmark_package::last_layer::StoredLayer;
+use fieldmark_pipeline::Entrant;
+use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::campaign::{Campaign, PUBLIC_ROWS_MAX};
+use fieldmark_serving::Model;
+
+use super::correction::layer_error;
+use crate::private_eval::open_public_rows;
+use crate::services::disclosure;
+use crate::services::handle::NodeHandle;
+use crate::support::{blocking, invalid};
+use crate::training::features;
+
+/// A third of them measures, and fewer than 20 rows measure nothing.
+const ROWS_MIN: usize = 60;
+
+/// A file that fits the model, and may be published.
+#[derive(Debug)]
+pub(crate) struct PublicRows(DatasetFile);
+
+impl PublicRows {
+    /// Opens and checks a file, without running the model. It blocks.
+    ///
+    /// # Errors
+    /// The campaign trains no last layer, or the file does not fit its model, is too small or has registered records.
+    pub(crate) fn open(
+        node: &NodeHandle,
+        campaign: &Campaign,
+        path: &str,
+        allow_private_data: bool,
+    ) -> Result<Self, CommandError> {
+        let Some(base) = campaign.method.last_layer().and(campaign.base()) else {
+            return Err(invalid(
+                "--public-rows applies only to a text or image classifier whose own last layer is trained; omit it",
+            ));
+        };
+        let signature = node.runners.signature(base)?;
+        let file = open_public_rows(path, &[&signature])?;
+        Preparation::new(&signature, &DatasetSchema::of(&file))
+            .map_err(|error| invalid(format!("{path} does not fit {}: {error}", signature.title)))?;
+        enough(
+            &file,
+            usize::try_from(file.summary().records).unwrap_or(usize::MAX),
+            "rows",
+        )?;
+        let (rules, labels) = (LabelRules::of(file.reading()), &file.summary().labels);
+        let unknown = Vec::from_iter(
+            labels
+                .iter()
+                .filter(|label| !label.is_empty() && rules.class(label, &signature.labels).is_none()),
+        );
+        if let Some(label) = unknown.first() {
+            return Err(invalid(format!(
+                "{path} has the label '{label}', which is not a class of {}; correct the labels, or remove their column",
+                signature.title
+            )));
+        }
+        if !allow_private_data
+            && let Some(source) = disclosure::source_of_file(&node.store, &node.home, &file)?
+        {
+            return Err(CommandError::new(
+                "refused",
+                format!(
+                    "{path} has records of the private data source '{source}', and the campaign would publish their features and labels \
+                 without noise; use public rows or, if they may be disclosed, pass --allow-private-data"
+                ),
+            ));
+        }
+        Ok(Self(file))
+    }
+
+    /// How many of them are run.
+    pub(crate) fn count(&self) -> u32 {
+        u32::try_from(self.0.summary().records).map_or(PUBLIC_ROWS_MAX, |rows| rows.min(PUBLIC_ROWS_MAX))
+    }
+
+    /// Runs the backbone of the release `id` on evenly spaced rows, and adds them to its basis.
+    pub(super) async fn add_to(
+        self,
+        basis: Basis,
+        node: &NodeHandle,
+        id: RecordId,
+        (model, signature): (Model, Signature),
+    ) -> Result<Basis, CommandError> {
+        let entrant = Entrant {
+            release: Some(id),
+            signature: Arc::new(signature),
+            model,
+            reference: None,
+            digest: None,
+        };
+        let rows = features::of_file(&entrant, &self.0, self.count(), node.home.dataset_secret).await?;
+        let (runners, release) = (Arc::clone(&node.runners), node.runners.release(id)?);
+        blocking(move || {
+            let stored = StoredLayer::read(&release, &|path| runners.file_of(&release, path));
+            let parent = stored.map_err(|error| layer_error(&release, &error))?.linear;
+            let (rules, classes) = (LabelRules::of(self.0.reading()), &release.labels);
+            let rows = rows.iter().filter_map(|row| {
+                let class = row.target.class().and_then(|label| rules.class(label, classes));
+                Some(Row {
+                    input: row.views.first()?,
+                    label: classes
+                        .iter()
+                        .position(|own| Some(own) == class)
+                        .map(Label::Class),
+                })
+            });
+            let basis = basis.with_public_rows(&parent, rows);
+            enough(
+                &self.0,
+                basis.public_rows().len(),
+                "distinct rows on which the model runs",
+            )
+            .map(|()| basis)
+        })
+        .await
+    }
+}
+
+fn enough(file: &DatasetFile, count: usize, what: &str) -> Result<(), CommandError> {
+    match count {
+        ROWS_MIN.. => Ok(()),
+        _ => Err(invalid(format!(
+            "{} has {count} {what}; --public-rows needs at least {ROWS_MIN}, and works best with {PUBLIC_ROWS_MAX}",
+            file.path().display()
+        ))),
+    }
+}
