@@ -266,8 +266,18 @@ impl Counts {
             .iter()
             .fold(Tally::default(), |all, (_, own)| all.plus(*own));
         let threshold = upper_quantile(FALSE_FINDING_RATE / shown.len().max(1) as f64);
+        let root = |tally: Tally| tally.count().value.max(0.0).sqrt();
+        let roots: f64 = shown.iter().map(|(_, own)| root(*own)).sum();
         let mut found = Vec::from_iter(shown.iter().filter_map(|&(entity_type, own)| {
             let (recall, rest) = (rate(own, widen)?, all.without(own));
+            // The other types may occur in the same texts. This many independent records bound the variance for any correlation.
+            let ratio = root(rest) / (roots - root(own)).max(f64::MIN_POSITIVE);
+            let kept = (ratio * ratio).min(1.0);
+            let rest = Tally {
+                score: rest.score * kept,
+                loss: rest.loss * kept,
+                variance: rest.variance * kept * kept,
+            };
             let others = (shown.len() > 1 && deviations(own, rest) > threshold)
                 .then(|| Micro::from_f64(rest.mean().value));
             Some(TypeRecall {

@@ -40,6 +40,20 @@ impl EntityShares {
         }
         shares
     }
+
+    /// Adds the views of a record, each with a weight of `steps`. A type's total is rounded before it is split, so that rounding
+    /// favours neither cell.
+    fn add<'s>(views: impl Iterator<Item = &'s Self> + Clone, steps: u64, cells: &mut [u64]) {
+        for (at, [found, missed]) in cells.as_chunks_mut().0.iter_mut().enumerate() {
+            let shares = views.clone().filter_map(|view| view.0.get(at));
+            let hits: u64 = shares.clone().map(|[found, _]| u64::from(*found)).sum();
+            let all: u64 = shares.flatten().copied().map(u64::from).sum();
+            let total = all * steps / u64::from(STEPS);
+            let rounded = to_u64(libm::rint((total * hits) as f64 / all.max(1) as f64)).min(total);
+            *found += rounded;
+            *missed += total - rounded;
+        }
+    }
 }
 
 /// One kind of table.
@@ -128,14 +142,28 @@ impl Schema {
         for (model, cells) in values.chunks_mut(block.cells).enumerate() {
             let views = (0..self.slices()).filter_map(|slice| details.view(model, slice));
             let steps = u64::from(STEPS) / views.clone().count().max(1) as u64;
-            for view in views.clone().filter(|_| table == OutputTable::Entities) {
-                for (cell, share) in cells.iter_mut().zip(view.entities.0.as_flattened()) {
-                    *cell += u64::from(*share) * steps / u64::from(STEPS);
-                }
+            if table == OutputTable::Entities {
+                EntityShares::add(views.clone().map(|view| &view.entities), steps, cells);
             }
             for at in views.filter_map(|view| table.cell(block.cells, details, view)) {
                 cells.get_mut(at).into_iter().for_each(|cell| *cell += steps);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_weight_of_a_text_with_many_views_does_not_depend_on_its_predictions() {
+        for found in 0..=3 {
+            let shares = EntityShares::new([[found, 3 - found]].into_iter());
+            let mut cells = [0; 2];
+            EntityShares::add(std::iter::repeat_n(&shares, 32), 2, &mut cells);
+            assert_eq!(cells.iter().sum::<u64>(), u64::from(STEPS));
+            assert!((cells[0] as f64 / f64::from(STEPS) - f64::from(found) / 3.0).abs() < 0.01);
         }
     }
 }

@@ -21,7 +21,7 @@ use fieldmark_package::{RunnerBuilder, Source, VectorModel};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
-use fieldmark_protocol::release::Release;
+use fieldmark_protocol::release::{Files, Release};
 use fieldmark_serving::{Model, Observer as _, Servable};
 use fieldmark_store::{BlobHash, BlobStore};
 use fieldmark_supervisor::{Device, RunnerSpec, RunnerStatus, SupervisorConfig};
@@ -161,7 +161,12 @@ impl Runners {
     pub fn release(&self, id: RecordId) -> Result<Release, CommandError> {
         let view = catalogue::release(&self.store, &id).map_err(storage)?;
         let missing = || CommandError::not_found(format!("release {} not found on this node", id.short()));
-        Ok(view.ok_or_else(missing)?.release)
+        let mut release = view.ok_or_else(missing)?.release;
+        // A file that was not downloaded for this release may be in the store as another one's restricted file.
+        if !blobs::is_complete(&self.store, &id).map_err(storage)? {
+            release.artifacts = release.files(Files::ToRun).cloned().collect();
+        }
+        Ok(release)
     }
 
     /// The model of a release; loads it when it is not.

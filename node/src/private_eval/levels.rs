@@ -114,7 +114,7 @@ pub(super) fn add_entity_types(node: &NodeHandle, spec: &mut ChallengeSpec) {
     let view = first.and_then(|name| {
         catalogue::release(&node.store, &catalogue::resolve(&node.store, name).ok()?).ok()?
     });
-    if let Some(view) = view.filter(|view| may_publish(node, spec, view)) {
+    if let Some(view) = view.filter(|view| may_read(node, spec, view)) {
         let config = node.runners.text(&view.release, TRANSFORMERS_ENTRY);
         spec.tested_types = transformers::entity_types(&config.unwrap_or_default(), &view.release.labels);
     }
@@ -195,8 +195,13 @@ fn may_publish(node: &NodeHandle, spec: &ChallengeSpec, view: &ReleaseView) -> b
     view.release.restriction.is_none() || spec.publish_levels && view.author == node.home.identity.public()
 }
 
+/// Until a release is downloaded, a file with one of its hashes may be another release's restricted file.
+fn may_read(node: &NodeHandle, spec: &ChallengeSpec, view: &ReleaseView) -> bool {
+    may_publish(node, spec, view) && blobs::is_runnable(&node.store, &view.id).unwrap_or(false)
+}
+
 fn facts(node: &NodeHandle, spec: &ChallengeSpec, view: &ReleaseView) -> Option<TableFacts> {
-    may_publish(node, spec, view).then(|| node.runners.table_facts(&view.release))?
+    may_read(node, spec, view).then(|| node.runners.table_facts(&view.release))?
 }
 
 /// The columns of the data contract, or else those of the inputs.

@@ -39,7 +39,9 @@ pub(crate) async fn create(
         }
         let (drafted, forecast) = model.draft(&request, store, now_ms())?;
         Campaign::decode(&drafted.encode()).map_err(|error| Failure::invalid(error.to_string()))?;
-        let open = |path: &String| PublicRows::open(node, &drafted, path, request.allow_private_data);
+        // For a restricted model, the flag consents to its basis alone.
+        let may_disclose = request.allow_private_data && !model.discloses_restricted_features();
+        let open = |path: &String| PublicRows::open(node, &drafted, path, may_disclose);
         let rows = request.public_rows.as_ref().map(open).transpose()?;
         Ok((Box::new(drafted), forecast, rows))
     })

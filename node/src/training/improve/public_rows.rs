@@ -71,7 +71,7 @@ impl PublicRows {
                 "refused",
                 format!(
                     "{path} has records of the private data source '{source}', and the campaign would publish their features and labels \
-                 without noise; use public rows or, if they may be disclosed, pass --allow-private-data"
+                 without noise; use public rows or, if they may be disclosed and the model is not restricted, pass --allow-private-data"
                 ),
             ));
         }
