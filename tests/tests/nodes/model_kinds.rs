@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_fl::interval::{Release, field_score};
-use fieldmark_fl::schema::{Measurement, Schema};
+use fieldmark_fl::schema::{EntryKind, Measurement, OutputTable, Schema};
 use fieldmark_node_core::aggregation::params::schema_params;
 use fieldmark_node_data::sample_wav;
 use fieldmark_protocol::task::Task;
@@ -157,22 +157,23 @@ fn compare(network: &Consortium, [model, _, metric, path]: [&str; 4]) -> Result<
 
 /// The task tests the model's own entity types, and the report has the recalls of `evaluate`.
 fn compare_types(task: &Task, exact: &Release, evaluated: &Value) -> Result<()> {
-    let scores = fieldmark_fl::findings::of_release(exact, 0).and_then(|scores| scores.outputs);
-    let (recalls, types) = (
-        scores.context("no outputs")?.entities,
-        &task.statistics.extra.conditions.entity_types,
-    );
-    ensure!(recalls.len() == 2, "{recalls:?} of {types:?}");
-    for own in recalls {
-        let name = types.get(own.entity_type).context("no type")?;
+    let types = &task.statistics.extra.conditions.entity_types;
+    let count = |cell| {
+        let (table, model) = (OutputTable::Entities, 0);
+        let sum = exact.count(EntryKind::Output { table, model, cell });
+        sum.map(|sum| sum.value).context("no cell")
+    };
+    for name in ["LOC", "PER"] {
+        let cell = 2 * u16::try_from(types.iter().position(|own| own == name).context("no type")?)?;
+        let recall = count(cell)? / (count(cell)? + count(cell + 1)?);
         let local = at(
             evaluated,
             &format!("/models/0/breakdown/types/{name}/metrics/recall"),
         )?
         .as_f64();
         ensure!(
-            local.is_some_and(|local| (local - own.recall.value.to_f64()).abs() < 1e-3),
-            "{name}: {own:?}, {local:?}"
+            local.is_some_and(|local| (local - recall).abs() < 1e-3),
+            "{name}: {recall}, {local:?}"
         );
     }
     Ok(())

@@ -94,7 +94,10 @@ impl Basis {
                 .iter()
                 .chain(&row.logits)
                 .all(|number| number.is_finite());
-            let is_new = self.1.iter().all(|known| known.coordinates != row.coordinates);
+            let is_new = self
+                .1
+                .iter()
+                .all(|known| known.coordinates != row.coordinates || known.logits != row.logits);
             if is_usable(input, self.width()) && is_finite && is_new {
                 self.1.push(row);
             }

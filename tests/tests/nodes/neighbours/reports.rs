@@ -432,6 +432,12 @@ fn one_person_changes_only_bounded_sums_of_entity_types() -> Result<()> {
         UNITS + 1
     );
     harness.network.create("tags", &keys)?;
+    for company in COMPANIES {
+        harness.ask(
+            company,
+            &format!("trust add --vendor {}", harness.person(OPERATOR)?.identity),
+        )?;
+    }
     let data = Data {
         kind: Kind::Entities,
         unit: Unit::Person,
