@@ -22,10 +22,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use fieldmark_api::releases::DataOutline;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::NodeHandle;
 use fieldmark_node::home::Home;
+use fieldmark_node::services::search::Sources;
 use serde_json::json;
 
 #[path = "search/corpus.rs"]
@@ -99,6 +101,8 @@ fn main() {
             "goal",
         );
     }
+    let (matching, text) = (matching(&node, &corpus), percentile(&mut all, 0.5));
+    print("matching a header, p50", matching, "ms", text, "search p50");
     print("index build", build.as_secs_f64(), "s", scan.as_secs_f64(), SCAN);
     print("index memory", index_mib, "MiB", cards_mib, "text of the cards");
 }
@@ -126,7 +130,17 @@ fn build(node: &NodeHandle, corpus: &Corpus) -> (Duration, usize) {
         Some(text)
     };
     let start = Instant::now();
-    while node.update_search_index(&card).expect("an update") {}
+    let signature = |view: &ReleaseView| {
+        let start = Instant::now();
+        let signature = corpus.signature(view);
+        generating.set(generating.get() + start.elapsed());
+        Some(signature)
+    };
+    let sources = Sources {
+        card: &card,
+        signature: &signature,
+    };
+    while node.update_search_index(Some(sources)).expect("an update") {}
     // The first search computes the leaderboards.
     let found = node.search(&node.store, &Default::default()).expect("a search");
     assert_eq!(found.total, corpus.releases);
@@ -153,6 +167,27 @@ fn latencies(node: &NodeHandle, corpus: &Corpus, queries: usize) -> BTreeMap<&'s
         "only {answered} of {queries} queries had results"
     );
     latencies
+}
+
+/// The median milliseconds in which the models that fit a table are found.
+fn matching(node: &NodeHandle, corpus: &Corpus) -> f64 {
+    let time = |table| {
+        let columns = corpus.columns(table);
+        let (data, start) = (
+            DataOutline {
+                columns,
+                ..DataOutline::default()
+            },
+            Instant::now(),
+        );
+        let found = node
+            .matches(&node.store, &Default::default(), &data)
+            .expect("matches");
+        std::hint::black_box(serde_json::to_vec(&found).expect("JSON"));
+        assert!(found.fitting.total > 0 && found.undescribed == 0);
+        start.elapsed().as_secs_f64() * 1e3
+    };
+    percentile(&mut Vec::from_iter((0..50).map(time)), 0.5)
 }
 
 /// The value that this fraction of the values does not exceed.

@@ -7,6 +7,7 @@ pub mod failure;
 pub(crate) mod gate;
 pub mod handle;
 pub mod health;
+pub(crate) mod interfaces;
 pub(crate) mod marketplace;
 pub mod persons;
 pub(crate) mod progress;

@@ -62,6 +62,7 @@ __all__ = [
     "publish",
     "publisher",
     "pull",
+    "rank",
     "remove_dataset",
     "report_series",
     "request_access",
@@ -132,6 +133,7 @@ proof = _here.proof
 publish = _here.publish
 publisher = _here.publisher
 pull = _here.pull
+rank = _here.rank
 remove_dataset = _here.remove_dataset
 report_series = _here.report_series
 request_access = _here.request_access

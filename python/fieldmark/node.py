@@ -75,6 +75,37 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         found = self._ask("search", *words, f"--sort={sort}", f"--limit={limit}", f"--offset={offset}", "--", text)
         return searching.table(found)
 
+    def rank(
+        self,
+        data: Data,
+        search: str = "",
+        *,
+        label: str | None = None,
+        text: str | None = None,
+        metric: str | None = None,
+        license: str | Iterable[str] = (),
+        top: int = 8,
+        download: bool = True,
+    ) -> Table:
+        """Finds the models that fit `data` and ranks them on it, as `fieldmark search --dataset` does.
+
+        The data stays on this machine, but peers see that the first `top` models are downloaded. The result is that of
+        `evaluate`. Without labels, or if `download=False` and a model is missing, it is that of `search`. `search` and `license`
+        narrow the candidates, and `label`, `text` and `metric` are as in `evaluate`. A model that fails is reported and left out.
+        """
+        words = [*options(label=label, text=text, metric=metric, top=top), *(f"--license={one}" for one in several(license))]
+        with exporting.scratch() as folder:
+            found = self._ask("search", f"--dataset={exporting.table(data, folder)}", *words, *["--yes"] * download, "--", search)
+        for one in found["left_out"]:
+            report("warning", f"{one['name']} was not scored: {one['reason']}")
+        for one in found["near_misses"]:
+            report("note", f"{one['name']} does not fit: the data lacks {', '.join(one['missing'])}")
+        for note in found["notes"]:
+            report("note", note)
+        if found["evaluation"] is None:
+            return searching.table({"releases": found["candidates"]})
+        return _evaluation(found["evaluation"], None)
+
     def pull(self, model: str, *, out: StrPath | None = None) -> str:
         """Downloads a release and returns its `name@version`. If `out` is given, also copies its files to that directory.
 

@@ -40,12 +40,12 @@ pub(crate) enum ModelAction {
         after_help = "Examples:\n  fieldmark publish models/digits-cnn --dry-run\n  fieldmark publish models/digits-cnn\n  fieldmark publish model.joblib --license apache-2.0\n  fieldmark publish hf:sentence-transformers/all-MiniLM-L6-v2"
     )]
     Publish(Publish),
-    /// Search releases and their model cards, with field results
+    /// Search for models by words, or rank those that fit your data
     ///
     /// A LIST is separated by commas and matches any of its values. Field results come from committees that you trust; scores of
     /// different leaderboards are not comparable.
     #[command(
-        after_help = "Examples:\n  fieldmark search handwritten digits\n  fieldmark search --task text-classification --license apache-2.0,mit --fits --sort field"
+        after_help = "Examples:\n  fieldmark search --dataset customers.csv\n  fieldmark search handwritten digits\n  fieldmark search --task text-classification --license apache-2.0,mit --fits --sort field"
     )]
     Search(Search),
     /// Show a release with its card and field results, a vendor, or a task
@@ -158,9 +158,26 @@ pub(crate) struct Publish {
 
 #[derive(Debug, Args)]
 pub(crate) struct Search {
-    /// Search terms, matched against names, summaries, tags, vendors and model cards [default: list all releases]
+    /// Search terms, matched against names, summaries, tags, vendors, columns, classes and model cards [default: list all releases]
     #[arg(value_name = "TEXT")]
     pub(crate) text: Vec<String>,
+    /// Find the models that fit this file, directory or registered dataset, and rank them on it
+    ///
+    /// The data stays on this machine. Candidates follow from its header, and are downloaded before any value is read.
+    #[arg(long, value_name = "NAME|PATH", conflicts_with = "sort")]
+    pub(crate) dataset: Option<String>,
+    /// The dataset's label column
+    #[arg(long, value_name = "COLUMN", hide_short_help = true)]
+    pub(crate) label: Option<String>,
+    /// The dataset's column of texts
+    #[arg(long = "text", value_name = "COLUMN", hide_short_help = true)]
+    pub(crate) text_column: Option<String>,
+    /// Maximum number of models that are downloaded and scored
+    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=16), hide_short_help = true)]
+    pub(crate) top: u8,
+    /// Download the models without asking
+    #[arg(long, short, hide_short_help = true)]
+    pub(crate) yes: bool,
     /// Show only releases with this tag
     #[arg(long)]
     pub(crate) tag: Option<String>,
@@ -200,6 +217,10 @@ pub(crate) struct Search {
     /// Number of results to skip
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) offset: usize,
+    #[command(flatten)]
+    pub(crate) metrics: super::metrics::MetricArgs,
+    #[command(flatten)]
+    pub(crate) runner: RunnerArgs,
 }
 
 #[derive(Debug, Args)]

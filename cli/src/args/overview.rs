@@ -9,15 +9,18 @@ use clap::Command;
 /// visible at the top level.
 pub(super) const GROUPS: &[(&str, &[&str])] = &[
     (
-        "Evaluate and run models",
-        &["evaluate", "explain", "import", "serve", "model"],
+        "Measure and improve",
+        &["join", "publish", "feedback", "show", "campaign"],
     ),
     (
-        "Find and share models",
+        "Find and run models",
         &[
-            "search",
-            "pull",
-            "publish",
+            "search", "evaluate", "serve", "pull", "explain", "import", "label", "model",
+        ],
+    ),
+    (
+        "Share models",
+        &[
             "access",
             "issue",
             "subscribe",
@@ -41,13 +44,11 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "simulate",
         ],
     ),
-    ("Training and feedback", &["campaign", "feedback", "label"]),
     (
         "Node and network",
         &[
             "init",
             "node",
-            "join",
             "network",
             "invite",
             "members",
@@ -66,16 +67,8 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
 
 /// The commands whose summaries `fieldmark -h` has room for.
 pub(super) const COMMON: &[&str] = &[
-    "demo",
-    "evaluate",
-    "explain",
+    "demo", "join", "publish", "feedback", "show", "campaign", "search", "evaluate", "serve", "pull",
     "import",
-    "serve",
-    "search",
-    "pull",
-    "publish",
-    "challenge",
-    "leaderboard",
 ];
 
 /// Whether a group lists this command.
@@ -136,7 +129,7 @@ fn index(root: &Command) -> String {
             .copied()
             .filter(|name| !COMMON.contains(name))
             .collect();
-        lines.push(format!("  {title:width$}  {}", rest.join(", ")));
+        lines.extend((!rest.is_empty()).then(|| format!("  {title:width$}  {}", rest.join(", "))));
     }
     lines.join("\n")
 }

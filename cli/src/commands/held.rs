@@ -30,7 +30,23 @@ fn list_text(held: &Held) -> String {
     }
     let rows: Vec<Vec<String>> = held.releases.iter().map(row).collect();
     let head = ["release", "vendor", "size", "status", "reference", "used by"];
-    format!("{}\n\n{room}", text::table(&head, &rows))
+    format!("{}\n\n{room}{}", text::table(&head, &rows), upgrades(held))
+}
+
+/// A paragraph for each stored release that has a later version, each after an empty line.
+pub(super) fn upgrades(held: &Held) -> String {
+    let paragraph = |release: &HeldRow| {
+        let upgrade = release.upgrade.as_ref()?;
+        let what = match upgrade.is_better {
+            true => "is significantly better",
+            false => "is newer, but not known to be better,",
+        };
+        Some(format!(
+            "\n\n{}@{} {what} than {}. A server changes when you send it SIGHUP after one of these:\n  upgrade    {}\n  roll back  {}",
+            release.name, upgrade.version, release.version, upgrade.command, upgrade.rollback
+        ))
+    };
+    held.releases.iter().filter_map(paragraph).collect()
 }
 
 fn row(release: &HeldRow) -> Vec<String> {
@@ -131,6 +147,7 @@ mod tests {
             used_by: vec!["challenge 'tills'".to_owned()],
             withdrawn: true,
             worse_than_parent: None,
+            upgrade: None,
         };
         let held = Held {
             releases: vec![

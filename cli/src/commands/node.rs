@@ -141,8 +141,10 @@ fn ready_text(ready: &Ready) -> String {
 
 /// `status`
 pub(crate) fn status(global: &Global, out: &Output) -> anyhow::Result<()> {
-    let status = Client::connect(global)?.get::<Status>("status")?;
-    out.result(&status, || status_text(&status))
+    let client = Client::connect(global)?;
+    let status = client.get::<Status>("status")?;
+    let upgrades = || client.get("held").map(|held| super::held::upgrades(&held));
+    out.result(&status, || status_text(&status) + &upgrades().unwrap_or_default())
 }
 
 fn status_text(status: &Status) -> String {

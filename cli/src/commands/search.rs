@@ -1,5 +1,7 @@
 //! `search`: the results, a table for each leaderboard, and the publishers.
 
+mod dataset;
+
 use std::collections::BTreeSet;
 
 use fieldmark_api::marketplace::{FieldEvidence, LeaderboardSummary, Publisher};
@@ -20,6 +22,9 @@ const LEADERBOARDS_MAX: usize = 3;
 
 /// `search`
 pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Result<()> {
+    if let Some(dataset) = &args.dataset {
+        return dataset::search(global, args, dataset, out);
+    }
     let filters = filters(args);
     let path = format!(
         "releases?{filters}sort={}&limit={}&offset={}&include_unvetted={}",

@@ -9,9 +9,11 @@ use anyhow::Context as _;
 use fieldmark_node::inference::drift::{DriftWatch, Features, InputBins};
 use fieldmark_node::services::traffic::Recordable;
 use fieldmark_node_core::kernel::company_policy::Subject;
-use fieldmark_package::{Package, RunnerBuilder, Source as Files};
-use fieldmark_prediction::Signature;
+use fieldmark_package::{Package, RunnerBuilder, Source as Location};
+use fieldmark_pipeline::ServedPipeline;
+use fieldmark_prediction::{Signature, Takes};
 use fieldmark_protocol::manifest::MANIFEST_FILE;
+use fieldmark_protocol::release::Files;
 use fieldmark_serving::{Catalog, Failure as Refused, Kind, Offered, PoolOptions, Servable, TensorSpec};
 use fieldmark_tensors::{Datatype, element_count};
 use serde_json::{Value, json};
@@ -21,7 +23,8 @@ use super::serve::Recording;
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
 use crate::args::scopes::Fact;
-use crate::failure::Failure;
+use crate::client::Client;
+use crate::failure::{Exit, Failure, classify};
 use crate::output::{Output, causes};
 pub(crate) use fieldmark_pipeline::is_path;
 
@@ -39,7 +42,7 @@ pub(crate) enum Source {
 
 impl Source {
     /// What the user means. A bare name is always a release, even beside a folder of that name; a path where there is
-    /// nothing is refused, and a release that was withdrawn is said to be.
+    /// nothing is refused, a running node downloads a missing release, and one that was withdrawn is said to be.
     pub(crate) fn of(
         global: &Global,
         runner: &RunnerArgs,
@@ -52,7 +55,12 @@ impl Source {
         if is_path(named) {
             return Ok(Self::Folder(super::absolute(Path::new(named))?));
         }
-        releases::tell_withdrawn(global, named, out);
+        match Client::connect(global)
+            .and_then(|client| super::pull::downloaded(&client, named, Files::All, out))
+        {
+            Err(error) if classify(&error).0 != Exit::NoNode => return Err(error),
+            _ => releases::tell_withdrawn(global, named, out),
+        }
         Ok(Self::Release(named.to_owned()))
     }
 
@@ -92,9 +100,10 @@ impl Servables {
             if id.is_none() {
                 super::policy::current(&global).allows(&Subject::package(&release))?;
             }
-            Ok((id, folder, package, release))
+            let is_restricted = id.map(|id| releases::is_restricted(&global, &id)).transpose()?;
+            Ok((id, folder, package, release, is_restricted == Some(true)))
         });
-        let (id, folder, package, release) = read.await??;
+        let (id, folder, package, release, is_restricted) = read.await??;
         // Zeros were tried when it was packed; what its author calls a sample must work now.
         let sample = match package.has_sample() {
             true => package.sample()?,
@@ -115,8 +124,17 @@ impl Servables {
             let recordable = Recordable::new(id, &signature, Some(manifest), bins);
             recorder = Some(recording.recorder(recordable, signature.answers_in_words()));
         }
+        if matches!(signature.takes(), Takes::Columns(_)) {
+            signature = fieldmark_pipeline::signature(&release, &package);
+        }
+        let pipeline = ServedPipeline::new(signature);
+        let pipeline = if is_restricted {
+            pipeline.without_categories()
+        } else {
+            pipeline
+        };
         let watch = reference.map(|reference| DriftWatch::new(reference, &features));
-        let spec = self.builder.prepare(&release, Files::Folder(&folder)).await?;
+        let spec = self.builder.prepare(&release, Location::Folder(&folder)).await?;
         let limits = spec.limits.as_ref().unwrap_or(&self.builder.config.limits);
         let request_timeout = limits.request_timeout;
         Ok(Servable {
@@ -127,7 +145,7 @@ impl Servables {
             },
             observer: watch.map(|watch| Arc::new(watch) as _),
             recorder,
-            pipeline: Some(Arc::new(fieldmark_pipeline::ServedPipeline::new(signature))),
+            pipeline: Some(Arc::new(pipeline)),
             ..self.builder.answered_by(spec, &release)
         })
     }
@@ -202,13 +220,14 @@ impl Catalog for Models {
 
 /// A line for a shell that asks the model.
 pub(crate) fn curl(base: &str, servable: &Servable) -> String {
+    let pipeline = servable.pipeline.as_ref();
+    if let Some((route, body)) = pipeline.and_then(|pipeline| pipeline.example(&servable.name)) {
+        return crate::text::inert_json(&fieldmark_pipeline::curl(&format!("{base}{route}"), &body));
+    }
     let url = format!("{base}/v2/models/{}", servable.name);
     let inputs: Option<Vec<Value>> = servable.inputs.iter().map(example).collect();
     match inputs {
-        Some(inputs) => {
-            let body = json!({ "inputs": inputs });
-            format!("curl -H 'Content-Type: application/json' -d '{body}' {url}/infer")
-        }
+        Some(inputs) => fieldmark_pipeline::curl(&format!("{url}/infer"), &json!({ "inputs": inputs })),
         // Too much for a line; the answer says what it takes.
         None => format!("curl {url}"),
     }

@@ -295,7 +295,7 @@ async fn load(repository: &Repository, models: &[String], out: &Output) -> anyho
 async fn reload(repository: &Repository, models: &[String], out: &Output) {
     for name in models {
         match repository.reload(name).await {
-            Ok(()) => out.note(&format!("{name}: reloaded")),
+            Ok(_) => out.note(&format!("{name}: reloaded")),
             Err(failure) => out.note(&format!(
                 "{name}: reload failed, still serving the previous version: {failure}"
             )),
@@ -411,6 +411,7 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
     if has_models {
         places.extend([("REST", format!("{base}/v2")), ("gRPC", grpc)]);
         places.extend(serves(Task::Inference).then(|| ("HF API", format!("{base}/models/NAME"))));
+        places.extend(serves(Task::Rows).then(|| ("rows", format!("{base}/v2/models/NAME/invocations"))));
     }
     places.extend(
         ready

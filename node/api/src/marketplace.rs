@@ -388,12 +388,15 @@ pub struct FetchInstructions {
     pub invite: Option<String>,
     /// The steps in order. `join`, `node` and `request` are preparations; the others are alternatives.
     pub steps: Vec<FetchStep>,
+    /// How to get a prediction: `serve`, `predict` and `python`. Empty unless the model takes named columns or classifies texts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub usage: Vec<FetchStep>,
 }
 
 /// One way to download a release, or a preparation for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FetchStep {
-    /// `join`, `node`, `request`, `pull`, `transformers` or `ollama`.
+    /// `join`, `node`, `request`, `pull`, `transformers` or `ollama`; or `serve`, `predict` or `python`.
     pub kind: String,
     /// Heading.
     pub title: String,

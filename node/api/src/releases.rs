@@ -17,9 +17,10 @@ mod held;
 mod search;
 
 pub use held::{
-    CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, WithdrawRelease, WithdrawnRelease,
+    CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, Upgrade, WithdrawRelease,
+    WithdrawnRelease,
 };
-pub use search::{Releases, ResultGroup, Search, Sort};
+pub use search::{DataOutline, Matches, NearMiss, Releases, ResultGroup, Search, Sort};
 
 /// Summary of a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

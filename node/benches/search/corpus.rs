@@ -2,6 +2,7 @@
 
 use fieldmark_api::releases::{Search, Sort};
 use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_prediction::Signature;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::CARD_FILE;
@@ -126,6 +127,24 @@ impl Corpus {
             0 => release.with_access(Access::Request, Vec::new()),
             _ => release,
         }
+    }
+
+    /// The 8 to 40 columns of a table.
+    pub(super) fn columns(&self, table: u64) -> Vec<String> {
+        let mut random = Random::new(table);
+        (0..8 + random.below(33))
+            .map(|_| self.words[random.zipf(5_000)].clone())
+            .collect()
+    }
+
+    /// Every release takes the columns of a table, which it shares with about fifty others.
+    pub(super) fn signature(&self, view: &ReleaseView) -> Signature {
+        let seed = view.id.as_bytes().first_chunk().copied().map(u64::from_le_bytes);
+        let mut signature = Signature::new(&view.release, None);
+        signature.inputs.truncate(1);
+        signature.inputs[0].columns =
+            self.columns(seed.expect("an id has 32 bytes") % (self.releases as u64 / 50).max(50));
+        signature
     }
 
     /// A card of 100 to 700 words, different for every release.

@@ -230,6 +230,6 @@ fn plot(rows: &[Row], tested: &ConditionsTested) -> Markup {
             }
             (ruler(&scale, label))
         }
-        @if rows.len() > ROWS_MAX { p.meta { "These are the worst " (ROWS_MAX) ". The JSON has all." } }
+        @if rows.len() > ROWS_MAX { p.meta { "These are the worst " (ROWS_MAX) " of " (rows.len()) "." } }
     }
 }

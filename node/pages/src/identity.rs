@@ -68,7 +68,7 @@ pub(crate) fn standing(publisher: &Publisher) -> Markup {
     let endorser = publisher.endorsed_by.iter().find(|endorser| endorser.trusted);
     let trust = html! {
         @if publisher.is_you { span.badge.good { "owner of this node" } }
-        @else if publisher.trusted { span.badge.good { "trusted by you" } }
+        @else if publisher.trusted { span.badge.good { "trusted by this node" } }
         @else if let Some(endorser) = endorser { span.badge.good.wraps { "endorsed by " (endorser_on_node(endorser)) } }
     };
     html! {
@@ -89,7 +89,7 @@ pub(crate) fn endorser_name(endorser: &Endorser) -> Markup {
 }
 
 fn endorser_on_node(endorser: &Endorser) -> Markup {
-    html! { @if endorser.is_you { "you" } @else { (link(&endorser.identity, endorser.name.as_deref())) } }
+    html! { @if endorser.is_you { "this node" } @else { (link(&endorser.identity, endorser.name.as_deref())) } }
 }
 
 /// The day on which the node first saw the identity.

@@ -21,9 +21,9 @@ pub(crate) mod results;
 const SUMMARIES_MAX: usize = 3;
 /// The sections after the card, with their anchors.
 const SECTIONS: [(&str, &str); 6] = [
+    ("use", "Use it"),
     ("field", "Field results"),
     ("access", "Access and licence"),
-    ("use", "Download"),
     ("lineage", "Versions"),
     ("issues", "Issues"),
     ("artifacts", "Files"),
@@ -36,15 +36,15 @@ pub fn model(site: Site, page: &ModelPage) -> Markup {
     let row = &overview.release.row;
     let body = html! {
         (head(overview))
-        (crate::findings::campaigns(overview))
-        (crate::findings::of_model(overview))
         nav.sections aria-label="Sections" { @for (id, title) in SECTIONS { a href={ "#" (id) } { (title) } } }
         div.split { (card(overview)) (facts(overview)) }
+        (crate::contract::inputs(&overview.release))
+        (download(overview))
+        (crate::findings::campaigns(overview))
+        (crate::findings::of_model(overview))
         (results::section(overview))
         @if page.vetted_only && !site.is_static { (evidence::include_unvetted(&format!("/models/{}", row.id))) }
-        (crate::contract::inputs(&overview.release))
         (terms(overview))
-        (download(overview))
         (versions(overview))
         (issues::section(&page.issues, &page.identities))
         (files::section(&overview.release))
@@ -169,11 +169,11 @@ fn terms(overview: &ModelOverview) -> Markup {
 }
 
 fn download(overview: &ModelOverview) -> Markup {
-    Region::new("use", "Download").around(html! {
+    Region::new("use", "Use it").around(html! {
         @if overview.fetch.steps.iter().all(|step| step.kind != "join") {
             p.note { (on_node("This node has no address that other machines can reach. ")) "Ask a member of the network for an invite." }
         }
-        @for step in &overview.fetch.steps {
+        @for step in overview.fetch.steps.iter().chain(&overview.fetch.usage) {
             h3.step { (step.title) }
             pre.commands tabindex="0" { @for line in &step.lines { code { (line) } "\n" } }
         }

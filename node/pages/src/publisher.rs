@@ -60,7 +60,7 @@ fn facts(publisher: &Publisher) -> Markup {
                     dd {
                         (identity::endorser_name(endorser)) " as " bdi { (endorser.role) } " "
                         @if !endorser.trusted { span.badge.warn { "endorser not trusted" } }
-                        @else if !endorser.is_you { (on_node(html! { span.badge.good { "trusted by you" } })) }
+                        @else if !endorser.is_you { (on_node(html! { span.badge.good { "trusted by this node" } })) }
                     }
                 }
             }

@@ -152,7 +152,7 @@ impl Finding {
         let others = tested.map_or(". Other conditions were not tested", |_| "");
         let outputs = tested.and_then(|tested| tested.outputs.as_ref());
         let start = match outputs.and_then(|outputs| outputs.weak_types().next()) {
-            Some(_) => "is weak only by entity type, and not significantly",
+            Some(_) => "has weak entity types, but no significant weakness",
             None => "has no significant weakness",
         };
         format!("{start} under {scored}; {power}{others}")
@@ -300,9 +300,9 @@ impl ConditionsTested {
         let mut sentences = Vec::from_iter(classes.iter().take(RECALLS_MAX).map(sentence));
         match classes.len() {
             1 => sentences.push("No other class has enough records for a recall.".to_owned()),
-            count if count > RECALLS_MAX => {
-                sentences.push(format!("The JSON has the recall of all {count} classes."))
-            }
+            count if count > RECALLS_MAX => sentences.push(format!(
+                "These are {RECALLS_MAX} of {count} classes with a recall."
+            )),
             _ => {}
         }
         sentences

@@ -63,7 +63,7 @@ pub struct Network {
     pub relay_bytes_per_day: u64,
     /// Daily quota for downloading models on behalf of nodes that cannot reach a source; 0 disables it. Default: 4 GiB.
     pub fetch_for_others_bytes_per_day: u64,
-    /// Whether model cards are fetched in the background, so that search covers them. Default: true.
+    /// Whether model cards and manifests are fetched in the background, so that search covers them. Default: true.
     pub fetch_cards: bool,
     /// What is no setting of this release.
     #[serde(flatten)]

@@ -104,6 +104,7 @@ pub(super) fn routes() -> OpenApiRouter<NodeHandle> {
 fn about_models() -> OpenApiRouter<NodeHandle> {
     OpenApiRouter::default()
         .routes(routes!(search::list, models::exchange::publish))
+        .routes(routes!(search::matches))
         .routes(routes!(models::show, held::remove))
         .routes(routes!(models::exchange::publish_restricted))
         .routes(routes!(models::exchange::preview))

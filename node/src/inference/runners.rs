@@ -164,7 +164,12 @@ impl Runners {
         let mut release = view.ok_or_else(missing)?.release;
         // A file that was not downloaded for this release may be in the store as another one's restricted file.
         if !blobs::is_complete(&self.store, &id).map_err(storage)? {
-            release.artifacts = release.files(Files::ToRun).cloned().collect();
+            // Every other file is found through the manifest.
+            let is_runnable = blobs::is_runnable(&self.store, &id).map_err(storage)?;
+            let files = release
+                .files(Files::ToRun)
+                .filter(|file| is_runnable || file.path != MANIFEST_FILE);
+            release.artifacts = files.cloned().collect();
         }
         Ok(release)
     }

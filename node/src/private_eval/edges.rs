@@ -184,6 +184,12 @@ pub fn open_public_rows(path: &str, models: &[&Signature]) -> Result<DatasetFile
 
 /// Replaces the advice to use a dataset option, because none applies to public rows.
 fn without_options(message: &str) -> String {
+    if let Some((problem, _)) = message
+        .split_once("--encoding")
+        .and_then(|(start, _)| start.rsplit_once("; "))
+    {
+        return format!("{problem}; save the public rows as UTF-8");
+    }
     let option = message.find(" --").or_else(|| message.find("`--"));
     match option.and_then(|at| message.get(..at)?.rsplit_once("; ")) {
         Some((problem, _)) => format!("{problem}; edit the public rows to match the models' inputs"),

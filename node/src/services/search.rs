@@ -9,25 +9,39 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use fieldmark_api::marketplace::Listing;
-use fieldmark_api::releases::{ReleaseRow, Releases, ResultGroup, Search, Sort};
+use fieldmark_api::releases::{
+    DataOutline, Matches, NearMiss, ReleaseRow, Releases, ResultGroup, Search, Sort,
+};
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_node_core::io::Event;
 use fieldmark_node_core::views::marketplace::{Directory, Evidence, Reader};
-use fieldmark_node_core::views::search::{Changes, Hit, Indexer, Query};
+use fieldmark_node_core::views::search::{Changes, Fit as DataFit, Hit, Indexer, Query};
+use fieldmark_prediction::Signature;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::machine::Read;
 use fieldmark_supervisor::{Fit, LlamaServer, Machine};
 use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::releases;
-use crate::services::cards::Audience;
+use super::{interfaces, releases};
+use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::support::{lock, spawn_blocking};
 
 /// How long the background task collects changes before it applies them.
 const COLLECT: Duration = Duration::from_millis(100);
+
+/// Most near misses of a dataset that are returned.
+const NEAR_MISSES_MAX: usize = 3;
+
+/// Where the index gets a release's card and signature; `None` if they are not here yet.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "it has only functions")]
+pub struct Sources<'s> {
+    pub card: &'s dyn Fn(&ReleaseView) -> Option<String>,
+    pub signature: &'s dyn Fn(&ReleaseView) -> Option<Signature>,
+}
 
 /// A node's search index.
 #[derive(Debug, Default)]
@@ -43,6 +57,8 @@ struct State {
     indexer: Indexer,
     /// The evidence whose rankings the index has, and whether they include the unvetted ones.
     evidence: Option<(Arc<Evidence>, bool)>,
+    /// Whether further interfaces wait to be read.
+    has_backlog: bool,
 }
 
 impl State {
@@ -63,6 +79,7 @@ impl Default for State {
             // The standard library's source of keys for hash tables.
             indexer: Indexer::new(RandomState::new().hash_one(0).into()),
             evidence: None,
+            has_backlog: false,
         }
     }
 }
@@ -86,7 +103,48 @@ impl NodeHandle {
     /// # Errors
     /// `invalid` for an invalid filter; otherwise when the store or the trust policy cannot be read.
     pub fn search(&self, store: &dyn Read, search: &Search) -> Result<Releases, Failure> {
-        let query = Query::new(search).map_err(|error| Failure::invalid(error.to_string()))?;
+        self.run_query(store, search, &query(search)?)
+    }
+
+    /// The same with one version of each model, unless results are grouped by leaderboard.
+    pub(crate) fn search_models(&self, store: &dyn Read, search: &Search) -> Result<Releases, Failure> {
+        let mut query = query(search)?;
+        query.latest_only = search.sort != Sort::Field;
+        self.run_query(store, search, &query)
+    }
+
+    /// The models among the results of a search that take a dataset. Blocks.
+    ///
+    /// # Errors
+    /// As [`Self::search`].
+    pub fn matches(&self, store: &dyn Read, search: &Search, data: &DataOutline) -> Result<Matches, Failure> {
+        let inputs = interfaces::inputs(data);
+        let find = |search: &Search, fit| {
+            let mut query = query(search)?;
+            (query.latest_only, query.data) = (true, Some((inputs.clone(), fit)));
+            self.run_query(store, search, &query)
+        };
+        let few = Search {
+            offset: 0,
+            limit: Some(NEAR_MISSES_MAX),
+            sort: Sort::Relevance,
+            ..search.clone()
+        };
+        let (fitting, near) = (find(search, DataFit::Wholly)?, find(&few, DataFit::Nearly)?);
+        let state = lock(&self.searcher.state);
+        let miss = |row: &ReleaseRow| NearMiss {
+            id: row.id,
+            name: format!("{}@{}", row.name, row.version),
+            missing: state.indexer.missing_columns(&row.id, &inputs),
+        };
+        Ok(Matches {
+            fitting,
+            near_misses: near.releases.iter().map(miss).collect(),
+            undescribed: state.indexer.undescribed(),
+        })
+    }
+
+    fn run_query(&self, store: &dyn Read, search: &Search, query: &Query) -> Result<Releases, Failure> {
         let reader = self.reader()?;
         let include_unvetted = search.include_unvetted;
         let asking = self.reader_for(store, Audience::Public, Listing { include_unvetted })?;
@@ -101,11 +159,12 @@ impl NodeHandle {
             installed.contains(runtime) && Fit::of(machine(), runtime, size_bytes) != Some(Fit::TooLarge)
         };
         let (page, views, mut directory) = {
-            let mut state = self.updated(store, &reader, &|view| {
-                crate::services::cards::stored(self, store, view)
-            })?;
+            let mut state = self.updated(store, &reader, None)?;
             state.rank_by(&evidence, search.include_unvetted);
-            let (page, views) = state.indexer.search(store, &query, reader.now_ms, &fits)?;
+            let (page, mut views) = state.indexer.search(store, query, reader.now_ms, &fits)?;
+            for view in &mut views {
+                view.release.task.extend(state.indexer.inferred_task(&view.id));
+            }
             let directory = state.indexer.directory(store, &reader, &views);
             (page, views, directory)
         };
@@ -160,33 +219,36 @@ impl NodeHandle {
 
     /// The number of releases that are not withdrawn, by lower-case task. Blocks.
     pub(crate) fn task_counts(&self, store: &dyn Read) -> Result<BTreeMap<String, usize>, Failure> {
-        let card = |view: &ReleaseView| crate::services::cards::stored(self, store, view);
-        Ok(self.updated(store, &self.reader()?, &card)?.indexer.task_counts())
+        Ok(self.updated(store, &self.reader()?, None)?.indexer.task_counts())
     }
 
-    /// Applies the queued changes to the search index and indexes some cards, whose texts `card` returns. Returns whether
-    /// further cards are waiting. Blocks.
+    /// Applies the queued changes to the search index and indexes some cards and signatures, by default the stored ones. Returns
+    /// whether more are waiting. Blocks.
     ///
     /// # Errors
     /// When the store or the trust policy cannot be read.
-    pub fn update_search_index(
-        &self,
-        card: &dyn Fn(&ReleaseView) -> Option<String>,
-    ) -> Result<bool, Failure> {
-        let state = self.updated(&self.store, &self.reader()?, card)?;
-        Ok(state.indexer.pending_cards() > 0)
+    pub fn update_search_index(&self, sources: Option<Sources<'_>>) -> Result<bool, Failure> {
+        let state = self.updated(&self.store, &self.reader()?, sources)?;
+        Ok(state.indexer.pending_cards() > 0 || state.has_backlog)
     }
 
     fn updated(
         &self,
         store: &dyn Read,
         reader: &Reader,
-        card: &dyn Fn(&ReleaseView) -> Option<String>,
+        sources: Option<Sources<'_>>,
     ) -> Result<MutexGuard<'_, State>, Failure> {
+        let stored = Sources {
+            card: &|view| cards::stored(self, store, view),
+            signature: &|view| interfaces::signature(self, store, view),
+        };
+        let Sources { card, signature } = sources.unwrap_or(stored);
         let mut state = lock(&self.searcher.state);
         // Taken under the lock, so that no search overtakes changes that another thread has yet to apply.
         let changes = std::mem::take(&mut *self.searcher.changes());
         state.indexer.update(store, reader, changes, card)?;
+        let interface = |view: &ReleaseView| Some(interfaces::interface(&signature(view)?));
+        state.has_backlog = state.indexer.read_interfaces(store, &interface)?;
         Ok(state)
     }
 
@@ -201,6 +263,10 @@ impl NodeHandle {
             .filter(|runtime| *runtime != Runtime::Gguf || LlamaServer::find().is_ok())
             .collect()
     }
+}
+
+fn query(search: &Search) -> Result<Query, Failure> {
+    Query::new(search).map_err(|error| Failure::invalid(error.to_string()))
 }
 
 fn groups(hits: &[Hit]) -> Vec<ResultGroup> {
@@ -229,9 +295,7 @@ pub(crate) async fn follow(handle: NodeHandle) {
     let update = async {
         loop {
             let node = handle.clone();
-            let step = move || {
-                node.update_search_index(&|view| crate::services::cards::stored(&node, &node.store, view))
-            };
+            let step = move || node.update_search_index(None);
             match spawn_blocking(step).await {
                 Ok(Ok(true)) => continue,
                 // The next search fails in the same way, and reports it.

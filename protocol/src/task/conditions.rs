@@ -640,8 +640,7 @@ impl Extra {
     /// Whether it has all that [`Conditions::entity_types`] needs.
     #[must_use]
     pub fn can_test_entities(&self) -> bool {
-        let is_current = self.counts_omissions && self.conditions.loss != LossEncoding::Released;
-        is_current
+        self.conditions.loss != LossEncoding::Released
             && !self.conditions.is_empty()
             && self.structure().is_some()
             && self.metric().starts_with("entity-")

@@ -329,7 +329,7 @@ impl Extra {
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
-        if self.counts_omissions {
+        if self.counts_omissions || !self.conditions.entity_types.is_empty() {
             return LABEL_VERSION;
         }
         if self.version_window != 0 {

@@ -162,7 +162,10 @@ fn search(page: &mut Page<'_>, site: &str, [known, stranger]: [&Participant; 2])
     for (byline, (ada, is_trusted)) in bylines.iter().zip([(known, true), (stranger, false)]) {
         let fingerprint = ada.identity.get(..20).context("no key")?;
         ensure!(byline.starts_with(&format!("ada {fingerprint}")), "{bylines:?}");
-        ensure!(byline.contains("trusted by you") == is_trusted, "{bylines:?}");
+        ensure!(
+            byline.contains("trusted by this node") == is_trusted,
+            "{bylines:?}"
+        );
         ensure!(byline.contains("name not unique first seen 20"), "{bylines:?}");
     }
     page.goto(&format!("{site}/publishers/ada"))?;

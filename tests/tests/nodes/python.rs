@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fieldmark_tests::{Programs, until};
+use fieldmark_tests::{Consortium, OPERATOR, Programs, until};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Where `cargo xtask test` has put what the examples import.
@@ -72,14 +72,44 @@ fn saved_models_predict_as_in_their_own_libraries() -> Result<()> {
         return Ok(());
     };
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    // The converter's environment is kept between runs, but its results are not.
+    succeed(converting(&programs, folder.path(), &packages)?.arg(here("python/saved_models.py")))
+}
+
+/// As [`python`]. The converter's environment is kept between runs, but its results are not.
+fn converting(programs: &Programs, folder: &Path, packages: &Path) -> Result<Command> {
     let environments = fieldmark_tests::user_cache()?.join("environments");
     fs::create_dir_all(&environments)?;
-    fs::create_dir_all(folder.path().join("cache/fieldmark"))?;
-    symlink(environments, folder.path().join("cache/fieldmark/environments"))?;
-    let mut python = python(&programs, folder.path(), &packages)?;
-    python.env("XDG_CACHE_HOME", folder.path().join("cache"));
-    succeed(python.arg(here("python/saved_models.py")))
+    fs::create_dir_all(folder.join("cache/fieldmark"))?;
+    symlink(environments, folder.join("cache/fieldmark/environments"))?;
+    let mut python = python(programs, folder, packages)?;
+    python.env("XDG_CACHE_HOME", folder.join("cache"));
+    Ok(python)
+}
+
+#[test]
+#[ignore = "slow: downloads Python packages, and converts fifteen models"]
+fn a_company_finds_the_best_model_for_its_file_and_serves_it_by_column_name() -> Result<()> {
+    let [Some(packages), Some(clients)] = [MODULE, "FIELDMARK_CLIENTS"].map(fieldmark_tests::prepared) else {
+        return Ok(());
+    };
+    let tables = here("../../shared/data/tables");
+    if !tables.is_dir() {
+        fieldmark_tests::skip("../shared/data not found");
+        return Ok(());
+    }
+    let (programs, network) = (
+        Programs::beside_this_test()?,
+        Consortium::with_companies(&["acme"])?,
+    );
+    let homes = [OPERATOR, "acme"].map(|name| network.path("nodes").join(name));
+    let mut python = converting(&programs, &network.path("market"), &packages)?;
+    succeed(
+        python
+            .arg(here("python/market.py"))
+            .arg(tables)
+            .args(homes)
+            .arg(clients),
+    )
 }
 
 #[test]

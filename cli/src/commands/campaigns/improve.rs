@@ -142,7 +142,11 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
         format!("With {companies} companies of about {records} records at ε = {epsilon}, {outlook}.")
     }));
     lines.extend(forecast.last_layer.then(|| match forecast.public_rows {
-        Some(rows) => format!("It publishes the features of {rows} public rows. Training replays two thirds, and the others measure the loss on the original domain."),
+        Some(rows) => format!(
+            "It publishes the features {} {rows} public rows. Training replays two thirds, and the others measure {}.",
+            if forecast.public_labels { "and labels of" } else { "of" },
+            if forecast.public_labels { "the loss of accuracy on the original domain" } else { "how many predictions change, because they have no labels" }
+        ),
         None => "The version may be worse on the model's original domain; --public-rows limits and measures that.".to_owned(),
     }));
     // No verdict is expected, so no finding is expected to improve.

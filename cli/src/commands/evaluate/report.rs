@@ -33,7 +33,10 @@ pub(in crate::commands) fn print(
 }
 
 /// The layout of `--json`. It names the file of disagreements, and omits the curves, whose hundreds of points would bury the scores.
-fn json(found: &Evaluated, disagreements_file: Option<&Path>) -> impl serde::Serialize {
+pub(in crate::commands) fn json(
+    found: &Evaluated,
+    disagreements_file: Option<&Path>,
+) -> impl serde::Serialize {
     let scores = |model: &LocalScores| LocalScores {
         curves: None,
         ..model.clone()
@@ -45,7 +48,11 @@ fn json(found: &Evaluated, disagreements_file: Option<&Path>) -> impl serde::Ser
     }
 }
 
-fn text(found: &Evaluated, disagreements_file: Option<&Path>, is_verbose: bool) -> String {
+pub(in crate::commands) fn text(
+    found: &Evaluated,
+    disagreements_file: Option<&Path>,
+    is_verbose: bool,
+) -> String {
     let metric = headline(found, score_title(found));
     let others = other_metrics(found, &metric).filter(|_| is_verbose || found.sites.is_none());
     let mut parts = vec![heading(found, others.is_some())];

@@ -12,7 +12,8 @@ use crate::normal::Z95;
 use crate::splitmix::mixed;
 use crate::training::Recipe;
 
-/// The weight of the replayed rows' loss, where that of the companies' records is 1.
+/// The weight of the replayed rows' loss at a clip of 1, where that of the companies' records is 1. A lower clip weakens their
+/// gradients, which are larger, so it lowers this weight too.
 const WEIGHT: f64 = 0.3;
 
 /// What is published of one row.
@@ -69,7 +70,8 @@ impl<'a> Replay<'a> {
             descent.gradient(&row.logits, features, target, &mut own);
             let length = norm(&own);
             if length.is_finite() && length > 0.0 {
-                let factor = WEIGHT / self.rows.len() as f64 * (self.clip / length).min(1.0);
+                let factor =
+                    WEIGHT * self.clip.min(1.0) / self.rows.len() as f64 * (self.clip / length).min(1.0);
                 add_scaled(&mut mean, finite(factor), &own);
             }
         }

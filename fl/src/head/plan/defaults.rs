@@ -126,13 +126,13 @@ pub fn improving_last_layer(scenario: &Scenario, epsilon: f64) -> Settings {
         ..*scenario
     };
     let gradients = bounds(&used, rounds).into_iter().skip(1);
-    // The rows of two classes move in opposite directions, so the same rate would overshoot.
-    let rate = if scenario.outputs == 2 { 0.007 } else { 0.01 };
+    // The rows of two classes move in opposite directions, so the same step would overshoot, and add more noise.
+    let clip = if scenario.outputs == 2 { 0.7 } else { 1.0 };
     Settings {
         rounds,
         sums_share: 0.16,
-        clip: 1.0,
-        learning_rate: short((rate * precision(scenario, epsilon)).min(30.0)),
+        clip,
+        learning_rate: short((0.01 * precision(scenario, epsilon)).min(30.0)),
         scale: 1.0,
         prior: 1.0,
         bounds: std::iter::once(bound(scenario, 1.0)).chain(gradients).collect(),

@@ -140,8 +140,8 @@ impl Weaknesses {
         match self.findings.len().saturating_sub(findings_max) {
             0 if self.findings.is_empty() => sentences.push(self.absence(model, whole)),
             0 => {}
-            1 => sentences.push("The JSON has 1 more finding.".to_owned()),
-            more => sentences.push(format!("The JSON has {more} more findings.")),
+            1 => sentences.push("There is 1 more finding.".to_owned()),
+            more => sentences.push(format!("There are {more} more findings.")),
         }
         let outputs = ConditionsTested::describe_outputs(self.tested.as_ref(), model);
         sentences.extend(outputs.into_iter().map(|sentence| sentence + "."));

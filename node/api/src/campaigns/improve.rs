@@ -72,6 +72,9 @@ pub struct ImprovementForecast {
     /// How many public rows of the original domain are used; in a dry run, at most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_rows: Option<u32>,
+    /// Whether they have labels, which are published too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub public_labels: bool,
     /// Whether the model predicts a value.
     pub regression: bool,
     /// About the fall in log-loss, or the relative fall in a regressor's RMSE, that gets a version four times in five.

@@ -50,6 +50,22 @@ pub struct HeldRow {
     /// Its score minus its parent's, if it is the result of a campaign and significantly worse on the held-out comparison.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worse_than_parent: Option<Estimate>,
+    /// The latest version of its model, if this is the latest that the node holds, and the other is not known to be worse.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<Upgrade>,
+}
+
+/// A later version of a stored release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Upgrade {
+    /// Its version.
+    pub version: String,
+    /// Whether trusted committees found each version since the stored one significantly better than its parent.
+    pub is_better: bool,
+    /// The command that upgrades.
+    pub command: String,
+    /// The command that rolls back.
+    pub rollback: String,
 }
 
 /// Options for removing a release.

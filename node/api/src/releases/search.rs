@@ -10,7 +10,7 @@ use crate::marketplace::UntrustedLeaderboards;
 /// Search query for releases. An empty filter matches every release, and a comma-separated list matches any of its values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 pub struct Search {
-    /// Search terms, all of which must appear in a release's name, summary, task, tags, author, origin or model card.
+    /// Search terms, all of which must appear in a release's name, summary, task, tags, author, origin, columns, classes or model card.
     #[serde(default)]
     pub text: String,
     /// Required tag.
@@ -145,4 +145,38 @@ pub struct ResultGroup {
     pub leaderboard: Option<RecordId>,
     /// Number of its releases on this page.
     pub count: usize,
+}
+
+/// What a dataset has, as far as its header or its kind tells.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DataOutline {
+    /// The names of a table's columns.
+    pub columns: Vec<String>,
+    /// Whether its records are texts.
+    pub texts: bool,
+    /// Whether they are images.
+    pub images: bool,
+}
+
+/// The models that take a dataset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Matches {
+    /// The latest version of each model that fits, known publishers and leaders of leaderboards first.
+    pub fitting: Releases,
+    /// Other models, which need a few more columns.
+    pub near_misses: Vec<NearMiss>,
+    /// Number of releases whose inputs are not known, because their manifests have not arrived.
+    pub undescribed: usize,
+}
+
+/// A model that a table nearly fits.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NearMiss {
+    /// ID of the Release record.
+    pub id: RecordId,
+    /// `name@version`.
+    pub name: String,
+    /// The columns that the table lacks.
+    pub missing: Vec<String>,
 }

@@ -10,6 +10,7 @@
 //! | `postings` | terms, and the documents that contain them |
 //! | `relevance` | BM25 scores |
 //! | `filter` | filters, and notes about values that no release has |
+//! | `inputs` | what releases take, and which of them a dataset fits |
 //! | `order` | the order of results |
 //!
 //! No search library is used. tantivy without its default features adds 33 crates to the build, and the small ones (`bm25`,
@@ -27,6 +28,7 @@ use crate::views::marketplace::first_seen::FirstSeen;
 
 mod filter;
 mod indexer;
+mod inputs;
 mod order;
 mod postings;
 mod relevance;
@@ -34,8 +36,9 @@ mod relevance;
 mod tests;
 mod text;
 
-pub use filter::{FilterError, Query};
+pub use filter::{FilterError, Fit, Query};
 pub use indexer::{Changes, Indexer};
+pub use inputs::{Inputs, Interface};
 use postings::Interner;
 use relevance::Terms;
 pub use text::fold;
@@ -100,6 +103,10 @@ struct Document {
     model: usize,
     card: Option<usize>,
     task: usize,
+    /// The task, if the card states none and the signature shows it.
+    inferred_task: Option<&'static str>,
+    /// Absent until its manifest is read.
+    needs: Option<inputs::Needs>,
     license: usize,
     tags: Box<[usize]>,
     languages: Box<[usize]>,
@@ -164,6 +171,7 @@ struct Index {
     licenses: Interner,
     tags: Interner,
     languages: Interner,
+    columns: inputs::Columns,
     terms: Terms,
     leaderboards: Vec<Leaderboard>,
     /// Whether seniority and placings are up to date.
@@ -195,6 +203,8 @@ impl Index {
             model: *self.models.entry((publisher, name)).or_insert(next),
             card: card.map(|file| self.card(file.blake3)),
             task: self.tasks.intern(&fold(&release.task)),
+            inferred_task: None,
+            needs: None,
             license: self.licenses.intern(&fold(&release.license)),
             tags: (release.tags.iter())
                 .map(|tag| self.tags.intern(&fold(tag)))
@@ -300,13 +310,37 @@ impl Index {
                 && (!query.fits || fits(&document.runtime, document.size_bytes))
         });
         let matches = matches.map(|(number, (document, score))| (number, document, score));
-        let (hits, total) = order::page(self, query, matches, now_ms);
+        let (hits, total) = match query.latest_only {
+            true => order::page(self, query, self.latest(matches), now_ms),
+            false => order::page(self, query, matches, now_ms),
+        };
         Page { hits, total, notes }
     }
 
+    /// Of each model's matches, the latest that is neither withdrawn nor a variant, if there is one.
+    fn latest<'d>(
+        &self,
+        matches: impl Iterator<Item = (usize, &'d Document, f32)>,
+    ) -> impl Iterator<Item = (usize, &'d Document, f32)> {
+        let mut latest: Vec<Option<(usize, &Document, f32)>> = vec![None; self.models.len()];
+        let merit = |one: &Document| (!one.withdrawn, !one.is_variant, one.created_at_ms, one.id);
+        for found @ (_, document, _) in matches {
+            let slot = latest.get_mut(document.model);
+            if let Some(slot) =
+                slot.filter(|slot| slot.is_none_or(|(_, known, _)| merit(known) < merit(document)))
+            {
+                *slot = Some(found);
+            }
+        }
+        latest.into_iter().flatten()
+    }
+
     fn is_withdrawn(&self, id: &RecordId) -> bool {
-        let document = self.by_id.get(id).and_then(|at| self.documents.get(*at));
-        document.is_some_and(|document| document.withdrawn)
+        self.document(id).is_some_and(|document| document.withdrawn)
+    }
+
+    fn document(&self, id: &RecordId) -> Option<&Document> {
+        self.documents.get(*self.by_id.get(id)?)
     }
 
     fn document_mut(&mut self, id: &RecordId) -> Option<&mut Document> {

@@ -3,6 +3,7 @@
 //! | module | responsibility |
 //! | --- | --- |
 //! | `evaluate` | one run of `fieldmark evaluate`: picks the predictors and joins their results |
+//! | [`candidates`] | the same for the models that a search found: one that fails stops no other |
 //! | `host` | what the pipeline needs from its caller: releases, registered datasets, progress |
 //! | [`models`], [`data`], [`unlabelled`] | finds the models and the data that the user names |
 //! | [`binding`] | binds a file to its models, for every command: columns, labels and warnings |
@@ -26,6 +27,7 @@
 
 pub mod binding;
 mod blocks;
+pub mod candidates;
 mod categories;
 mod checkpoints;
 mod corpus;
@@ -68,7 +70,7 @@ pub use packaged::{Entrant, Run, Sink, compare};
 pub use reading::{Predicted, Reading, Selection};
 pub use runner::{Bins, Candidate, Fit, Inputs, Output};
 pub use samples::SampleObserver;
-pub use served::ServedPipeline;
+pub use served::{ServedPipeline, curl};
 pub use sites::SiteColumn;
 pub use structured::{KindOptions, refuse_structured};
 pub use topics::{read_topics, topic_texts};

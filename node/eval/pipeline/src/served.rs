@@ -1,8 +1,11 @@
-//! The preprocessing and decoding of `evaluate`, for the routes of a server that take texts, images and audio.
+//! The preprocessing and decoding of `evaluate`, for the routes of a server that take texts, images, audio and rows.
+
+mod table;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fieldmark_fl::registry::STRUCTURED;
@@ -14,10 +17,11 @@ use fieldmark_prediction::{
 };
 use fieldmark_protocol::manifest::{Role, TEXT_PAIR};
 use fieldmark_serving::{
-    Failure, Fields, Kind, MODEL_PARAMETERS, Pipeline, Predicted, Prepared, Records, Task,
+    Failure, Fields, Kind, MODEL_PARAMETERS, Pipeline, Predicted, Prepared, Records, Table, Task,
 };
 use fieldmark_tensors::{PARAMETERS, Tensor};
 use serde_json::{Map, Value, json};
+use table::ServedTable;
 
 /// The most that one second of audio takes when it is decoded.
 const SECOND_BYTES: usize = 48_000 * size_of::<f32>();
@@ -34,6 +38,7 @@ pub struct ServedPipeline {
     /// Present if it can score passages for a query.
     ranker: Option<Decoder>,
     embedder: Option<Embedder>,
+    table: Option<Arc<ServedTable>>,
 }
 
 /// How one request wants its predictions.
@@ -77,11 +82,19 @@ impl ServedPipeline {
             .find(fits);
         Self {
             embedder: Embedder::new(&signature),
+            table: ServedTable::new(&signature, true).map(Arc::new),
             signature,
             decoder,
             data,
             ranker,
         }
+    }
+
+    /// Keeps the categories out of the metadata, for a restricted release.
+    #[must_use]
+    pub fn without_categories(self) -> Self {
+        let table = ServedTable::new(&self.signature, false).map(Arc::new);
+        Self { table, ..self }
     }
 
     fn takes_pairs(&self) -> bool {
@@ -213,7 +226,25 @@ impl Pipeline for ServedPipeline {
             Task::Reranking => self.ranker.is_some(),
             Task::Transcription => self.data == Some(DataKind::Audio),
             Task::Inference => self.data.is_some(),
+            Task::Rows => self.table.is_some(),
         }
+    }
+
+    fn table(&self) -> Option<Arc<dyn Table>> {
+        self.table.clone().map(|table| table as _)
+    }
+
+    fn example(&self, name: &str) -> Option<(String, Value)> {
+        if let Some(table) = &self.table {
+            return Some((format!("/v2/models/{name}/invocations"), table.example()));
+        }
+        let is_classifier = matches!(self.decoder, Decoder::Class(_) | Decoder::Labels(_));
+        (is_classifier && self.data == Some(DataKind::Texts) && !self.takes_pairs()).then(|| {
+            (
+                format!("/models/{name}"),
+                json!({ "inputs": ["This is an example."] }),
+            )
+        })
     }
 
     fn prepare(&self, records: &Records, fields: &mut Fields, bytes_max: usize) -> Result<Prepared, Failure> {
@@ -400,6 +431,13 @@ impl Postprocessing {
         let divisor = if normalises { norm(kept).max(1e-12) } else { 1.0 };
         Ok(kept.iter().map(|number| (number / divisor) as f32).collect())
     }
+}
+
+/// A line for a shell that sends a JSON body.
+#[must_use]
+pub fn curl(url: &str, body: &Value) -> String {
+    let quoted = body.to_string().replace('\'', r"'\''");
+    format!("curl -H 'Content-Type: application/json' -d '{quoted}' {url}")
 }
 
 fn schema(kind: DataKind) -> DatasetSchema {

@@ -14,6 +14,7 @@ mod classifier;
 pub mod conditions;
 mod decoder;
 mod error;
+mod interface;
 mod kinds;
 mod labels;
 mod numbers;
@@ -35,6 +36,7 @@ pub use classifier::Classifier;
 pub use decoder::{Decoder, PredictionOutputs};
 pub use error::{RecordError, Unfit};
 pub use fieldmark_scorers::{Classification, Named, Prediction};
+pub use interface::Takes;
 pub use kinds::{
     Accumulator, Embedder, Embedding, Independent, Index, Measured, ModelKind, RecordLimits, Regressor,
     Settings, Side, Structured, TrialRecord, Word,

@@ -262,6 +262,7 @@ fn overview() -> ModelOverview {
         open_issues: Vec::new(),
         closed_issues: 1,
         fetch: FetchInstructions {
+            usage: Vec::new(),
             steps: vec![FetchStep {
                 kind: "pull".into(),
                 title: "Fieldmark".into(),

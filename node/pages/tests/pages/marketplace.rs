@@ -145,7 +145,7 @@ fn an_empty_result_offers_a_way_on() {
 fn identities_of_the_same_name_are_distinguished() {
     let page = sample::publisher();
     let known = format!(
-        "North University {} trusted by you name not unique first seen 2025-01-28",
+        "North University {} trusted by this node name not unique first seen 2025-01-28",
         page.publisher.fingerprint
     );
     let newcomer = format!(

@@ -15,7 +15,7 @@ use crate::{Failure, Servable};
 /// The request parameter, or the top-level field on the OpenAI routes.
 pub(crate) const PARAMETER: &str = "person";
 /// The input with a person for each row.
-const COLUMN: &str = "fieldmark_person";
+pub(crate) const COLUMN: &str = "fieldmark_person";
 
 /// The identifiers of the persons whom the rows of a request are about. Its `Debug` output omits them.
 #[derive(Clone, PartialEq, Eq)]
@@ -98,7 +98,7 @@ fn rows(servable: &Servable, inputs: &[Tensor]) -> Option<i64> {
 }
 
 /// The elements in decimal, exact also beyond 2⁵³; `None` if they are not integers.
-fn integers(column: &Tensor) -> Option<Vec<Bytes>> {
+pub(crate) fn integers(column: &Tensor) -> Option<Vec<Bytes>> {
     use Datatype::{Int8, Int16, Int32, Int64, Uint8, Uint16, Uint32, Uint64};
     let is_signed = match column.datatype {
         Int8 | Int16 | Int32 | Int64 => true,

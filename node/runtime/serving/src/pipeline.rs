@@ -2,14 +2,15 @@
 //! and supplies them as a [`Pipeline`].
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fieldmark_tensors::Tensor;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use crate::Failure;
 use crate::request::shown;
+use crate::{Failure, Table};
 
 /// The request parameters that change a model's outputs, on every route.
 pub const MODEL_PARAMETERS: [&str; 4] = ["aggregation_strategy", "language", "prompt_name", "threshold"];
@@ -36,6 +37,12 @@ pub trait Pipeline: fmt::Debug + Send + Sync {
     /// # Errors
     /// A value is invalid.
     fn configure(&self, inputs: Vec<Tensor>, fields: &mut Fields) -> Result<Vec<Tensor>, Failure>;
+
+    /// Present if the model takes named columns.
+    fn table(&self) -> Option<Arc<dyn Table>>;
+
+    /// The route and the JSON body of a request to the model of this `name`, if it takes columns or texts.
+    fn example(&self, name: &str) -> Option<(String, Value)>;
 }
 
 /// What a route does.
@@ -46,6 +53,8 @@ pub enum Task {
     Transcription,
     /// The model's own task, as in Hugging Face's Inference API.
     Inference,
+    /// Predictions for rows with named columns, as at MLflow.
+    Rows,
 }
 
 impl Task {

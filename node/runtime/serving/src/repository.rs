@@ -5,6 +5,7 @@
 //! leases, is drained until its last lease is given back, or for the longest request and a little more, and only then
 //! ended: no request fails because of a swap, and none is tried again on a version whose shapes may differ.
 
+mod codes;
 mod lease;
 mod loading;
 mod snapshot;
@@ -37,6 +38,8 @@ struct Inner {
     models: RwLock<BTreeMap<String, BTreeMap<String, Entry>>>,
     /// One change of a model at a time.
     changes: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    /// By model. They outlive its versions, as its clients do.
+    meanings: Mutex<BTreeMap<String, codes::Meanings>>,
     stopping: AtomicBool,
     /// Old versions that still answer their last requests.
     draining: AtomicUsize,
@@ -106,6 +109,7 @@ impl Repository {
                 catalog,
                 models: RwLock::default(),
                 changes: Mutex::default(),
+                meanings: Mutex::default(),
                 stopping: AtomicBool::new(false),
                 draining: AtomicUsize::new(0),
             }),
@@ -124,8 +128,8 @@ impl Repository {
             ));
         }
         let models = self.read();
-        let loaded = find(&models, name, version.filter(|version| !version.is_empty()))?;
-        Ok(Lease::new(loaded))
+        let version = version.filter(|version| !version.is_empty());
+        Ok(Lease::new(find(&models, name, version)?, version.is_some()))
     }
 
     /// Every model and version, the newest last.

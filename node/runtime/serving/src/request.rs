@@ -129,7 +129,7 @@ fn value_of(parameter: &Parameter) -> serde_json::Value {
     }
 }
 
-fn check(spec: &TensorSpec, tensor: &Tensor) -> Result<(), String> {
+pub(crate) fn check(spec: &TensorSpec, tensor: &Tensor) -> Result<(), String> {
     if tensor.datatype.name() != spec.datatype {
         return Err(format!(
             "input '{}' is {}, expected {}",

@@ -6,6 +6,7 @@ mod completion;
 mod destination;
 mod feedback;
 mod infer;
+mod invocations;
 mod meta;
 pub(crate) mod openai;
 mod tasks;
@@ -72,6 +73,12 @@ fn routes() -> Router<Shared> {
         )
         .route("/v2/models/{model}/infer", post(infer::infer))
         .route("/v2/models/{model}/versions/{version}/infer", post(infer::infer))
+        .route("/invocations", post(invocations::any))
+        .route("/v2/models/{model}/invocations", post(invocations::named))
+        .route(
+            "/v2/models/{model}/versions/{version}/invocations",
+            post(invocations::named),
+        )
         .route("/v2/repository/index", post(meta::index))
         .route("/v2/repository/models/{model}/load", post(meta::load))
         .route("/v2/repository/models/{model}/unload", post(meta::unload))

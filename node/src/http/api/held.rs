@@ -6,10 +6,12 @@ pub mod room;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use fieldmark_api::campaigns::Outcome;
 use fieldmark_api::releases::{
-    CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, WithdrawRelease, WithdrawnRelease,
+    CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, Upgrade, WithdrawRelease,
+    WithdrawnRelease,
 };
-use fieldmark_ledger::catalogue::{self, ResolveError};
+use fieldmark_ledger::catalogue::{self, ReleaseView, ResolveError};
 use fieldmark_ledger::identity;
 use fieldmark_node_core::io::{Command, RegistryCommand, Reply};
 use fieldmark_node_core::{registry::blobs, registry::inventory, series::campaigns};
@@ -88,9 +90,50 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
         reference,
         used_by: uses.chain(runner).collect(),
         worse_than_parent: worse.transpose()?.flatten(),
+        upgrade: match view.as_ref().filter(|_| state == "held") {
+            Some(view) => upgrade(store, view, handle)?,
+            None => None,
+        },
         withdrawn: view.is_some_and(|view| view.withdrawn.is_some()),
         name: release.name,
         version: release.version,
+    }))
+}
+
+/// The latest version of a held release's model, unless a later one than `view` is held too.
+fn upgrade(store: &dyn Read, view: &ReleaseView, handle: &NodeHandle) -> Result<Option<Upgrade>, Failure> {
+    let Some(latest) = catalogue::current(store, &view.model())? else {
+        return Ok(None);
+    };
+    let versions = catalogue::of_model(store, &view.model())?;
+    for later in versions.iter().take_while(|other| other.id != view.id) {
+        if blobs::is_complete(store, &later.id)? && !inventory::is_lent(store, &later.id)? {
+            return Ok(None);
+        }
+    }
+    let is_later = versions
+        .iter()
+        .take_while(|other| other.id != view.id)
+        .any(|other| other.id == latest.id);
+    if !is_later || campaigns::worse_than_parent(store, &latest)?.is_some() {
+        return Ok(None);
+    }
+    let (trust, mut step) = (handle.trust()?, Some(&latest));
+    while let Some(own) = step.filter(|own| own.id != view.id) {
+        let selection = campaigns::origin(store, own, &trust)?.and_then(|origin| origin.selection);
+        let verdict = campaigns::verdict(store, own, &trust)?;
+        let is_better = selection.is_some_and(|scores| scores.trusted && scores.kept.is_some())
+            || verdict.is_some_and(|verdict| verdict.trusted && verdict.outcome == Outcome::Better);
+        step = versions
+            .iter()
+            .find(|parent| is_better && Some(parent.id) == own.release.parent);
+    }
+    let pull = |view| format!("fieldmark pull {}", catalogue::resolve::exact(view));
+    Ok(Some(Upgrade {
+        version: latest.release.version.clone(),
+        is_better: step.is_some(),
+        command: pull(&latest),
+        rollback: pull(view),
     }))
 }
 

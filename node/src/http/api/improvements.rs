@@ -47,6 +47,7 @@ pub(crate) async fn create(
     })
     .await?;
     forecast.public_rows = rows.as_ref().map(PublicRows::count);
+    forecast.public_labels = rows.as_ref().is_some_and(PublicRows::are_labelled);
     let request = match is_dry_run {
         true => Request::Create(drafted),
         false => Box::pin(with_basis(&handle, drafted, rows, &mut forecast)).await?,

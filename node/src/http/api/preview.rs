@@ -426,10 +426,20 @@ fn leaves(task: &Task) -> Result<ReportSize, Failure> {
         numbers: vdaf.schema().map_or(length, |schema| schema.len()),
         bytes: vdaf.report_bytes_max(),
         parts,
-        conditions: fieldmark_node_core::specs::challenges::name_conditions(
-            &task.statistics.extra.conditions,
-        ),
+        conditions: tested(&task.statistics.extra.conditions),
     })
+}
+
+/// What the score is broken down by.
+fn tested(conditions: &fieldmark_protocol::task::Conditions) -> Option<String> {
+    let mut names = fieldmark_node_core::specs::challenges::name_conditions(conditions)?;
+    names.extend(
+        conditions
+            .tests_outputs
+            .then_some(", confidence, predicted class"),
+    );
+    names.extend((!conditions.entity_types.is_empty()).then_some(", entity type"));
+    Some(names)
 }
 
 /// What a part of the vector counts.

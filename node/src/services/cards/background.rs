@@ -1,4 +1,4 @@
-//! Fetches the cards of all releases for the search index, one at a time. Publishers take turns, known ones first, and each has a
+//! Fetches the cards and manifests of all releases for the search index, one at a time. Publishers take turns, known ones first, and each has a
 //! byte limit, so that none can fill the cache or hold up the others. Nothing is stored: a start lists what is missing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use fieldmark_api::marketplace::PublisherStanding;
 use fieldmark_blobs::BlobEndpoint;
-use fieldmark_ledger::catalogue;
+use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::io::Event;
 use fieldmark_node_core::views::marketplace::{Directory, texts};
+use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Artifact;
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 use fieldmark_store::BlobHash;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::{CACHE_BYTES_MAX, OVERHEAD_BYTES, cache, download, hash, used_bytes};
+use super::{Audience, CACHE_BYTES_MAX, OVERHEAD_BYTES, cache, download, hash, used_bytes};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::support::{lock, spawn_blocking};
@@ -66,7 +67,7 @@ struct Backlog {
     /// Its cards that are stored or queued, and their size.
     cards: BTreeSet<BlobHash>,
     bytes: u64,
-    missing: VecDeque<RecordId>,
+    missing: VecDeque<(RecordId, BlobHash)>,
     failures: u32,
     due: Instant,
 }
@@ -89,9 +90,10 @@ impl Queue {
             .bytes
             .saturating_add(card.size)
             .saturating_add(OVERHEAD_BYTES);
-        if card.size <= CARD_BYTES_MAX && bytes <= PUBLISHER_BYTES_MAX && backlog.cards.insert(hash(card)) {
+        let is_small = card.size <= CARD_BYTES_MAX || card.path == MANIFEST_FILE;
+        if is_small && bytes <= PUBLISHER_BYTES_MAX && backlog.cards.insert(hash(card)) {
             backlog.bytes = bytes;
-            backlog.missing.extend(missing);
+            backlog.missing.extend(missing.map(|id| (id, hash(card))));
             // A publisher with a new release is probably online. Its failures still place it behind the others.
             backlog.due = backlog.due.min(Instant::now());
         }
@@ -119,12 +121,13 @@ impl Queue {
             let view = catalogue::release(store, &id)
                 .ok()?
                 .filter(|view| view.withdrawn.is_none())?;
-            let card = texts::card(&view)?;
-            let is_here = (handle.blobs.contains(&hash(card))
-                && texts::may_show(store, &card.blake3).ok()?)
-                || cache(handle)?.contains(&hash(card));
             let standing = directory.publisher(&view.author).ok()?.standing();
-            self.add((view.author, standing), card, (!is_here).then_some(id));
+            for file in files(&view) {
+                let is_here = (handle.blobs.contains(&hash(file))
+                    && texts::may_show(store, &file.blake3).ok()?)
+                    || cache(handle)?.contains(&hash(file));
+                self.add((view.author, standing), file, (!is_here).then_some(id));
+            }
             Some(())
         };
         for id in ids {
@@ -137,7 +140,7 @@ impl Queue {
 
 impl Backlog {
     /// Ends a turn. A release whose card did not arrive goes to the back.
-    fn end_turn(&mut self, failed: Option<RecordId>, now: Instant) {
+    fn end_turn(&mut self, failed: Option<(RecordId, BlobHash)>, now: Instant) {
         self.missing.extend(failed);
         self.due = now
             + failed.map_or(Duration::ZERO, |_| {
@@ -145,6 +148,11 @@ impl Backlog {
             });
         self.failures = failed.map_or(0, |_| self.failures.saturating_add(1));
     }
+}
+
+/// The files of a release that are indexed.
+fn files(view: &ReleaseView) -> impl Iterator<Item = &Artifact> {
+    texts::card(view).into_iter().chain(texts::manifest(view))
 }
 
 /// Enables fetching on demand, and fetches the missing cards for as long as the node runs.
@@ -165,10 +173,10 @@ pub(crate) async fn run(handle: NodeHandle, endpoint: BlobEndpoint) {
         let Ok(updated) = updated.await else { return };
         queue = updated;
         if let Some(backlog) = queue.next(Instant::now())
-            && let Some(id) = backlog.missing.pop_front()
+            && let Some(file) = backlog.missing.pop_front()
         {
-            let is_done = Box::pin(fetch(&handle, id, backlog.standing)).await.is_some();
-            backlog.end_turn((!is_done).then_some(id), Instant::now());
+            let is_done = Box::pin(fetch(&handle, file, backlog.standing)).await.is_some();
+            backlog.end_turn((!is_done).then_some(file), Instant::now());
             continue;
         }
         let due = queue.waiting().map(|backlog| backlog.due).min();
@@ -181,16 +189,25 @@ pub(crate) async fn run(handle: NodeHandle, endpoint: BlobEndpoint) {
 
 /// Returns `None` if the card is to be tried again. Unknown publishers may fill half of the cache, and known ones three quarters,
 /// so that the background task never evicts a card.
-async fn fetch(handle: &NodeHandle, id: RecordId, standing: PublisherStanding) -> Option<()> {
+async fn fetch(
+    handle: &NodeHandle,
+    (id, blob): (RecordId, BlobHash),
+    standing: PublisherStanding,
+) -> Option<()> {
     let node = handle.clone();
     let room = CACHE_BYTES_MAX / 4 * if standing.is_vouched_for() { 3 } else { 2 };
     let wanted = spawn_blocking(move || {
         let view = catalogue::release(&node.store, &id).ok()??;
-        let is_missing = super::stored(&node, &node.store, &view).is_none();
-        (is_missing && used_bytes(cache(&node)?) < room).then_some(view)
+        let file = files(&view).find(|file| hash(file) == blob)?.clone();
+        let is_missing = super::text(&node, &node.store, &view, &file, Audience::Public).is_none();
+        if !is_missing {
+            // It may have arrived for another release. Nobody has to listen.
+            let _ = node.cards.arrivals.send(id);
+        }
+        (is_missing && used_bytes(cache(&node)?) < room).then_some((view, file))
     });
     match wanted.await.ok()? {
-        Some(view) => download(handle, &view, texts::card(&view)?, PATIENCE).await,
+        Some((view, file)) => download(handle, &view, &file, PATIENCE).await,
         None => Some(()),
     }
 }
@@ -236,10 +253,10 @@ mod tests {
         }
         let (mut now, mut order) = (Instant::now(), Vec::new());
         while let Some(backlog) = queue.next(now) {
-            let id = backlog.missing.pop_front().unwrap();
+            let file @ (id, _) = backlog.missing.pop_front().unwrap();
             order.push(id.as_bytes()[0]);
             now += Duration::from_millis(1);
-            backlog.end_turn((id.as_bytes()[0] == 1).then_some(id), now);
+            backlog.end_turn((id.as_bytes()[0] == 1).then_some(file), now);
         }
         assert_eq!(order, [4, 4, 1, 2, 3, 2, 3]);
         assert_eq!(queue.next(now + RETRY).unwrap().missing.len(), 2);

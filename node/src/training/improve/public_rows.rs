@@ -1,9 +1,11 @@
 //! The author's public rows of a classifier's original domain, on their way into the basis of a campaign.
 
+use std::path::Path;
 use std::sync::Arc;
 
-use fieldmark_fl::head::Label;
 use fieldmark_fl::head::last_layer::{Basis, Row};
+use fieldmark_fl::head::{Label, Linear};
+use fieldmark_fl::holdout;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::DatasetFile;
 use fieldmark_package::last_layer::StoredLayer;
@@ -44,7 +46,7 @@ impl PublicRows {
             ));
         };
         let signature = node.runners.signature(base)?;
-        let file = open_public_rows(path, &[&signature])?;
+        let file = open_whole(path, &signature)?;
         Preparation::new(&signature, &DatasetSchema::of(&file))
             .map_err(|error| invalid(format!("{path} does not fit {}: {error}", signature.title)))?;
         enough(
@@ -52,6 +54,7 @@ impl PublicRows {
             usize::try_from(file.summary().records).unwrap_or(usize::MAX),
             "rows",
         )?;
+        enough(&file, distinct_rows(&file), "distinct rows")?;
         let (rules, labels) = (LabelRules::of(file.reading()), &file.summary().labels);
         let unknown = Vec::from_iter(
             labels
@@ -76,6 +79,11 @@ impl PublicRows {
             ));
         }
         Ok(Self(file))
+    }
+
+    /// Whether they have labels.
+    pub(crate) fn are_labelled(&self) -> bool {
+        !self.0.reading().may_lack_label
     }
 
     /// How many of them are run.
@@ -114,6 +122,7 @@ impl PublicRows {
                         .map(Label::Class),
                 })
             });
+            check_labels(&self.0, &parent, rows.clone())?;
             let basis = basis.with_public_rows(&parent, rows);
             enough(
                 &self.0,
@@ -124,6 +133,67 @@ impl PublicRows {
         })
         .await
     }
+}
+
+/// Opens a file of which every row is used.
+fn open_whole(path: &str, signature: &Signature) -> Result<DatasetFile, CommandError> {
+    if Path::new(path)
+        .extension()
+        .is_some_and(|extension| extension == "txt")
+    {
+        return Err(invalid(format!(
+            "{path} is not a table; save the texts as CSV or JSON Lines, in a column named 'text'"
+        )));
+    }
+    let partly = || {
+        invalid(format!(
+            "{path} has rows without a label; label every row, or remove the label column"
+        ))
+    };
+    match open_public_rows(path, &[signature]) {
+        Ok(file) if file.unlabelled_rows() > 0 => Err(partly()),
+        Err(error) if error.message.contains("records are unlabelled") => Err(partly()),
+        opened => opened,
+    }
+}
+
+/// The number of different rows, up to [`ROWS_MIN`].
+fn distinct_rows(file: &DatasetFile) -> usize {
+    let Some(Ok(records)) = file.again().map(|again| again.records_with(&[0; 32])) else {
+        return ROWS_MIN;
+    };
+    let mut seen = Vec::new();
+    for record in records.flatten() {
+        if !seen.contains(&record.views) {
+            seen.push(record.views);
+        }
+        if seen.len() == ROWS_MIN {
+            break;
+        }
+    }
+    seen.len()
+}
+
+/// Refuses labels on which the model scores under half of chance. On its own domain, they must then mean other classes.
+fn check_labels<'r>(
+    file: &DatasetFile,
+    parent: &Linear,
+    rows: impl Iterator<Item = Row<'r>>,
+) -> Result<(), CommandError> {
+    let is_correct = |row: Row<'_>| {
+        let logits = Vec::from_iter(parent.apply(row.input).into_iter().map(f64::from));
+        Some(holdout::predicted(&logits, None).map(Label::Class) == Some(row.label?))
+    };
+    let scores = Vec::from_iter(rows.filter_map(is_correct));
+    let correct = scores.iter().filter(|is_correct| **is_correct).count();
+    if scores.len() < ROWS_MIN || 2 * correct * parent.outputs() >= scores.len() {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "the model predicts only {correct} of the {} labels in {}, which is far below chance; correct swapped labels, or remove their column",
+        scores.len(),
+        file.path().display()
+    )))
 }
 
 fn enough(file: &DatasetFile, count: usize, what: &str) -> Result<(), CommandError> {

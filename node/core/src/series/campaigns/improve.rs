@@ -334,6 +334,7 @@ impl Improvable {
             columns: self.columns.iter().map(|column| column.name.clone()).collect(),
             last_layer: self.is_last_layer(),
             public_rows: None,
+            public_labels: false,
             regression: spec.target_range.is_some(),
             detectable_gain: detectable_gain(&scenario),
             findings: series.and_then(|series| series.forecasts(self)),

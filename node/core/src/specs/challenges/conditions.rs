@@ -9,7 +9,7 @@ use fieldmark_fl::schema::Schema;
 use fieldmark_protocol::record::PAYLOAD_BYTES_MAX;
 use fieldmark_protocol::task::{
     CATEGORIES_MAX, ColumnLevels, ConditionFamily, ConditionInputs, Conditions, ContractColumn,
-    ENTITY_TYPES_MAX, Extra, LossEncoding, Statistics,
+    ENTITY_TYPES_MAX, Extra, LABEL_VERSION, LossEncoding, Statistics,
 };
 
 use super::ranking::placeholder_classes;
@@ -98,7 +98,8 @@ pub(super) fn choose_outputs(draft: Draft<'_>, extra: &mut Extra) {
             .take(ENTITY_TYPES_MAX)
             .map(|name| name.to_uppercase()),
     );
-    if types.len() > 1 && extra.can_test_entities() {
+    let is_current = draft.task_version.is_none_or(|version| version >= LABEL_VERSION);
+    if types.len() > 1 && is_current && extra.can_test_entities() {
         extra.conditions.entity_types = types.into_iter().collect();
         if !fits(draft, extra) {
             extra.conditions.entity_types.clear();

@@ -10,7 +10,7 @@ use fieldmark_ledger::{addresses, identity};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::manifest::CARD_FILE;
+use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_BYTES_MAX, MANIFEST_FILE};
 use fieldmark_protocol::release::Artifact;
 
 use crate::kernel::context::Context;
@@ -27,6 +27,17 @@ const PEERS_MAX: usize = 8;
 pub fn card(view: &ReleaseView) -> Option<&Artifact> {
     let mut files = view.release.artifacts.iter();
     files.find(|file| file.path == CARD_FILE && file.path != view.release.entry)
+}
+
+/// The manifest of a public release, which names its columns. Asking for a restricted release's may need a grant.
+#[must_use]
+pub fn manifest(view: &ReleaseView) -> Option<&Artifact> {
+    let mut files = view
+        .release
+        .artifacts
+        .iter()
+        .filter(|_| view.release.restriction.is_none());
+    files.find(|file| file.path == MANIFEST_FILE && file.size <= MANIFEST_BYTES_MAX as u64)
 }
 
 /// Whether the blob store's copy of a file may be shown to anyone. A customer's copy may not: that would reveal the customer.

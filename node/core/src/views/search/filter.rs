@@ -9,6 +9,7 @@ use fieldmark_ledger::catalogue::unlikeness;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::release::Access;
 
+use super::inputs::{Inputs, Offer};
 use super::postings::Interner;
 use super::text::fold;
 use super::{Document, Index, Publisher};
@@ -54,6 +55,18 @@ pub struct Query {
     pub(super) sort: Sort,
     pub(super) offset: usize,
     pub(super) limit: usize,
+    /// Whether only one version of each model is a result.
+    pub latest_only: bool,
+    /// A dataset, and how results must fit it. They are then not withdrawn.
+    pub data: Option<(Inputs, Fit)>,
+}
+
+/// How a release fits a dataset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fit {
+    Wholly,
+    /// It needs a few more columns.
+    Nearly,
 }
 
 impl Query {
@@ -90,6 +103,8 @@ impl Query {
             sort: search.sort,
             offset: search.offset,
             limit: search.limit.unwrap_or(LIMIT_DEFAULT),
+            latest_only: false,
+            data: None,
         })
     }
 }
@@ -162,6 +177,7 @@ pub(super) struct Filter<'a> {
     languages: Accepted,
     licenses: Accepted,
     publishers: Accepted,
+    data: Option<(Offer<'a>, Fit)>,
 }
 
 impl<'a> Filter<'a> {
@@ -196,6 +212,10 @@ impl<'a> Filter<'a> {
                 is_permitted,
                 licenses,
             ),
+            data: query
+                .data
+                .as_ref()
+                .map(|(inputs, fit)| (index.offer(inputs), *fit)),
             publishers: (!query.authors.is_empty()).then(|| publishers(index, &query.authors, notes)),
         }
     }
@@ -212,7 +232,16 @@ impl<'a> Filter<'a> {
                 .iter()
                 .chain(card.flat_map(|card| &card.languages))
         };
+        let takes = |(offer, fit): &(Offer<'_>, Fit)| match (&document.needs, fit) {
+            (Some(needs), Fit::Wholly) => offer.fits(needs),
+            (Some(needs), Fit::Nearly) => offer.nearly_fits(needs),
+            (None, _) => false,
+        };
         document.size_bytes <= query.size_max
+            && self
+                .data
+                .as_ref()
+                .is_none_or(|data| !document.withdrawn && takes(data))
             && (query.runtimes.is_empty() || query.runtimes.contains(&document.runtime))
             && (query.access.is_empty() || query.access.contains(&document.access))
             && accepts(&self.tasks, document.task)

@@ -17,7 +17,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId, Runtime};
 
 use super::relevance::Terms;
-use super::{Index, Leaderboard, Page, Query, Reputation};
+use super::{Index, Inputs, Interface, Leaderboard, Page, Query, Reputation};
 use crate::views::marketplace::{Directory, Evidence, Reader, first_seen};
 
 /// Most changes that are queued; beyond that, the whole catalogue is read again.
@@ -56,7 +56,7 @@ impl Changes {
         true
     }
 
-    /// The card of a release has arrived.
+    /// The card or the manifest of a release has arrived.
     pub fn card(&mut self, release: RecordId) {
         self.push(Change::Card(release));
     }
@@ -133,6 +133,8 @@ pub struct Indexer {
     described: BTreeMap<PublicKey, Publisher>,
     /// Releases whose cards may be available and are not indexed yet. The last is read first.
     cards: Vec<RecordId>,
+    /// The same for their interfaces.
+    interfaces: BTreeSet<RecordId>,
 }
 
 impl Indexer {
@@ -199,6 +201,52 @@ impl Indexer {
     #[must_use]
     pub fn pending_cards(&self) -> usize {
         self.cards.len()
+    }
+
+    /// Indexes the interfaces of a limited number of releases, and returns whether more are waiting. `of` returns one if it is known.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn read_interfaces(
+        &mut self,
+        store: &dyn Read,
+        of: &dyn Fn(&ReleaseView) -> Option<Interface>,
+    ) -> Result<bool, StoreError> {
+        let effects = Effects::new(store);
+        for _ in 0..CARDS_PER_UPDATE {
+            let Some(id) = self.interfaces.pop_first() else {
+                break;
+            };
+            let interface = self.view(&effects, &id)?.and_then(|view| of(&view));
+            if let Some((number, interface)) = self.index.by_id.get(&id).copied().zip(interface) {
+                self.index.put_interface(number, &interface);
+            }
+        }
+        Ok(!self.interfaces.is_empty())
+    }
+
+    /// Number of releases that are not withdrawn, and whose interfaces are not known.
+    #[must_use]
+    pub fn undescribed(&self) -> usize {
+        let current = self
+            .index
+            .documents
+            .iter()
+            .filter(|one| one.counts && !one.withdrawn);
+        current.filter(|one| one.needs.is_none()).count()
+    }
+
+    /// The task of a release whose card states none.
+    #[must_use]
+    pub fn inferred_task(&self, id: &RecordId) -> Option<&'static str> {
+        self.index.document(id)?.inferred_task
+    }
+
+    /// The columns that a release needs and a dataset lacks.
+    #[must_use]
+    pub fn missing_columns(&self, id: &RecordId, data: &Inputs) -> Vec<String> {
+        let missing = |document| self.index.missing(document, &self.index.offer(data));
+        self.index.document(id).map(missing).unwrap_or_default()
     }
 
     /// Replaces the leaderboards that order results. Those that anyone could have stuffed count only if `include_unvetted`.
@@ -307,6 +355,13 @@ impl Indexer {
             self.index.put_release(&view);
             if self.index.missing_card(&id).is_some() {
                 self.cards.push(id);
+            }
+            if self
+                .index
+                .document(&id)
+                .is_some_and(|document| document.needs.is_none())
+            {
+                self.interfaces.insert(id);
             }
         }
         if self.cards.len() > 2 * self.index.documents.len() {

@@ -23,6 +23,8 @@ const CARD_VOCABULARY_MAX: usize = 2_000_000;
 const CARD_TERM_BYTES_MAX: usize = 48;
 /// Shortest token that matches the start of a longer word in a card, in bytes.
 const CARD_PREFIX_BYTES_MIN: usize = 3;
+/// Most columns and most classes of a release that are searchable.
+const NAMES_MAX: usize = 256;
 /// Most words and tokens of a query that are looked up.
 const LOOKUPS_MAX: usize = 48;
 
@@ -46,6 +48,8 @@ const TAGS: Field = field(2.0, 8.0);
 const ORIGIN: Field = field(2.0, 5.0);
 const AUTHOR: Field = field(2.0, 2.0);
 const SUMMARY: Field = field(1.5, 20.0);
+const COLUMNS: Field = field(1.0, 20.0);
+const CLASSES: Field = field(0.6, 10.0);
 const VERSION: Field = field(0.3, 3.0);
 const CARD: Field = field(0.3, 500.0);
 
@@ -98,8 +102,25 @@ impl Terms {
             (TAGS, fold(&release.tags.join(" "))),
             (ORIGIN, fold(origin)),
             (SUMMARY, fold(&release.summary)),
+            (CLASSES, names(release.labels.iter())),
         ];
-        for (field, text) in &fields {
+        self.add_fields(number, &fields);
+    }
+
+    pub(super) fn add_interface<'c>(
+        &mut self,
+        number: usize,
+        task: Option<&str>,
+        columns: impl Iterator<Item = &'c String>,
+    ) {
+        self.add_fields(
+            number,
+            &[(TASK, fold(task.unwrap_or_default())), (COLUMNS, names(columns))],
+        );
+    }
+
+    fn add_fields(&mut self, number: usize, fields: &[(Field, String)]) {
+        for (field, text) in fields {
             let all = tokens(text);
             let factor = field.factor(all.len());
             for token in all {
@@ -131,6 +152,13 @@ impl Terms {
             }
         }
     }
+}
+
+fn names<'n>(names: impl Iterator<Item = &'n String>) -> String {
+    let short = names
+        .take(NAMES_MAX)
+        .filter(|name| name.len() <= 2 * CARD_TERM_BYTES_MAX);
+    fold(&Vec::from_iter(short.map(String::as_str)).join(" "))
 }
 
 fn raise<T: PartialOrd>(best: &mut T, value: T) {

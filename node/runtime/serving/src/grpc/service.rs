@@ -79,15 +79,24 @@ impl Service {
         let mut held = self.shared.memory.reserve();
         held.set(message.encoded_len())?;
         let mut request = convert::request(message)?;
+        let unknown = lease.accept(&mut request, self.shared.memory.reserve()).await?;
         *tag = self
             .shared
             .tag_request(lease.model().servable(), &mut request, metadata)?;
-        convert::response(
+        let mut response = convert::response(
             lease
                 .model()
                 .answer_tagged(request, arrived, tag.as_ref())
                 .await?,
-        )
+        )?;
+        if let Ok(count @ 1..) = i64::try_from(unknown) {
+            let parameter_choice = Some(proto::infer_parameter::ParameterChoice::Int64Param(count));
+            let parameter = proto::InferParameter { parameter_choice };
+            response
+                .parameters
+                .insert("unknown_categories".to_owned(), parameter);
+        }
+        Ok(response)
     }
 }
 

@@ -2,26 +2,34 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
+use super::codes::Change;
+use crate::memory::Reservation;
 use crate::statistics::Statistics;
-use crate::{Failure, Model, Servable};
+use crate::{Failure, Model, Request, Servable, table};
 
 /// A version whose runners run, and how many requests may still ask it.
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) model: Model,
+    changes: Vec<Change>,
     leases: AtomicUsize,
     returned: Notify,
 }
 
 impl Loaded {
     /// Starts the runners of a version.
-    pub(super) async fn start(servable: Servable, statistics: Arc<Statistics>) -> Result<Arc<Self>, Failure> {
+    pub(super) async fn start(
+        servable: Servable,
+        statistics: Arc<Statistics>,
+        changes: Vec<Change>,
+    ) -> Result<Arc<Self>, Failure> {
         Ok(Arc::new(Self {
             model: Model::load_with(servable, statistics).await?,
+            changes,
             leases: AtomicUsize::new(0),
             returned: Notify::new(),
         }))
@@ -50,19 +58,36 @@ impl Loaded {
 #[derive(Debug)]
 pub struct Lease {
     loaded: Arc<Loaded>,
+    /// Whether the client named the version.
+    is_pinned: bool,
 }
 
 impl Lease {
     /// Must be called while the version cannot be taken out of the repository.
-    pub(super) fn new(loaded: Arc<Loaded>) -> Self {
+    pub(super) fn new(loaded: Arc<Loaded>, is_pinned: bool) -> Self {
         loaded.leases.fetch_add(1, Ordering::AcqRel);
-        Self { loaded }
+        Self { loaded, is_pinned }
     }
 
     /// What is asked.
     #[must_use]
     pub fn model(&self) -> &Model {
         &self.loaded.model
+    }
+
+    /// Gives a request of the Open Inference Protocol the model's own inputs, and returns the number of unknown categories in it.
+    /// Tensors whose meaning a reload has changed are refused.
+    pub(crate) async fn accept(&self, request: &mut Request, held: Reservation) -> Result<usize, Failure> {
+        let (servable, arrived) = (self.model().servable(), Instant::now());
+        let mut changes = self.loaded.changes.iter().filter(|_| !self.is_pinned);
+        let accepted = match table::by_column(servable, request, held).await {
+            Ok(Some(unknown)) => Ok(unknown.count),
+            Ok(None) => changes
+                .try_for_each(|change| change.check(servable, &request.inputs))
+                .map(|()| 0),
+            Err(failure) => Err(failure),
+        };
+        accepted.map_err(|failure| self.model().refused(failure, arrived))
     }
 }
 

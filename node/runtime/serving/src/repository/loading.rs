@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::codes::{self, Change};
 use super::{Entry, Loaded, PoisonError, Repository, State};
 use tokio::task::JoinHandle;
 
@@ -31,7 +32,10 @@ impl Repository {
         to_the_end(async move {
             let change = repository.change(&servable.name)?;
             let _change = change.lock().await;
-            repository.put(servable).await
+            let name = servable.name.clone();
+            repository.put(servable).await?;
+            repository.learn(&name);
+            Ok(())
         })
         .await
     }
@@ -49,17 +53,19 @@ impl Repository {
             repository.put(servable).await?;
             // Its requests end in their own time.
             drop(repository.retire(&name, &[version]));
+            repository.learn(&name);
             Ok(())
         })
         .await
     }
 
-    /// Loads what the catalog offers of a model now, and retires what it no longer offers.
+    /// Loads what the catalog offers of a model now, and retires what it no longer offers. Returns a warning for each change of
+    /// its categories.
     ///
     /// # Errors
     /// [`Failure`] if there is no catalog, the model is not in it, or a version cannot be loaded; what was
     /// served before is served on.
-    pub async fn reload(&self, name: &str) -> Result<(), Failure> {
+    pub async fn reload(&self, name: &str) -> Result<Vec<String>, Failure> {
         let Some(catalog) = self.inner.catalog.clone() else {
             let message =
                 "this server only serves the models it was started with, and cannot load models by name";
@@ -71,12 +77,22 @@ impl Repository {
             let _change = change.lock().await;
             let offered = catalog.offer(&name).await?;
             let versions: Vec<String> = offered.iter().map(|servable| servable.version.clone()).collect();
+            let before = repository.describe(&name, None).ok();
             for servable in offered {
                 repository.put(servable).await?;
             }
             // Their requests end in their own time.
             drop(repository.retire(&name, &versions));
-            Ok(())
+            repository.learn(&name);
+            let mut warnings = Vec::new();
+            if let Some(((_, before), (_, now))) = before.zip(repository.describe(&name, None).ok()) {
+                warnings = codes::compare(&before, &now);
+                warnings.extend(repository.changes_of(&now).iter().map(Change::describe));
+            }
+            for warning in &warnings {
+                tracing::warn!(model = name, "{warning}");
+            }
+            Ok(warnings)
         })
         .await
     }
@@ -138,6 +154,22 @@ impl Repository {
         self.inner.draining.fetch_sub(1, Ordering::AcqRel);
     }
 
+    /// Remembers what tensors mean to the version that clients get by default.
+    fn learn(&self, name: &str) {
+        if let Ok((_, servable)) = self.describe(name, None) {
+            let mut all = self.inner.meanings.lock().unwrap_or_else(PoisonError::into_inner);
+            all.entry(name.to_owned()).or_default().learn(&servable);
+        }
+    }
+
+    fn changes_of(&self, servable: &Servable) -> Vec<Change> {
+        let all = self.inner.meanings.lock().unwrap_or_else(PoisonError::into_inner);
+        let meanings = all.get(&servable.name);
+        meanings
+            .map(|meanings| meanings.changes(servable))
+            .unwrap_or_default()
+    }
+
     /// Starts a version and puts it in its place.
     async fn put(&self, servable: Servable) -> Result<(), Failure> {
         let (name, version) = (servable.name.clone(), servable.version.clone());
@@ -157,7 +189,8 @@ impl Repository {
             loaded.map_or_else(|| Arc::new(Statistics::new()), |old| old.model.statistics())
         };
         tracing::info!(model = name, version, "loading");
-        let started = Box::pin(Loaded::start(servable, statistics)).await;
+        let changes = self.changes_of(&servable);
+        let started = Box::pin(Loaded::start(servable, statistics, changes)).await;
         match self.install(&name, &version, started)? {
             Installed::Alone => {}
             Installed::Instead(old) => {
@@ -253,9 +286,9 @@ impl Repository {
 }
 
 /// A change goes on when whoever asked for it has left: what was begun must not stay halfway.
-async fn to_the_end(
-    change: impl Future<Output = Result<(), Failure>> + Send + 'static,
-) -> Result<(), Failure> {
+async fn to_the_end<T: Send + 'static>(
+    change: impl Future<Output = Result<T, Failure>> + Send + 'static,
+) -> Result<T, Failure> {
     let interrupted = |_| Failure::new(crate::Kind::Internal, "the update was interrupted");
     tokio::spawn(change).await.map_err(interrupted)?
 }

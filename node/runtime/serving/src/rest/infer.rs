@@ -26,6 +26,8 @@ use crate::{Failure, InferResponse, Request, Tag, Wanted, persons};
 
 /// Where the JSON ends and binary data begins.
 const HEAD_LENGTH: HeaderName = HeaderName::from_static("inference-header-content-length");
+/// How many values of a request were categories that the model does not know.
+pub(super) const UNKNOWN_CATEGORIES: HeaderName = HeaderName::from_static("x-fieldmark-unknown-categories");
 /// JSON beyond this is read and written where it holds up nobody.
 pub(crate) const INLINE_BYTES_MAX: usize = 256 * 1024;
 /// Longest name of a trace.
@@ -91,6 +93,7 @@ async fn answer(
     let parsed = parsed?;
     let (forms, has_null) = (forms(&parsed)?, parsed.has_null);
     let mut request = with_data(parsed, &mut reader, head_bytes.is_some(), lease.model().arena()).await?;
+    let unknown = lease.accept(&mut request, shared.memory.reserve()).await?;
     *tag = shared.tag_request(lease.model().servable(), &mut request, &parts.headers)?;
     tracing::Span::current().record("request_id", request.id.as_str());
     // A slow client's upload is not the model's time.
@@ -110,7 +113,11 @@ async fn answer(
     // In place of the request: an answer stays in memory for as long as its client takes to read it.
     held.set(size)?;
     let packing = wanted_packing(&parts.headers);
-    off_thread(size, move || written(&answer, &forms, packing, held)).await?
+    let mut response = off_thread(size, move || written(&answer, &forms, packing, held)).await??;
+    if unknown > 0 {
+        response.headers_mut().insert(UNKNOWN_CATEGORIES, unknown.into());
+    }
+    Ok(response)
 }
 
 /// The W3C name of the trace that a request belongs to; empty for none.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::Target;
 use super::body::Reader;
 use crate::options::Shared;
-use crate::{EXTENSIONS, Failure, SERVER_NAME, SERVER_VERSION, Servable, VersionSnapshot};
+use crate::{EXTENSIONS, Failure, SERVER_NAME, SERVER_VERSION, Servable, TableColumn, VersionSnapshot};
 
 /// Longest body of a request that has next to nothing to say.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
@@ -69,13 +69,22 @@ pub(super) async fn model(State(shared): State<Shared>, target: Target) -> Resul
         .describe(&target.model, target.version.as_deref())?;
     let tensor =
         |spec: &TensorSpec| json!({ "name": spec.name, "datatype": spec.datatype, "shape": spec.shape });
-    Ok(Json(json!({
+    let mut metadata = json!({
         "name": servable.name,
         "versions": versions,
         "platform": servable.platform,
         "inputs": servable.inputs.iter().map(tensor).collect::<Vec<_>>(),
         "outputs": servable.outputs.iter().map(tensor).collect::<Vec<_>>(),
-    })))
+    });
+    if let Some((metadata, table)) = metadata.as_object_mut().zip(servable.table()) {
+        let column = |column: &TableColumn| {
+            let categories =
+                Some(&column.categories).filter(|all| table.shows_categories() && !all.is_empty());
+            json!({ "name": column.name, "datatype": column.datatype, "nullable": column.nullable, "categories": categories })
+        };
+        metadata.insert("columns".to_owned(), table.columns().iter().map(column).collect());
+    }
+    Ok(Json(metadata))
 }
 
 /// `GET /v2/models/{model}[/versions/{version}]/config`
@@ -216,8 +225,11 @@ pub(super) async fn load(
         );
         return Err(Failure::invalid(message));
     }
-    shared.repository.reload(&target.model).await?;
-    Ok((StatusCode::OK, Json(json!({}))).into_response())
+    let body = match shared.repository.reload(&target.model).await?.as_slice() {
+        [] => json!({}),
+        warnings => json!({ "warnings": warnings }),
+    };
+    Ok((StatusCode::OK, Json(body)).into_response())
 }
 
 /// `POST /v2/repository/models/{model}/unload`

@@ -190,6 +190,7 @@ fn unfit(model: &Model, task: Task) -> Failure {
         Task::Reranking => "is neither a reranker nor an embedding model",
         Task::Transcription => "is not a speech recognition model",
         Task::Inference => "does not take texts, images or audio",
+        Task::Rows => "does not name its columns",
     };
     let name = &model.servable().name;
     Failure::invalid(format_args!(

@@ -3,12 +3,17 @@
 use fieldmark_api::marketplace::{FetchInstructions, FetchStep};
 use fieldmark_ledger::catalogue::resolve::exact;
 use fieldmark_ledger::catalogue::{self, ReleaseView, ResolveError};
+use fieldmark_pipeline::{ServedPipeline, curl};
+use fieldmark_prediction::Signature;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::id::FINGERPRINT_DIGITS;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_serving::Pipeline as _;
 
 /// The address of `node run --hub` without a value.
 const HUB: &str = "127.0.0.1:8090";
+/// The default address of `serve`.
+const SERVER: &str = "127.0.0.1:8000";
 
 /// What the commands depend on besides the release.
 #[derive(Debug, Clone, Default)]
@@ -103,7 +108,43 @@ fn steps(view: &ReleaseView, is_unique: bool, options: Options) -> FetchInstruct
         reference,
         invite: options.invite,
         steps,
+        usage: Vec::new(),
     }
+}
+
+/// The steps that get a prediction from the release `reference` of the model `name`.
+pub(super) fn usage(name: &str, reference: &str, signature: Signature) -> Vec<FetchStep> {
+    let Some((route, body)) = ServedPipeline::new(signature).example(name) else {
+        return Vec::new();
+    };
+    // JSON with only strings and numbers is also Python.
+    let (imports, data) = match body.get("inputs") {
+        Some(texts) => ("fieldmark", texts.to_string()),
+        None => ("fieldmark, pandas", format!("pandas.DataFrame({body})")),
+    };
+    let python = vec![
+        format!("import {imports}"),
+        format!("print(fieldmark.predict({data}, \"{reference}\"))"),
+    ];
+    let steps = [
+        (
+            "serve",
+            "Serve it",
+            vec![format!("fieldmark serve {reference} --feedback")],
+        ),
+        (
+            "predict",
+            "Send a request",
+            vec![curl(&format!("http://{SERVER}{route}"), &body)],
+        ),
+        ("python", "Or predict in Python", python),
+    ];
+    let step = |(kind, title, lines): (&str, &str, _)| FetchStep {
+        kind: kind.to_owned(),
+        title: title.to_owned(),
+        lines,
+    };
+    steps.map(step).into()
 }
 
 /// The repository and revision for hub clients. The start of the release id replaces whatever a client would reject or misread.

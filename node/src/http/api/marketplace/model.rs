@@ -12,7 +12,6 @@ use fieldmark_node_core::views::marketplace::{Directory, Reader, texts};
 use fieldmark_node_core::{registry::access, series::campaigns};
 use fieldmark_package::inspect::gguf;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Access;
 
 use super::fetching;
@@ -21,6 +20,7 @@ use crate::http::read_with;
 use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::interfaces;
 use crate::support::lock;
 
 /// Longest wait for the card and the licence text.
@@ -44,14 +44,7 @@ pub(crate) async fn model_overview(
     let card = async { cards::fetch(handle, &view, texts::card(&view)?, audience, PATIENCE).await };
     let license =
         async { cards::fetch(handle, &view, view.release.license_file()?, audience, PATIENCE).await };
-    // It names the input columns. Asking for a restricted release's would show this node's interest, and may need a grant.
-    let manifest = view
-        .release
-        .artifacts
-        .iter()
-        .find(|file| file.path == MANIFEST_FILE);
-    let manifest = manifest.filter(|_| view.release.restriction.is_none());
-    let manifest = async { cards::fetch(handle, &view, manifest?, audience, PATIENCE).await };
+    let manifest = async { cards::fetch(handle, &view, texts::manifest(&view)?, audience, PATIENCE).await };
     let (_, license_text, _) = tokio::join!(Box::pin(card), Box::pin(license), Box::pin(manifest));
     let mut overview = read_with(handle, move |node, store| {
         let reader = node.reader_for(store, audience, listing)?;
@@ -103,7 +96,13 @@ fn build(
         );
         open_issues.push(OpenIssueRow { issue, author });
     }
-    let fetch = fetching::instructions(store, view, options)?;
+    let mut fetch = fetching::instructions(store, view, options)?;
+    if let Some(signature) = interfaces::signature(node, store, view) {
+        let row = &mut release.row;
+        row.task
+            .extend(signature.task().filter(|_| view.release.task.is_empty()));
+        fetch.usage = fetching::usage(&row.name, &fetch.reference, signature);
+    }
     if audience == Audience::Public {
         // The shortest reference depends on what this node holds.
         release.reference.clone_from(&fetch.reference);

@@ -128,6 +128,7 @@ pub(super) fn read(
             }
         }
         (Task::Inference, Some(file)) => (Records::File(file), Format::Single),
+        (Task::Rows, _) => return Err(Failure::invalid("send rows to /invocations")),
         (Task::Inference, None) => {
             fields.choose("encoding_format", &["float"])?;
             let expected = "a string, an object with 'text' and 'text_pair', a list of either, or an object with 'source_sentence' and 'sentences'";

@@ -1,0 +1,291 @@
+//! `search --dataset`: the models that fit a dataset, ranked on it.
+//!
+//! Peers see downloads. So the candidates follow from the header alone, and all are downloaded before a value is read.
+
+use std::time::{Duration, Instant};
+
+use fieldmark_api::node::Status;
+use fieldmark_api::releases::{DataOutline, Matches, NearMiss, ReleaseDetail, ReleaseRow};
+use fieldmark_node_core::kernel::company_policy::Subject;
+use fieldmark_node_data::ReadOptions;
+use fieldmark_pipeline::Request;
+use fieldmark_pipeline::candidates::{self, Ranking};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::release::Files;
+use fieldmark_results::Evaluated;
+use fieldmark_supervisor::Machine;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::args::{Global, Search};
+use crate::client::Client;
+use crate::commands::evaluate::report;
+use crate::commands::{host, policy, pull};
+use crate::failure::Failure;
+use crate::output::{Output, causes};
+use crate::text;
+
+/// How long the command waits for the next manifest, and for all.
+const STALLED: Duration = Duration::from_secs(3);
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The result of the command.
+#[derive(Debug, Default, Serialize)]
+struct Found {
+    /// The models that fit and that the company's policy allows.
+    candidates: Vec<ReleaseRow>,
+    near_misses: Vec<NearMiss>,
+    /// The models that were not scored.
+    left_out: Vec<LeftOut>,
+    /// As `evaluate --json`.
+    evaluation: Option<Value>,
+    /// The RMSE of always predicting the mean label.
+    constant_rmse: Option<f64>,
+    /// The reference of the model with the best score on the data.
+    best: Option<String>,
+    notes: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct LeftOut {
+    id: RecordId,
+    name: String,
+    reason: String,
+}
+
+impl Found {
+    fn leave_out(&mut self, row: &ReleaseRow, reason: String) {
+        let name = format!("{}@{}", row.name, row.version);
+        self.left_out.push(LeftOut {
+            id: row.id,
+            name,
+            reason,
+        });
+    }
+}
+
+pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output) -> anyhow::Result<()> {
+    let (client, host) = (Client::connect(global)?, host::new(global, &args.runner, out));
+    let mut request = Request {
+        dataset: Some(dataset.to_owned()),
+        reading: ReadOptions {
+            label: args.label.clone(),
+            text: args.text_column.clone(),
+            ..ReadOptions::default()
+        },
+        metrics: args.metrics.options(),
+        ..Request::default()
+    };
+    let outline = candidates::outline(&*host, dataset, &request.reading)?;
+    if outline.is_from_records {
+        out.warning("JSON has no header, so a key in a single record can decide which models are downloaded, which peers see");
+    }
+    let outline = DataOutline {
+        columns: outline.columns,
+        texts: outline.has_texts,
+        images: outline.has_images,
+    };
+    let mut found = matching(global, &client, args, &outline)?;
+    let best = Vec::from_iter(found.candidates.iter().take(args.top.into()).cloned());
+    if best.len() < found.candidates.len() {
+        let count = best.len();
+        found.notes.push(format!(
+            "Only the first {count} models are scored; raise --top, or narrow the search."
+        ));
+    }
+    let mut evaluated = None;
+    if !best.is_empty() && may_download(&best, args.yes, &mut found, out)? {
+        for row in &best {
+            match pull::downloaded(&client, &row.id.to_string(), Files::All, out) {
+                Ok(_) => request.models.push(row.id.to_string()),
+                Err(error) => found.leave_out(row, causes(&error)),
+            }
+        }
+        let ranking = (!request.models.is_empty()).then(|| candidates::rank(&host, &request));
+        evaluated = conclude(ranking.unwrap_or_default(), &best, &client, &mut found)?;
+    }
+    evaluated.iter().for_each(|found| out.caveats(&found.conclusion));
+    out.result(&found, || describe(&found, evaluated.as_ref()))?;
+    match !best.is_empty()
+        && best
+            .iter()
+            .all(|row| found.left_out.iter().any(|one| one.id == row.id))
+    {
+        true => Err(Failure::new("invalid", format!("no model could be scored on {dataset}")).into()),
+        false => Ok(()),
+    }
+}
+
+/// Asks the node, and applies the company's policy.
+fn matching(global: &Global, client: &Client, args: &Search, outline: &DataOutline) -> anyhow::Result<Found> {
+    let path = format!(
+        "matches?{}limit={}&offset={}&include_unvetted={}",
+        super::filters(args),
+        args.limit,
+        args.offset,
+        args.include_unvetted
+    );
+    // A node that has just joined is still receiving releases, and then their manifests.
+    let mut matches: Matches = client
+        .post_patiently(&path, outline, |_: &Matches| true)?
+        .into_read();
+    let (started, mut changed) = (Instant::now(), Instant::now());
+    while matches.undescribed > 0 && changed.elapsed() < STALLED && started.elapsed() < WAIT_MAX {
+        std::thread::sleep(STALLED / 20);
+        let next = client.post::<Matches>(&path, outline)?.into_read();
+        if std::mem::replace(&mut matches, next).undescribed != matches.undescribed {
+            changed = Instant::now();
+        }
+    }
+    let (policy, me) = (
+        policy::current(global),
+        client.get::<Status>("status")?.ready.identity,
+    );
+    policy.rules()?;
+    let mut found = Found {
+        near_misses: matches.near_misses,
+        ..Found::default()
+    };
+    for row in matches.fitting.for_display().releases {
+        match policy.allows(&Subject::row(&row, &me)) {
+            Ok(()) => found.candidates.push(row),
+            Err(refusal) => found.leave_out(&row, refusal.message),
+        }
+    }
+    let remarks = matches.fitting.notes.iter();
+    found.notes.extend(
+        remarks
+            .map(|note| format!("Note: {note}"))
+            .chain(matches.fitting.untrusted.note()),
+    );
+    if matches.fitting.more {
+        found.notes.push(format!(
+            "{} models fit; raise --limit to list all.",
+            matches.fitting.total
+        ));
+    }
+    if matches.undescribed > 0 {
+        let count = text::plural(matches.undescribed, "release");
+        found.notes.push(format!(
+            "The inputs of {count} are not known yet: no peer has sent the manifest."
+        ));
+    }
+    if matches.fitting.total == 0 && !outline.texts && !outline.images {
+        found.notes.push(
+            "Rename columns that a model spells differently. For texts, name their column with --text."
+                .to_owned(),
+        );
+    }
+    Ok(found)
+}
+
+/// Lists what would be downloaded, and asks.
+fn may_download(
+    best: &[ReleaseRow],
+    is_confirmed: bool,
+    found: &mut Found,
+    out: &Output,
+) -> anyhow::Result<bool> {
+    let missing = Vec::from_iter(best.iter().filter(|row| !row.whole).cloned());
+    if missing.is_empty() {
+        return Ok(true);
+    }
+    let bytes = missing
+        .iter()
+        .fold(0_u64, |sum, row| sum.saturating_add(row.size_bytes));
+    let what = format!(
+        "{} ({})",
+        text::plural(missing.len(), "model"),
+        text::bytes(bytes)
+    );
+    if is_confirmed || out.can_ask() {
+        out.note(&super::releases(&missing, &Machine::here()));
+    }
+    out.note(&format!(
+        "Scoring needs a download of {what}. Peers see which models you download, but not your data."
+    ));
+    let is_allowed = is_confirmed || out.confirm("Download them?")? == Some(true);
+    if !is_allowed {
+        found.notes.push(format!(
+            "Nothing was downloaded. To score {what} on your data, pass --yes."
+        ));
+    }
+    Ok(is_allowed)
+}
+
+fn conclude(
+    ranking: Ranking,
+    tried: &[ReleaseRow],
+    client: &Client,
+    found: &mut Found,
+) -> anyhow::Result<Option<Evaluated>> {
+    for (model, reason) in ranking.failed {
+        if let Some(row) = tried.iter().find(|row| row.id.to_string() == model) {
+            found.leave_out(row, reason);
+        }
+    }
+    if ranking.lacks_labels {
+        found.notes.push(
+            "No label column was found, so the models are in the order of their vendors' standing and their field results. To \
+             score them on your data, name it with --label."
+                .to_owned(),
+        );
+    }
+    let Some(evaluated) = ranking.found else {
+        return Ok(None);
+    };
+    let first = fieldmark_eval::conclusion::ranked(&evaluated).first().copied();
+    if let Some(id) = first.and_then(|model| model.release) {
+        found.best = Some(
+            client
+                .get::<ReleaseDetail>(&format!("releases/{id}"))?
+                .into_read()
+                .reference,
+        );
+    }
+    // R² is one minus the ratio of the model's squared error to that of the mean.
+    found.constant_rmse = evaluated.models.iter().rev().find_map(|model| {
+        let [rmse, r2] = ["rmse", "r2"].map(|name| Some(model.metrics.get(name)?.value));
+        Some(rmse? / (1.0 - r2?).sqrt()).filter(|rmse| rmse.is_finite())
+    });
+    found.evaluation = Some(json!(report::json(&evaluated, None)));
+    Ok(Some(evaluated))
+}
+
+fn describe(found: &Found, evaluated: Option<&Evaluated>) -> String {
+    let mut parts = Vec::from_iter(evaluated.map(|evaluated| report::text(evaluated, None, false)));
+    parts.extend(
+        found
+            .constant_rmse
+            .map(|rmse| format!("Always predicting the mean label has R² 0 and RMSE {rmse:.4}.")),
+    );
+    match found.candidates.as_slice() {
+        [] => parts.push("No model fits this data.".to_owned()),
+        rows => parts.push(format!(
+            "Models that fit:\n{}",
+            super::ungrouped(rows, &Machine::here()).join("\n\n")
+        )),
+    }
+    let left_out = found
+        .left_out
+        .iter()
+        .map(|one| format!("{} was not scored: {}", one.name, one.reason));
+    let near = found.near_misses.iter();
+    let near = near.map(|one| {
+        format!(
+            "{} does not fit: the data has no column '{}'.",
+            one.name,
+            one.missing.join("', '")
+        )
+    });
+    let lines = left_out.chain(near).chain(found.notes.iter().cloned());
+    parts.push(Vec::from_iter(lines.map(|line| text::plain(&line))).join("\n"));
+    parts.extend(
+        found
+            .best
+            .as_ref()
+            .map(|best| format!("Serve the first with:\n  fieldmark serve {best} --feedback")),
+    );
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n\n")
+}

@@ -1,0 +1,52 @@
+//! What a release takes and predicts, from the part of it that anyone may see.
+
+use fieldmark_api::releases::DataOutline;
+use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_node_core::views::marketplace::texts;
+use fieldmark_node_core::views::search::{Inputs, Interface};
+use fieldmark_node_data::plain_name;
+use fieldmark_prediction::{Signature, Takes};
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::manifest::Manifest;
+
+use crate::services::cards::{self, Audience};
+use crate::services::handle::NodeHandle;
+
+/// The most columns of a model that are indexed. A wider one is not matched.
+const COLUMNS_MAX: usize = 2_048;
+
+/// The signature of a release, unless its manifest has yet to arrive. That of a restricted release is what its record shows. Blocks.
+pub(crate) fn signature(handle: &NodeHandle, store: &dyn Read, view: &ReleaseView) -> Option<Signature> {
+    let manifest = match texts::manifest(view) {
+        Some(file) => Manifest::parse(&cards::text(handle, store, view, file, Audience::Public)?).ok(),
+        None => None,
+    };
+    Some(Signature::new(&view.release, manifest.as_ref()))
+}
+
+/// A signature as the search index has it. Texts and images fit only the models that predict a class or a number.
+pub(crate) fn interface(signature: &Signature) -> Interface {
+    let (takes, task) = (signature.takes(), signature.task());
+    let outline = DataOutline {
+        texts: task == Some("text-classification"),
+        images: task == Some("image-classification"),
+        columns: match takes {
+            Takes::Columns(columns) if columns.len() <= COLUMNS_MAX => columns,
+            _ => Vec::new(),
+        },
+    };
+    Interface {
+        task,
+        inputs: inputs(&outline),
+    }
+}
+
+/// Columns are compared as `evaluate` compares them.
+pub(crate) fn inputs(outline: &DataOutline) -> Inputs {
+    let keyed = |name: &String| (plain_name(name).collect(), name.clone());
+    Inputs {
+        columns: outline.columns.iter().map(keyed).collect(),
+        texts: outline.texts,
+        images: outline.images,
+    }
+}

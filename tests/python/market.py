@@ -1,0 +1,250 @@
+"""A company finds the best of twelve models for its file, serves it, and gets the original estimator's predictions.
+
+Arguments: the public tables, the data directories of a researcher and a company with running nodes, and tritonclient's packages.
+"""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+import unittest
+from contextlib import contextmanager
+from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+import joblib
+import lightgbm
+import numpy
+import pandas
+import xgboost
+from sklearn.compose import make_column_transformer
+from sklearn.feature_extraction.text import TfidfVectorizer
+from sklearn.impute import SimpleImputer
+from sklearn.linear_model import LogisticRegression, Ridge
+from sklearn.metrics import accuracy_score, r2_score
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import OneHotEncoder, StandardScaler
+
+from fieldmark import Node
+from fieldmark.program import program
+
+TABLES, LAB, ACME, CLIENTS = sys.argv[1:5]
+LABELS = {"telco": "Churn", "adult": "label", "housing": "median_house_value", "bikes": "cnt"}
+UNUSED = ["customerID", "id", "TotalCharges", "instant", "dteday", "casual", "registered"]
+TRITON = """
+import json, sys, numpy, tritonclient.grpc, tritonclient.http
+from tritonclient.utils import np_to_triton_dtype
+job, found = json.load(sys.stdin), []
+for module, address in [(tritonclient.http, job["http"]), (tritonclient.grpc, job["grpc"])]:
+    inputs = []
+    for name, values in job["columns"].items():
+        is_text = any(isinstance(value, str) for value in values)
+        array = numpy.array([value or "" for value in values], object) if is_text else numpy.array(values, float)
+        inputs.append(module.InferInput(name, array.shape, np_to_triton_dtype(array.dtype)))
+        inputs[-1].set_data_from_numpy(array)
+    found.append(module.InferenceServerClient(address).infer(job["model"], inputs).as_numpy(job["output"]).tolist())
+print(json.dumps(found))
+"""
+
+
+def run(home, *words):
+    done = subprocess.run([program(), "--home", home, *words], capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def post(url, body):
+    try:
+        with urlopen(Request(url, body.encode(), {"Content-Type": "application/json"})) as response:
+            return json.load(response)
+    except HTTPError as error:
+        return {"status": error.code, **json.load(error)}
+
+
+def wait(what, is_done):
+    deadline = time.monotonic() + 120
+    while not is_done():
+        assert time.monotonic() < deadline, what
+        time.sleep(0.1)
+
+
+@contextmanager
+def served(*words):
+    ready = Path("ready.json")
+    ready.unlink(missing_ok=True)
+    ports = ["--http=127.0.0.1:0", "--grpc=127.0.0.1:0", f"--ready-file={ready}"]
+    with subprocess.Popen([program(), "--home", ACME, "serve", *words, *ports], stdout=subprocess.PIPE, text=True) as server:
+        try:
+            wait("the server", lambda: server.poll() is not None or (ready.exists() and ready.read_text().endswith("\n")))
+            yield json.loads(ready.read_text()), server
+        finally:
+            server.send_signal(signal.SIGTERM)
+
+
+class Model:
+    """An estimator that is trained on some rows, and published."""
+
+    def __init__(self, table, library, rows, version="1.0.0"):
+        self.name, features, truth = f"{table}-{library}", rows.drop(columns=LABELS[table]), rows[LABELS[table]]
+        words = list(features.select_dtypes(exclude="number"))
+        self.columns, self.is_classifier = list(features), table in ("telco", "adult")
+        self.categories = {} if library == "sklearn" else {name: sorted(features[name].dropna().unique()) for name in words}
+        if library == "sklearn":
+            encoder = make_pipeline(SimpleImputer(strategy="most_frequent"), OneHotEncoder(handle_unknown="ignore"))
+            numbers = make_pipeline(SimpleImputer(), StandardScaler())
+            steps = [(numbers, [name for name in features if name not in words]), *([(encoder, words)] if words else [])]
+            self.model = make_pipeline(make_column_transformer(*steps), LogisticRegression() if self.is_classifier else Ridge())
+        elif library == "lightgbm":
+            self.model = (lightgbm.LGBMClassifier if self.is_classifier else lightgbm.LGBMRegressor)(n_estimators=30, verbose=-1)
+        else:
+            kind = xgboost.XGBClassifier if self.is_classifier else xgboost.XGBRegressor
+            self.model = kind(n_estimators=30, enable_categorical=True)
+        self.classes = sorted(truth.unique()) if self.is_classifier and library == "xgboost" else []
+        self.model.fit(self.native(features), truth.map(self.classes.index) if self.classes else truth)
+        file = f"{self.name}-{version}"
+        joblib.dump(self.model, f"{file}.joblib")
+        labels = [f"--labels={','.join(self.classes)}"] if self.classes else []
+        run(LAB, "import", "--from", f"{file}.joblib", f"{version}/{self.name}", "--license", "mit", *labels)
+        manifest = Path(version, self.name, "fieldmark.toml")
+        manifest.write_text(manifest.read_text().replace('version = "1.0.0"', f'version = "{version}"'))
+        run(LAB, "publish", f"./{version}/{self.name}")
+
+    def native(self, rows):
+        typed = {name: pandas.Categorical(rows[name].where(rows[name].isin(own)), own) for name, own in self.categories.items()}
+        return rows[self.columns].assign(**typed)
+
+    def predict(self, rows):
+        predicted = self.model.predict(self.native(rows)).tolist()
+        return [self.classes[at] for at in predicted] if self.classes else predicted
+
+    def scores(self, rows):
+        return self.model.predict_proba(self.native(rows)) if self.is_classifier else numpy.array(self.predict(rows))
+
+
+class Market(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.models, cls.rows = {}, {}
+        for table in LABELS:
+            rows = pandas.read_csv(Path(TABLES, f"{table}.csv.gz")).drop(columns=UNUSED, errors="ignore")
+            rows = rows.sample(3000, random_state=0).reset_index(drop=True)
+            rows = rows.dropna() if table == "housing" else rows
+            cls.rows[table], training = rows[2000:], rows[:2000]
+            cls.rows[table].to_csv(f"{table}.csv", index=False)
+            cls.models[table] = [Model(table, library, training) for library in ("sklearn", "xgboost", "lightgbm")]
+        texts = ["good film", "great book", "bad film", "awful book"]
+        for name, classes in [("tone", ["happy", "happy", "sad", "sad"]), ("medium", ["film", "book", "film", "book"])]:
+            joblib.dump(make_pipeline(TfidfVectorizer(), LogisticRegression()).fit(texts, classes), f"{name}.joblib")
+            run(LAB, "publish", f"{name}.joblib", "--license", "mit")
+        wait("the releases", lambda: len(json.loads(run(ACME, "search", "--json"))["releases"]) == 14)
+
+    def search(self, file, *words):
+        return json.loads(run(ACME, "search", "--dataset", file, "--json", *words))
+
+    def test_1_nothing_is_downloaded_without_consent(self):
+        found = self.search("telco.csv")
+        self.assertEqual((len(found["candidates"]), found["evaluation"]), (3, None))
+        self.assertEqual(json.loads(run(ACME, "list", "--json"))["releases"], [])
+        self.assertEqual({one["task"] for one in found["candidates"]}, {"tabular-classification"})
+        self.assertEqual(len(json.loads(run(ACME, "search", "windspeed", "--task=tabular-regression", "--json"))["releases"]), 3)
+
+    def test_2_a_page_has_commands_that_work(self):
+        for name in ("adult-xgboost", "tone"):
+            usage = {step["kind"]: step["lines"] for step in json.loads(run(ACME, "show", name, "--json"))["fetch"]["usage"]}
+            with served(*usage["serve"][0].split()[2:]) as (ready, _):
+                request = usage["predict"][0].replace("127.0.0.1:8000", ready["http"])
+                subprocess.run(f"{request} --fail --silent --output /dev/null", shell=True, check=True)
+            subprocess.run([sys.executable, "-c", "\n".join(usage["python"])], env=os.environ | {"FIELDMARK_DATA": ACME}, check=True)
+
+    def test_3_the_search_finds_the_models_that_fit_with_their_scores(self):
+        for table, label in LABELS.items():
+            found, rows = self.search(f"{table}.csv", "--label", label, "--yes"), self.rows[table]
+            self.assertEqual(found["left_out"], [])
+            metric = accuracy_score if self.models[table][0].is_classifier else r2_score
+            expected = {model.name: metric(rows[label], model.predict(rows)) for model in self.models[table]}
+            self.assertEqual({one["name"] for one in found["candidates"]}, set(expected))
+            scores = {one["name"].split("@")[0]: one["overall"]["value"] for one in found["evaluation"]["models"]}
+            for name, score in expected.items():
+                self.assertAlmostEqual(scores[name], score, places=4, msg=name)
+            self.assertAlmostEqual(expected[found["best"].split("@")[0]], max(expected.values()), places=4)
+        self.assertAlmostEqual(found["constant_rmse"] / rows[label].std(ddof=0), 1, places=3)
+        self.assertEqual(len(Node(ACME).rank(self.rows["telco"])), 3)
+
+    def test_4_misses_failures_and_missing_labels_are_named(self):
+        self.rows["telco"].drop(columns="tenure").to_csv("near.csv", index=False)
+        self.assertIn("does not fit: the data has no column 'tenure'", run(ACME, "search", "--dataset", "near.csv"))
+        self.rows["bikes"].drop(columns="cnt").to_csv("unlabelled.csv", index=False)
+        self.assertIn("No label column was found", run(ACME, "search", "--dataset", "unlabelled.csv", "--yes"))
+        rows = [(f"{word} story {at}", label) for at in range(30) for word, label in [("good", "happy"), ("awful", "sad")]]
+        pandas.DataFrame(rows, columns=["text", "label"]).to_csv("texts.csv", index=False)
+        found = self.search("texts.csv", "--yes")
+        self.assertEqual(([one["name"] for one in found["left_out"]], found["best"]), (["medium@1.0.0"], "tone"))
+
+    def test_5_named_requests_equal_the_estimators(self):
+        for model in self.models["adult"] + self.models["housing"]:
+            rows = self.rows[model.name.split("-")[0]][:60].copy()
+            word, number = ("occupation", "age") if model.is_classifier else ("ocean_proximity", "median_income")
+            rows[number] = rows[number].astype(float)
+            rows.loc[rows.index[:5], word], rows.loc[rows.index[5:10], word] = "unheard of", numpy.nan
+            rows.loc[rows.index[8:14], number] = numpy.nan
+            rows, expected = rows[rows.columns[::-1]], model.scores(rows)
+            with served(model.name, "--feedback") as (ready, _):
+                url = f"http://{ready['http']}"
+                records, split = (rows.to_json(orient=form, double_precision=15) for form in ("records", "split"))
+                for body in [records, split, f'{{"dataframe_records": {records}}}', f'{{"dataframe_split": {split}}}']:
+                    found = post(f"{url}/invocations", body)
+                    scores = found.get("probabilities", found.get("predictions", found))
+                    numpy.testing.assert_allclose(scores, expected, rtol=1e-4, atol=1e-5, err_msg=model.name)
+                    self.assertIn(f"row 1 (and 4 more), column '{word}': the model does not know this category", found["warnings"])
+                if model.is_classifier:
+                    self.assertEqual(found["predictions"], model.predict(rows))
+                    self.assertEqual(post(f"{url}/v1/feedback", json.dumps({"id": found["id"], "row": 0, "label": "no"})).get("status"), None)
+                metadata = json.load(urlopen(f"{url}/v2/models/{model.name}"))
+                self.assertEqual({column["name"] for column in metadata["columns"]}, set(model.columns))
+                output = next(one["name"] for one in metadata["outputs"] if one["datatype"].startswith("FP"))
+                columns = pandas.DataFrame(json.loads(records)).astype(object)
+                job = {**ready, "model": model.name, "output": output, "columns": columns.where(columns.notna(), None).to_dict("list")}
+                environment = os.environ | {"PYTHONPATH": CLIENTS}
+                for scores in json.loads(subprocess.check_output([sys.executable, "-c", TRITON], input=json.dumps(job).encode(), env=environment)):
+                    numpy.testing.assert_allclose(numpy.reshape(scores, expected.shape), expected, rtol=1e-4, atol=1e-5)
+                first, second = json.loads(records)[20:22]
+                for body, message in [
+                    ([first, second | {number: "old"}], f"row 2, column '{number}': expected a number"),
+                    ([first, {name: value for name, value in second.items() if name != word}], f"row 2 has no column '{word}'"),
+                    ([{"x": 1}], "missing columns: '"),
+                    ({"columns": list(first), "data": [[1]]}, "row 1 has 1 values"),
+                    (rows.to_dict(), "to_json"),
+                ]:
+                    self.assertIn(message, post(f"{url}/invocations", json.dumps(body))["error"])
+
+    def test_6_an_upgrade_with_another_category_changes_no_request_silently(self):
+        old, rows = self.models["housing"][2], self.rows["housing"]
+        inland = rows[rows.ocean_proximity == "INLAND"][:1]
+        with served(old.name) as (ready, _):
+            url = f"http://{ready['http']}/v2/models/{old.name}"
+            [spec] = json.load(urlopen(url))["inputs"]
+            data = inland.assign(ocean_proximity=old.categories["ocean_proximity"].index("INLAND"))[old.columns].to_numpy().tolist()
+            coded = json.dumps({"inputs": [spec | {"shape": [1, len(old.columns)], "data": data}]})
+            before = post(f"{url}/infer", coded)["outputs"]
+            more = rows.assign(ocean_proximity=rows.ocean_proximity.mask(rows.index % 7 == 0, "DESERT"))
+            new = Model("housing", "lightgbm", more, "1.1.0")
+            wait("the upgrade", lambda: "roll back" in run(ACME, "status"))
+            [upgrade] = [one["upgrade"] for one in json.loads(run(ACME, "list", "--json"))["releases"] if "upgrade" in one]
+            self.assertEqual((upgrade["version"], upgrade["is_better"]), ("1.1.0", False))
+            load = f"http://{ready['http']}/v2/repository/models/{old.name}/load"
+            run(ACME, *upgrade["command"].split()[1:])
+            self.assertIn("column 'ocean_proximity' gained categories: 'DESERT'", post(load, "")["warnings"][0])
+            self.assertIn("row 1, column 'ocean_proximity': this code now means another", post(f"{url}/infer", coded)["error"])
+            self.assertIn("outputs", post(f"{url}/versions/1.1.0/infer", coded))
+            named = post(f"{url}/invocations", inland.to_json(orient="records"))["predictions"]
+            numpy.testing.assert_allclose(named, new.predict(inland), rtol=1e-4)
+            run(ACME, *upgrade["rollback"].split()[1:])
+            post(load, "")
+            self.assertEqual(post(f"{url}/infer", coded)["outputs"], before)
+
+
+if __name__ == "__main__":
+    unittest.main(argv=sys.argv[:1])
