@@ -206,7 +206,7 @@ pub(crate) struct Search {
     #[arg(long)]
     pub(crate) fits: bool,
     /// Show and rank by leaderboards that anyone could have stuffed with made-up companies
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(crate) include_unvetted: bool,
     /// Order of the results; field groups them by leaderboard
     #[arg(long, value_name = "ORDER", default_value = "relevance", value_parser = Sort::ALL.map(Sort::name))]
@@ -215,7 +215,7 @@ pub(crate) struct Search {
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub(crate) limit: usize,
     /// Number of results to skip
-    #[arg(long, value_name = "N", default_value_t = 0)]
+    #[arg(long, value_name = "N", default_value_t = 0, hide_short_help = true)]
     pub(crate) offset: usize,
     #[command(flatten)]
     pub(crate) metrics: super::metrics::MetricArgs,

@@ -190,12 +190,12 @@ fn a_models_page_starts_with_its_card_and_ends_with_its_hashes() {
     let page = pages::model(SITE, &sample::model()).into_string();
     let order = [
         "A two-layer network",
+        "fieldmark pull ",
         "clean lab baseline0.960 [0.930, 0.990]",
         "blur worst slice0.790 [0.760, 0.820]",
         "Field score over time",
         "significant decrease",
         "For evaluation only.",
-        "fieldmark pull ",
         "2.0.0 this page latest",
         "Blurred eights",
         "BLAKE3",

@@ -212,16 +212,17 @@ fn the_hub_gets_scores_with_intervals_warnings_and_the_proof() {
 }
 
 #[test]
-fn a_models_page_leads_with_its_findings() {
+fn a_models_evidence_leads_with_its_findings() {
     let page = pages::model(Site::NODE, &sample::model()).into_string();
-    let (before_card, _) = page.split_once("id=\"card\"").unwrap();
+    let (_, evidence) = page.split_once("id=\"use\"").unwrap();
+    let (first, _) = evidence.split_once("id=\"field\"").unwrap();
     for words in [
         "fails on dark images (11% of the ",
         "accuracy 61% [55, 67], against 87% overall.",
         "Fixed: blurry images. New: true class '7'. Remaining: dark images.",
         "These figures pool 3 windows.",
     ] {
-        assert!(before_card.contains(words), "{words} is not in {before_card}");
+        assert!(first.contains(words), "{words} is not in {first}");
     }
 }
 
