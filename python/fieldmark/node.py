@@ -90,12 +90,14 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         """Finds the models that fit `data` and ranks them on it, as `fieldmark search --dataset` does.
 
         The data stays on this machine, but peers see that the first `top` models are downloaded. The result is that of
-        `evaluate`. Without labels, or if `download=False` and a model is missing, it is that of `search`. `search` and `license`
-        narrow the candidates, and `label`, `text` and `metric` are as in `evaluate`. A model that fails is reported and left out.
+        `evaluate`. Without labels, or if `download=False` and a model is missing, it is that of `search`.
+        `search` and `license` narrow the candidates, and `label`, `text` and `metric` are as in `evaluate`. A model that
+        fails is reported and left out.
         """
         words = [*options(label=label, text=text, metric=metric, top=top), *(f"--license={one}" for one in several(license))]
         with exporting.scratch() as folder:
-            found = self._ask("search", f"--dataset={exporting.table(data, folder)}", *words, *["--yes"] * download, "--", search)
+            words += option("dataset", exporting.table(data, folder))
+            found = self._ask("search", *words, *["--yes"] * download, "--", search)
         for one in found["left_out"]:
             report("warning", f"{one['name']} was not scored: {one['reason']}")
         for one in found["near_misses"]:

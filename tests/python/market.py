@@ -98,7 +98,9 @@ class Model:
             steps = [(numbers, [name for name in features if name not in words]), *([(encoder, words)] if words else [])]
             self.model = make_pipeline(make_column_transformer(*steps), LogisticRegression() if self.is_classifier else Ridge())
         elif library == "lightgbm":
-            self.model = (lightgbm.LGBMClassifier if self.is_classifier else lightgbm.LGBMRegressor)(n_estimators=30, verbose=-1)
+            self.model = (lightgbm.LGBMClassifier if self.is_classifier else lightgbm.LGBMRegressor)(
+                n_estimators=30, verbose=-1
+            )
         else:
             kind = xgboost.XGBClassifier if self.is_classifier else xgboost.XGBRegressor
             self.model = kind(n_estimators=30, enable_categorical=True)
@@ -149,7 +151,9 @@ class Market(unittest.TestCase):
         self.assertEqual((len(found["candidates"]), found["evaluation"]), (3, None))
         self.assertEqual(json.loads(run(ACME, "list", "--json"))["releases"], [])
         self.assertEqual({one["task"] for one in found["candidates"]}, {"tabular-classification"})
-        self.assertEqual(len(json.loads(run(ACME, "search", "windspeed", "--task=tabular-regression", "--json"))["releases"]), 3)
+        self.assertEqual(
+            len(json.loads(run(ACME, "search", "windspeed", "--task=tabular-regression", "--json"))["releases"]), 3
+        )
 
     def test_2_a_page_has_commands_that_work(self):
         for name in ("adult-xgboost", "tone"):
@@ -157,7 +161,9 @@ class Market(unittest.TestCase):
             with served(*usage["serve"][0].split()[2:]) as (ready, _):
                 request = usage["predict"][0].replace("127.0.0.1:8000", ready["http"])
                 subprocess.run(f"{request} --fail --silent --output /dev/null", shell=True, check=True)
-            subprocess.run([sys.executable, "-c", "\n".join(usage["python"])], env=os.environ | {"FIELDMARK_DATA": ACME}, check=True)
+            subprocess.run(
+                [sys.executable, "-c", "\n".join(usage["python"])], env=os.environ | {"FIELDMARK_DATA": ACME}, check=True
+            )
 
     def test_3_the_search_finds_the_models_that_fit_with_their_scores(self):
         for table, label in LABELS.items():
@@ -198,17 +204,28 @@ class Market(unittest.TestCase):
                     found = post(f"{url}/invocations", body)
                     scores = found.get("probabilities", found.get("predictions", found))
                     numpy.testing.assert_allclose(scores, expected, rtol=1e-4, atol=1e-5, err_msg=model.name)
-                    self.assertIn(f"row 1 (and 4 more), column '{word}': the model does not know this category", found["warnings"])
+                    self.assertIn(
+                        f"row 1 (and 4 more), column '{word}': the model does not know this category", found["warnings"]
+                    )
                 if model.is_classifier:
                     self.assertEqual(found["predictions"], model.predict(rows))
-                    self.assertEqual(post(f"{url}/v1/feedback", json.dumps({"id": found["id"], "row": 0, "label": "no"})).get("status"), None)
+                    self.assertEqual(
+                        post(f"{url}/v1/feedback", json.dumps({"id": found["id"], "row": 0, "label": "no"})).get("status"), None
+                    )
                 metadata = json.load(urlopen(f"{url}/v2/models/{model.name}"))
                 self.assertEqual({column["name"] for column in metadata["columns"]}, set(model.columns))
                 output = next(one["name"] for one in metadata["outputs"] if one["datatype"].startswith("FP"))
                 columns = pandas.DataFrame(json.loads(records)).astype(object)
-                job = {**ready, "model": model.name, "output": output, "columns": columns.where(columns.notna(), None).to_dict("list")}
+                job = {
+                    **ready,
+                    "model": model.name,
+                    "output": output,
+                    "columns": columns.where(columns.notna(), None).to_dict("list"),
+                }
                 environment = os.environ | {"PYTHONPATH": CLIENTS}
-                for scores in json.loads(subprocess.check_output([sys.executable, "-c", TRITON], input=json.dumps(job).encode(), env=environment)):
+                for scores in json.loads(
+                    subprocess.check_output([sys.executable, "-c", TRITON], input=json.dumps(job).encode(), env=environment)
+                ):
                     numpy.testing.assert_allclose(numpy.reshape(scores, expected.shape), expected, rtol=1e-4, atol=1e-5)
                 first, second = json.loads(records)[20:22]
                 for body, message in [
@@ -226,7 +243,11 @@ class Market(unittest.TestCase):
         with served(old.name) as (ready, _):
             url = f"http://{ready['http']}/v2/models/{old.name}"
             [spec] = json.load(urlopen(url))["inputs"]
-            data = inland.assign(ocean_proximity=old.categories["ocean_proximity"].index("INLAND"))[old.columns].to_numpy().tolist()
+            data = (
+                inland.assign(ocean_proximity=old.categories["ocean_proximity"].index("INLAND"))[old.columns]
+                .to_numpy()
+                .tolist()
+            )
             coded = json.dumps({"inputs": [spec | {"shape": [1, len(old.columns)], "data": data}]})
             before = post(f"{url}/infer", coded)["outputs"]
             more = rows.assign(ocean_proximity=rows.ocean_proximity.mask(rows.index % 7 == 0, "DESERT"))

@@ -154,14 +154,19 @@ impl Runners {
         InputBins::new(&self.reference(release)?, &self.features(release))
     }
 
-    /// A release by its record.
-    ///
-    /// # Errors
-    /// `not-found` when it is not known here.
-    pub fn release(&self, id: RecordId) -> Result<Release, CommandError> {
+    /// A release as it was signed, for comparing hashes.
+    pub(crate) fn signed(&self, id: RecordId) -> Result<Release, CommandError> {
         let view = catalogue::release(&self.store, &id).map_err(storage)?;
         let missing = || CommandError::not_found(format!("release {} not found on this node", id.short()));
-        let mut release = view.ok_or_else(missing)?.release;
+        Ok(view.ok_or_else(missing)?.release)
+    }
+
+    /// A release with the files that may be read for it.
+    ///
+    /// # Errors
+    /// `not-found` when it is not on this node.
+    pub fn release(&self, id: RecordId) -> Result<Release, CommandError> {
+        let mut release = self.signed(id)?;
         // A file that was not downloaded for this release may be in the store as another one's restricted file.
         if !blobs::is_complete(&self.store, &id).map_err(storage)? {
             // Every other file is found through the manifest.

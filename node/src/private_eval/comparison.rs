@@ -37,7 +37,7 @@ pub(super) async fn check_result(node: &NodeHandle, task: &Task) -> Result<(), C
         .releases
         .last()
         .ok_or_else(|| invalid("the task has no release"))?;
-    let (finished, result, node) = (outcome(node, task)?, node.runners.release(*result)?, node.clone());
+    let (finished, result, node) = (outcome(node, task)?, node.runners.signed(*result)?, node.clone());
     blocking(move || improve::check(&node, &finished, &result).map(drop)).await
 }
 

@@ -174,7 +174,7 @@ impl Step {
         check(setup, &self.data)?;
         let from_cache = if self.task.round().is_some() {
             if let Some(base) = statistics.releases.first().filter(|_| setup.rounds > 1) {
-                improve::table::check_base(&node.runners.release(*base)?, &setup.layout)?;
+                improve::table::check_base(&node.runners.signed(*base)?, &setup.layout)?;
             }
             pace::table_round(setup, &self.data.declaration())
         } else {

@@ -110,7 +110,7 @@ pub(crate) fn check(
             false
         }
     };
-    let base = node.runners.release(lesson.base)?;
+    let base = node.runners.signed(lesson.base)?;
     let mut expected = Vec::new();
     for (path, change) in changes(node, &base, finished)? {
         expected.push((path, change.hash(node, &held(node, &base, path)?, lesson)?));
@@ -246,7 +246,7 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
     if let Trainer::Table(setup) = &lesson.trainer {
         return table::lay_out(node, finished, setup, folder);
     }
-    let base = node.runners.release(lesson.base)?;
+    let base = node.runners.signed(lesson.base)?;
     let changes = changes(node, &base, finished)?;
     for artifact in &base.artifacts {
         let (source, target) = (held(node, &base, &artifact.path)?, folder.join(&artifact.path));

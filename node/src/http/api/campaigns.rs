@@ -231,7 +231,7 @@ pub(crate) async fn create(
         let trained = |release: &Release, part: &str| trained(node, release, part);
         let campaign = campaigns::draft(&spec, store, &author, now_ms(), trained)?;
         if let (Some(base), Ok(setup)) = (campaign.base(), fieldmark_fl::table::Setup::of(&campaign)) {
-            improve::table::check_base(&node.runners.release(base)?, &setup.layout)?;
+            improve::table::check_base(&node.runners.signed(base)?, &setup.layout)?;
         }
         Ok(campaign)
     })

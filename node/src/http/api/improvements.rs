@@ -13,6 +13,7 @@ use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, Task
 use super::campaigns;
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::home::now_ms;
+use crate::private_eval::open_public_rows;
 use crate::services::failure::Failure;
 use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
@@ -41,7 +42,7 @@ pub(crate) async fn create(
         Campaign::decode(&drafted.encode()).map_err(|error| Failure::invalid(error.to_string()))?;
         // For a restricted model, the flag consents to its basis alone.
         let may_disclose = request.allow_private_data && !model.discloses_restricted_features();
-        let open = |path: &String| PublicRows::open(node, &drafted, path, may_disclose);
+        let open = |path: &String| PublicRows::open(node, &drafted, (path, open_public_rows), may_disclose);
         let rows = request.public_rows.as_ref().map(open).transpose()?;
         Ok((Box::new(drafted), forecast, rows))
     })

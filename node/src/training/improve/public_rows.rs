@@ -1,5 +1,6 @@
 //! The author's public rows of a classifier's original domain, on their way into the basis of a campaign.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use fieldmark_fl::head::last_layer::{Basis, Row};
 use fieldmark_fl::head::{Label, Linear};
 use fieldmark_fl::holdout;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::DatasetFile;
+use fieldmark_node_data::{DataKind, DatasetFile};
 use fieldmark_package::last_layer::StoredLayer;
 use fieldmark_pipeline::Entrant;
 use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
@@ -16,7 +17,6 @@ use fieldmark_protocol::campaign::{Campaign, PUBLIC_ROWS_MAX};
 use fieldmark_serving::Model;
 
 use super::correction::layer_error;
-use crate::private_eval::open_public_rows;
 use crate::services::disclosure;
 use crate::services::handle::NodeHandle;
 use crate::support::{blocking, invalid};
@@ -24,6 +24,9 @@ use crate::training::features;
 
 /// A third of them measures, and fewer than 20 rows measure nothing.
 const ROWS_MIN: usize = 60;
+
+/// Opens the public rows at a path for these models.
+type Reader = fn(&str, &[&Signature]) -> Result<DatasetFile, CommandError>;
 
 /// A file that fits the model, and may be published.
 #[derive(Debug)]
@@ -37,7 +40,7 @@ impl PublicRows {
     pub(crate) fn open(
         node: &NodeHandle,
         campaign: &Campaign,
-        path: &str,
+        (path, read): (&str, Reader),
         allow_private_data: bool,
     ) -> Result<Self, CommandError> {
         let Some(base) = campaign.method.last_layer().and(campaign.base()) else {
@@ -46,7 +49,7 @@ impl PublicRows {
             ));
         };
         let signature = node.runners.signature(base)?;
-        let file = open_whole(path, &signature)?;
+        let file = open_whole(path, &signature, read)?;
         Preparation::new(&signature, &DatasetSchema::of(&file))
             .map_err(|error| invalid(format!("{path} does not fit {}: {error}", signature.title)))?;
         enough(
@@ -54,7 +57,9 @@ impl PublicRows {
             usize::try_from(file.summary().records).unwrap_or(usize::MAX),
             "rows",
         )?;
-        enough(&file, distinct_rows(&file), "distinct rows")?;
+        if file.summary().kind != DataKind::Table {
+            enough(&file, distinct_rows(&file), "distinct rows")?;
+        }
         let (rules, labels) = (LabelRules::of(file.reading()), &file.summary().labels);
         let unknown = Vec::from_iter(
             labels
@@ -136,7 +141,7 @@ impl PublicRows {
 }
 
 /// Opens a file of which every row is used.
-fn open_whole(path: &str, signature: &Signature) -> Result<DatasetFile, CommandError> {
+fn open_whole(path: &str, signature: &Signature, read: Reader) -> Result<DatasetFile, CommandError> {
     if Path::new(path)
         .extension()
         .is_some_and(|extension| extension == "txt")
@@ -150,25 +155,30 @@ fn open_whole(path: &str, signature: &Signature) -> Result<DatasetFile, CommandE
             "{path} has rows without a label; label every row, or remove the label column"
         ))
     };
-    match open_public_rows(path, &[signature]) {
+    match read(path, &[signature]) {
         Ok(file) if file.unlabelled_rows() > 0 => Err(partly()),
         Err(error) if error.message.contains("records are unlabelled") => Err(partly()),
         opened => opened,
     }
 }
 
-/// The number of different rows, up to [`ROWS_MIN`].
+/// The number of different rows, up to [`ROWS_MIN`]. A long file is judged later, by the rows that are run.
 fn distinct_rows(file: &DatasetFile) -> usize {
     let Some(Ok(records)) = file.again().map(|again| again.records_with(&[0; 32])) else {
         return ROWS_MIN;
     };
-    let mut seen = Vec::new();
-    for record in records.flatten() {
-        if !seen.contains(&record.views) {
-            seen.push(record.views);
+    let mut seen = BTreeSet::new();
+    for (at, record) in records.flatten().enumerate() {
+        let mut hasher = blake3::Hasher::new();
+        for view in record.views.values() {
+            hasher.update(view.text().unwrap_or_default().as_bytes());
+            if let Some(picture) = view.picture() {
+                hasher.update(&picture.bytes);
+            }
         }
-        if seen.len() == ROWS_MIN {
-            break;
+        seen.insert(*hasher.finalize().as_bytes());
+        if seen.len() == ROWS_MIN || at == PUBLIC_ROWS_MAX as usize {
+            return ROWS_MIN;
         }
     }
     seen.len()

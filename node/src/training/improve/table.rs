@@ -59,7 +59,7 @@ fn with_result(
         .ok_or_else(|| storage("the campaign is not in the store"))?
         .campaign;
     let (base, training) = (
-        node.runners.release(lesson.base)?,
+        node.runners.signed(lesson.base)?,
         TableTraining::new(setup, &lesson.released),
     );
     check_base(&base, &setup.layout)?;
