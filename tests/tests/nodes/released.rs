@@ -420,6 +420,8 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
         {
             Ok(())
         }
+        // A release whose card states no task gets the one that its inputs and outputs show.
+        (Value::String(before), Value::String(_)) if before.is_empty() && place.ends_with("/task") => Ok(()),
         // Traffic is converted to a smaller encoding.
         _ if place.ends_with("/storage/bytes") && (Some(1)..=before.as_u64()).contains(&now.as_u64()) => {
             Ok(())
