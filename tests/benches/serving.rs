@@ -33,6 +33,8 @@ mod idle;
 mod json_requests;
 #[path = "serving/load.rs"]
 mod load;
+#[path = "serving/named.rs"]
+mod named;
 #[path = "serving/ready.rs"]
 mod ready;
 #[path = "serving/tokens.rs"]
@@ -114,9 +116,10 @@ impl Row {
 /// One of the benches, by the name that `--only` selects.
 type Bench = (&'static str, fn(&Options) -> Result<Vec<Row>>);
 
-const BENCHES: [Bench; 13] = [
+const BENCHES: [Bench; 14] = [
     ("ready", ready::rows),
     ("json", json_requests::rows),
+    ("named", named::rows),
     ("upload", upload::rows),
     ("batching", batching::rows),
     ("idle", idle::rows),

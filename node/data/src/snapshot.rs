@@ -273,7 +273,8 @@ impl Rows for SnapshotRows {
     }
 
     fn next_encoded(&mut self) -> Result<Option<&[u8]>, DataError> {
-        let Some(left) = self.left.checked_sub(1) else {
+        // Spellings are not in the encoded rows.
+        let Some(left) = self.left.checked_sub(1).filter(|_| self.cells.is_none()) else {
             return Ok(None);
         };
         self.left = left;

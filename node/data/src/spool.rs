@@ -334,6 +334,7 @@ pub(crate) struct Head<'b> {
     pub(crate) class: Option<&'b [u8]>,
     pub(crate) value: f64,
     pub(crate) attributes: Vec<Option<&'b str>>,
+    pub(crate) spellings: Vec<(&'b str, &'b str)>,
 }
 
 /// As [`decode`] for a row of numbers with a class or a value, without copying any text.
@@ -351,11 +352,13 @@ pub(crate) fn decode_numeric<'b>(bytes: &'b [u8], numbers: &mut Vec<f64>) -> io:
         _ => head.value = f64::from_le_bytes(left.take()?),
     }
     let _group = left.bytes()?;
-    for _ in 0..left.length()?.ok_or_else(broken)? {
+    let attributes = left.length()?.ok_or_else(broken)?;
+    head.attributes.reserve_exact(attributes.min(bytes.len()));
+    for _ in 0..attributes {
         head.attributes.push(left.text()?);
     }
     for _ in 0..left.length()?.ok_or_else(broken)? {
-        let _spelling = [left.bytes()?, left.bytes()?];
+        head.spellings.push(left.text()?.zip(left.text()?).ok_or_else(broken)?);
     }
     let [1, words @ ..] = left.0 else {
         return Err(broken());

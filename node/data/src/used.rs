@@ -68,6 +68,12 @@ pub(crate) fn spelling(column: &str, parsed: &str, mut written: String) -> Optio
     })
 }
 
+/// Whether a reserved key is one of this column.
+pub(crate) fn is_key_of(key: &str, column: &str) -> bool {
+    let rest = key.strip_prefix('\0').and_then(|key| key.strip_prefix(column));
+    rest.is_some_and(|rest| rest.starts_with('\0'))
+}
+
 fn key(column: &str, parsed: &str) -> String {
     format!("\0{column}\0{parsed}")
 }

@@ -1,5 +1,7 @@
-//! The records of a table as numbers, class codes and persons, from which a local evaluation builds matrices. Private tasks read
-//! [`super::Records`] instead.
+//! The records of a table as numbers, borrowed strings, class codes and persons, from which a local evaluation builds tensors.
+//! Private tasks read [`super::Records`] instead.
+
+use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
@@ -9,6 +11,7 @@ use crate::images::Decoding;
 use crate::persons::PersonKey;
 use crate::row::{Buffers, Row};
 use crate::spool::{self, Head, Replay};
+use crate::used::is_key_of;
 use crate::{DataKind, TargetKind};
 
 /// One record, borrowed from its reader.
@@ -26,6 +29,26 @@ pub struct NumericRow<'r> {
     pub numbers: &'r [f64],
     /// In the order of [`crate::Profile::attributes`]; `None` for a missing value.
     pub attributes: &'r [Option<&'r str>],
+    /// The reserved keys of [`crate::as_written`], with their spellings.
+    spellings: &'r [(&'r str, &'r str)],
+}
+
+impl NumericRow<'_> {
+    /// The original text of a column's cell, if it was kept because parsing has changed it.
+    #[must_use]
+    pub fn spelling(&self, column: &str) -> Option<&str> {
+        let mut spellings = self.spellings.iter();
+        Some(spellings.find(|(key, _)| is_key_of(key, column))?.1)
+    }
+
+    /// Its [`crate::Source::attributes`], given their names.
+    #[must_use]
+    pub fn words(&self, names: &[String]) -> BTreeMap<String, String> {
+        let named = names.iter().zip(self.attributes);
+        let named = named.filter_map(|(name, word)| Some((name.as_str(), (*word)?)));
+        let all = self.spellings.iter().copied().chain(named);
+        all.map(|(key, word)| (key.to_owned(), word.to_owned())).collect()
+    }
 }
 
 impl DatasetFile {
@@ -68,6 +91,7 @@ impl DatasetFile {
                 value: head.value,
                 person: person.and_then(|at| key.of_cell((*head.attributes.get(at)?)?, na_is_person)),
                 attributes: &head.attributes,
+                spellings: &head.spellings,
                 numbers,
             }))
         };
@@ -101,5 +125,6 @@ fn head(row: &Row) -> Head<'_> {
         class: row.target.class().map(str::as_bytes),
         value: row.target.value().unwrap_or_default(),
         attributes: row.attributes.iter().map(Option::as_deref).collect(),
+        spellings: Vec::from_iter(row.spellings.iter().map(|(key, text)| (key.as_str(), text.as_str()))),
     }
 }

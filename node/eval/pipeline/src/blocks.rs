@@ -1,5 +1,5 @@
-//! Evaluates a table of numbers in blocks of columns: a matrix for each model, class codes and persons. No row
-//! becomes a record or a prediction with strings.
+//! Evaluates a table of numbers and categories in blocks of columns: the inputs of each model, class codes and persons. A row
+//! becomes a record only if it has a new category, and never a prediction with strings.
 //!
 //! One thread fills blocks, others score the models' outputs, and the caller adds the rows to the analysis in their order. The
 //! requests and the result are those of [`crate::reading`], which takes all other data, and every private task.
@@ -11,8 +11,10 @@ use std::time::Instant;
 use fieldmark_eval::{Label, RecordInfo, Row, RowPrediction};
 use fieldmark_fl::registry::Observation;
 use fieldmark_node_data::{DatasetFile, NumericRow};
-use fieldmark_prediction::{Decoder, MatrixInput, RecordError, Regressor, Request};
+use fieldmark_prediction::conditions::ValueMatcher;
+use fieldmark_prediction::{BlockInputs, ByCell, DatasetSchema, Decoder, DistinctCells, RecordError, Regressor, Request};
 use fieldmark_protocol::PersonId;
+use fieldmark_protocol::task::ColumnLevels;
 use fieldmark_results::CommandError;
 use fieldmark_tensors::Tensor;
 use futures::StreamExt as _;
@@ -20,13 +22,14 @@ use futures::stream::FuturesOrdered;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
+use crate::findings::input_cell;
 use crate::host::invalid;
 use crate::observer::{ClassIndex, ClassIndices};
 use crate::reading::{CHUNK, CHUNK_BYTES, Selection, at_once, interrupted};
-use crate::runner::{Candidate, returned_nan};
+use crate::runner::{Candidate, Inputs, returned_nan};
 use crate::scoring::Scoring;
 
-/// The evaluation of a table on which every model takes one matrix.
+/// The evaluation of a table of which every model takes numbers and categories.
 pub(crate) struct Blocks {
     filler: Filler,
     /// By model.
@@ -61,12 +64,15 @@ struct Outcome {
 /// Makes blocks of rows.
 struct Filler {
     /// By model, with its name.
-    matrices: Vec<(String, MatrixInput)>,
+    models: Vec<(String, BlockInputs, Arc<Inputs>)>,
+    distinct: DistinctCells,
     ranged_width: usize,
-    /// The indices of the attributes that findings read.
+    /// The attributes that findings read: those that models take, and the indices of the others.
+    inputs: Vec<((ColumnLevels, ValueMatcher), ByCell<String>)>,
     attributes: Vec<usize>,
-    /// A request ends where a chunk of records would, because a model's output can depend on the other rows of its batch.
+    /// A request ends where one of records would, because a model's output can depend on the other rows of its batch.
     chunk_rows: usize,
+    request_rows: usize,
     selection: Selection,
     secret: [u8; 32],
 }
@@ -85,10 +91,13 @@ impl Blocks {
             .observer
             .filter(|_| file.has_numeric_rows() && !scoring.needs_records())?;
         let row_bytes = file.summary().columns.len() * size_of::<f64>();
-        let mut matrices = Vec::new();
+        let chunk_rows = CHUNK_BYTES.div_ceil(row_bytes.max(1)).min(CHUNK);
+        let mut distinct = DistinctCells::new(&DatasetSchema::of(file));
+        let mut models = Vec::new();
         let mut scorers = Vec::new();
         for (Candidate { fit, .. }, indices) in scoring.candidates.iter().zip(&observer.indices) {
-            matrices.push((fit.name.clone(), fit.inputs.preparation.matrix(row_bytes)?));
+            let inputs = fit.inputs.preparation.in_blocks(row_bytes, &mut distinct)?;
+            models.push((fit.name.clone(), inputs, Arc::clone(&fit.inputs)));
             scorers.push(Arc::new(if let Decoder::Value(regressor) = &fit.decoder {
                 Scorer::Values(regressor.clone())
             } else {
@@ -101,11 +110,17 @@ impl Blocks {
                 Scorer::Classes(Box::new(indices.clone()), classes.collect::<Option<_>>()?)
             }));
         }
+        let mut sizes = models.iter().map(|(_, inputs, _)| inputs.rows_max.min(chunk_rows));
+        let request_rows = sizes.next().filter(|first| sizes.all(|other| other == *first))?;
+        let inputs = scoring.conditions.inputs.iter();
         let filler = Filler {
-            matrices,
+            models,
+            inputs: inputs.map(|input| (input.clone(), distinct.cache(&input.0.name))).collect(),
+            distinct,
+            request_rows,
             ranged_width: scoring.conditions.width,
             attributes: scoring.conditions.others.iter().map(|(at, _)| *at).collect(),
-            chunk_rows: CHUNK_BYTES.div_ceil(row_bytes.max(1)).min(CHUNK),
+            chunk_rows,
             selection: scoring.run.selection.clone(),
             secret: scoring.run.secret,
         };
@@ -144,7 +159,8 @@ impl Blocks {
 impl Filler {
     /// Sends blocks until the table ends, or nobody takes them.
     fn read(mut self, file: DatasetFile, send: &mpsc::Sender<Block>) -> Result<(), CommandError> {
-        let rows_max = self.matrices.iter().map(|(_, matrix)| matrix.rows_max).min();
+        let spelled = self.models.iter().flat_map(|(.., own)| own.preparation.spelled_columns());
+        let file = file.with_spellings(&Vec::from_iter(spelled));
         let secret = self.secret;
         let mut block = Block::default();
         let mut indices = 0..;
@@ -160,7 +176,7 @@ impl Filler {
             } else {
                 0
             };
-            let is_full = in_chunk == 0 || Some(block.persons.len()) == rows_max;
+            let is_full = in_chunk == 0 || block.persons.len() == self.request_rows;
             pushed.is_ok() && (!is_full || self.send(&mut block, send))
         };
         file.read_numeric_rows(&secret, &mut visit).map_err(invalid)?;
@@ -182,14 +198,19 @@ impl Filler {
         block
             .ranged
             .extend_from_slice(row.numbers.get(..self.ranged_width).unwrap_or_default());
+        let coded = self.distinct.next(row);
+        for (input, cache) in &mut self.inputs {
+            block.cells.push_str(cache.get(&coded, |record| input_cell(input, record.words).into_owned()));
+            block.cell_ends.push(block.cells.len());
+        }
         for at in &self.attributes {
             block.cells.extend(row.attributes.get(*at).copied().flatten());
             block.cell_ends.push(block.cells.len());
         }
-        for (name, matrix) in &mut self.matrices {
+        for (name, inputs, own) in &mut self.models {
             let id = || String::from_utf8_lossy(row.id);
-            matrix
-                .push(row.numbers)
+            inputs
+                .push(&coded, &mut |column, word| own.unknown().add(column, word))
                 .map_err(|error| invalid(format!("{name}, record '{}': {error}", id())))?;
         }
         Ok(())
@@ -197,10 +218,10 @@ impl Filler {
 
     /// False if the receiver has left, which then has an error of its own.
     fn send(&mut self, block: &mut Block, send: &mpsc::Sender<Block>) -> bool {
-        let matrices = self.matrices.iter_mut();
-        block.requests = matrices
-            .map(|(_, matrix)| matrix.request(block.persons.len()))
-            .collect();
+        for (_, inputs, own) in &mut self.models {
+            own.unknown().add_records(block.persons.len());
+            block.requests.push(inputs.request(block.persons.len()));
+        }
         send.blocking_send(std::mem::take(block)).is_ok()
     }
 }
@@ -218,7 +239,7 @@ impl Block {
             let inferred = candidate
                 .infer(std::mem::take(&mut request.inputs), request.records)
                 .await;
-            let (outputs, _) = inferred.map_err(|failure| CommandError::new("runner", failure.message))?;
+            let (outputs, _) = inferred.map_err(|failure| candidate.failed(failure))?;
             let scorer = Arc::clone(scorer);
             let scored = spawn_blocking(move || {
                 let outcomes = scorer.score(&self, &request, &outputs)?;
@@ -244,7 +265,7 @@ impl Block {
         );
         let mut ranged = self.ranged.chunks(scoring.conditions.width.max(1));
         let cells = self.cells();
-        let mut cells = cells.chunks(scoring.conditions.others.len().max(1));
+        let mut cells = cells.chunks((scoring.conditions.inputs.len() + scoring.conditions.others.len()).max(1));
         for (at, (class, person)) in self.classes.iter().zip(&self.persons).enumerate() {
             let mut label = Label::Class(*class);
             let outcomes = self.outcomes.iter().filter_map(|outcomes| outcomes.get(at));

@@ -147,18 +147,23 @@ impl Unknown {
         self.records += records.len();
         for record in records {
             for (column, word) in preparation.unknown_words(record) {
-                let (count, values) = self.columns.entry(column.to_owned()).or_default();
-                let word: String = word
-                    .chars()
-                    .filter(|c| !c.is_control())
-                    .take(SHOWN_CHARS)
-                    .collect();
-                *count += 1;
-                if values.len() < COUNTED_MAX || values.contains_key(&word) {
-                    *values.entry(word).or_default() += 1;
-                }
+                self.add(column, &word);
             }
         }
+    }
+
+    /// Counts one cell of a record that [`Self::add_records`] counts.
+    pub(crate) fn add(&mut self, column: &str, word: &str) {
+        let (count, values) = self.columns.entry(column.to_owned()).or_default();
+        let word: String = word.chars().filter(|c| !c.is_control()).take(SHOWN_CHARS).collect();
+        *count += 1;
+        if values.len() < COUNTED_MAX || values.contains_key(&word) {
+            *values.entry(word).or_default() += 1;
+        }
+    }
+
+    pub(crate) fn add_records(&mut self, records: usize) {
+        self.records += records;
     }
 
     /// A message for each column, after whether the model knows none of its values.

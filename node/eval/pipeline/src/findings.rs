@@ -45,21 +45,26 @@ impl RecordReader {
         cells
     }
 
-    /// Each cell as a private report matches it. An unlisted category keeps its text.
     fn input_cells<'r>(&self, attributes: &'r BTreeMap<String, String>) -> Vec<Cow<'r, str>> {
-        let cell = |(column, matcher): &(ColumnLevels, ValueMatcher)| {
-            let parsed = attributes.get(&column.name).map_or("", String::as_str);
-            match (
-                matcher.of_attribute(attributes, &column.name, parsed),
-                column.edges_micro.is_empty(),
-            ) {
-                (Feature::Category(listed), _) if !listed.is_empty() => Cow::Owned(listed),
-                (Feature::Number(value), false) => Cow::Owned(value.to_string()),
-                (Feature::Absent, _) | (_, false) => Cow::Borrowed(""),
-                _ => Cow::Borrowed(as_written(attributes, &column.name, parsed)),
-            }
-        };
-        self.inputs.iter().map(cell).collect()
+        let inputs = self.inputs.iter();
+        inputs.map(|input| input_cell(input, attributes)).collect()
+    }
+}
+
+/// A cell as a private report matches it. An unlisted category keeps its text.
+pub(crate) fn input_cell<'r>(
+    (column, matcher): &(ColumnLevels, ValueMatcher),
+    attributes: &'r BTreeMap<String, String>,
+) -> Cow<'r, str> {
+    let parsed = attributes.get(&column.name).map_or("", String::as_str);
+    match (
+        matcher.of_attribute(attributes, &column.name, parsed),
+        column.edges_micro.is_empty(),
+    ) {
+        (Feature::Category(listed), _) if !listed.is_empty() => Cow::Owned(listed),
+        (Feature::Number(value), false) => Cow::Owned(value.to_string()),
+        (Feature::Absent, _) | (_, false) => Cow::Borrowed(""),
+        _ => Cow::Borrowed(as_written(attributes, &column.name, parsed)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! A model in a runner as a predictor: how records become its inputs, and its outputs predictions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use fieldmark_fl::registry::Kind;
@@ -307,7 +307,7 @@ impl Fit {
     /// # Errors
     /// `invalid` for a column that has none of the categories in the manifest.
     pub fn finish(&self) -> Result<Vec<String>, CommandError> {
-        let unknown = self.inputs.unknown.lock().unwrap_or_else(PoisonError::into_inner);
+        let unknown = self.inputs.unknown();
         let note = |(knows_none, text): (bool, String)| match (self.inputs.lists_categories, knows_none) {
             (true, true) => Err(invalid(format!("{text}; its manifest lists them"))),
             (true, false) if self.inputs.takes_codes => {
@@ -404,11 +404,7 @@ impl Candidate {
             let (outputs, took) = self
                 .infer(std::mem::take(&mut request.inputs), request.records)
                 .await
-                .map_err(|failure| {
-                    // An encoder may fail on a category that it does not know.
-                    let causes = [vec![failure.message], self.fit.finish().unwrap_or_default()];
-                    CommandError::new("runner", causes.concat().join("\n"))
-                })?;
+                .map_err(|failure| self.failed(failure))?;
             let decoded = self.fit.decoder.decode(&outputs, request.rows);
             let decoded = decoded.and_then(|decoded| request.answers(decoded));
             let decoded = decoded.map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
@@ -430,6 +426,12 @@ impl Candidate {
             }
         }
         Ok(all)
+    }
+
+    /// The error for a request that its runner refused. An encoder may fail on a category that it does not know.
+    pub(crate) fn failed(&self, failure: Failure) -> CommandError {
+        let causes = [vec![failure.message], self.fit.finish().unwrap_or_default()];
+        CommandError::new("runner", causes.concat().join("\n"))
     }
 
     /// The outputs for a request, and its duration unless they come from a checkpoint.
@@ -502,8 +504,11 @@ impl Inputs {
 
     /// Counts the unknown categories of records, for [`Fit::finish`].
     pub fn count_unknown(&self, records: &[Record<'_>]) {
-        let mut unknown = self.unknown.lock().unwrap_or_else(PoisonError::into_inner);
-        unknown.count(&self.preparation, records);
+        self.unknown().count(&self.preparation, records);
+    }
+
+    pub(crate) fn unknown(&self) -> MutexGuard<'_, Unknown> {
+        self.unknown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The record that cannot be given to the model.

@@ -114,10 +114,9 @@ impl<'s> Scoring<'s> {
         })
     }
 
-    /// Whether it reads more of a record than its features, label, person and the attributes that no model takes.
+    /// Whether it reads more of a record than its features, label, person and attributes.
     pub(crate) fn needs_records(&self) -> bool {
         self.conditions.levels.is_some()
-            || !self.conditions.inputs.is_empty()
             || self.conditions.reads_group
             || self.run.site.is_some()
             || self.run.weight.is_some()

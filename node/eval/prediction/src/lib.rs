@@ -13,6 +13,7 @@ mod categories;
 mod classifier;
 pub mod conditions;
 mod decoder;
+mod distinct;
 mod error;
 mod interface;
 mod kinds;
@@ -34,6 +35,7 @@ mod tests;
 pub use categories::{InputColumn, StringInputs};
 pub use classifier::Classifier;
 pub use decoder::{Decoder, PredictionOutputs};
+pub use distinct::{ByCell, CodedRow, DistinctCells};
 pub use error::{RecordError, Unfit};
 pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use interface::Takes;
@@ -45,7 +47,7 @@ pub use labels::{
     CLASS_SEPARATOR, LabelRules, as_class, binary_names, class_of_column, own_codes, similar_classes,
 };
 pub use prediction::{output_tensors, predictions, written};
-pub use preparation::{MatrixInput, Preparation, Request};
+pub use preparation::{BlockInputs, Preparation, Request};
 pub use raw_images::{preprocess_images, raw_image_spec};
 pub use recorded::Recorded;
 pub use schema::{DatasetSchema, PixelRange, Record};

@@ -11,8 +11,8 @@ use fieldmark_tensors::{Datatype, Elements, Tensor};
 use crate::error::FIXED_BYTES_MAX;
 use crate::picture::Pixels;
 use crate::schema::{PADDED_TEXT_BYTES_MAX, Rows};
-use crate::table::Columns;
-use crate::{DatasetSchema, Decoder, Record, RecordError, Signature, Structured, Unfit};
+use crate::table::{Columns, ColumnsFiller};
+use crate::{CodedRow, DatasetSchema, Decoder, DistinctCells, Record, RecordError, Signature, Structured, Unfit};
 
 /// Bytes of inputs from which on a request takes no further record.
 const BYTES_MAX: usize = 16 << 20;
@@ -70,43 +70,29 @@ impl Limits {
     }
 }
 
-/// The only input of a model, if that is a matrix of a table's features with any number of rows.
-#[derive(Debug, Clone)]
-pub struct MatrixInput {
-    name: String,
-    datatype: Datatype,
-    columns: Columns,
+/// The inputs of a table model that takes any number of rows, filled row by row.
+#[derive(Debug)]
+pub struct BlockInputs {
+    inputs: Vec<(String, ColumnsFiller)>,
     /// The rows of a full request, as [`Preparation::requests`] makes it.
     pub rows_max: usize,
-    elements: Vec<u8>,
 }
 
-impl MatrixInput {
-    /// Appends a record with these features.
+impl BlockInputs {
+    /// Appends a row. `unknown` gets what [`Preparation::unknown_words`] gives for it.
     ///
     /// # Errors
-    /// [`RecordError::Value`] for a number that the datatype cannot hold.
-    pub fn push(&mut self, numbers: &[f64]) -> Result<(), RecordError> {
-        let is_first = self.elements.is_empty();
-        self.columns.push_numbers(&mut self.elements, numbers)?;
-        if is_first {
-            self.elements
-                .reserve_exact(self.elements.len() * (self.rows_max - 1));
-        }
-        Ok(())
+    /// [`RecordError::Value`] for a value that the datatype cannot hold.
+    pub fn push(&mut self, row: &CodedRow<'_>, unknown: &mut impl FnMut(&str, &str)) -> Result<(), RecordError> {
+        let mut inputs = self.inputs.iter_mut();
+        inputs.try_for_each(|(_, input)| input.push(row, self.rows_max, unknown))
     }
 
     /// The request for the `rows` records that were appended since the last one.
     pub fn request(&mut self, rows: usize) -> Request {
-        let count = i64::try_from(rows).unwrap_or(i64::MAX);
-        let tensor = Tensor {
-            name: self.name.clone(),
-            datatype: self.datatype,
-            shape: std::iter::once(count).chain(self.columns.sizes.clone()).collect(),
-            elements: Elements::Dense(std::mem::take(&mut self.elements).into()),
-        };
+        let inputs = self.inputs.iter_mut();
         Request {
-            inputs: vec![tensor],
+            inputs: inputs.map(|(name, input)| input.take(name, rows)).collect(),
             records: rows,
             rows,
         }
@@ -199,19 +185,17 @@ impl Preparation {
         })
     }
 
-    /// Its input, if that is a matrix. The features of one record have `row_bytes` bytes.
-    #[must_use]
-    pub fn matrix(&self, row_bytes: usize) -> Option<MatrixInput> {
-        let [(name, datatype, Feed::Columns(columns))] = self.inputs.as_slice() else {
-            return None;
+    /// Its inputs, if they take only numbers and categories of a table, and any number of rows. The features of one record have
+    /// `row_bytes` bytes.
+    pub fn in_blocks(&self, row_bytes: usize, cells: &mut DistinctCells) -> Option<BlockInputs> {
+        let filler = |(name, _, feed): &(String, Datatype, Feed)| match feed {
+            Feed::Columns(columns) => Some((name.clone(), ColumnsFiller::new(columns, cells)?)),
+            Feed::Pixels(_) => None,
         };
-        let rows_max = BYTES_MAX.checked_div(row_bytes)?.clamp(1, self.limits.rows_max);
-        (self.rows == Rows::Free && self.structured.is_none() && columns.is_numeric()).then(|| MatrixInput {
-            name: name.clone(),
-            datatype: *datatype,
-            columns: columns.clone(),
-            rows_max,
-            elements: Vec::new(),
+        (self.rows == Rows::Free && self.structured.is_none()).then_some(())?;
+        Some(BlockInputs {
+            rows_max: (BYTES_MAX / (row_bytes * self.inputs.len()).max(1)).clamp(1, self.limits.rows_max),
+            inputs: self.inputs.iter().map(filler).collect::<Option<_>>()?,
         })
     }
 

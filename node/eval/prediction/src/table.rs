@@ -13,6 +13,10 @@ use crate::numbers::push;
 use crate::schema::Rows;
 use crate::{DatasetSchema, Record, RecordError, Signature, Unfit};
 
+mod filler;
+
+pub(crate) use filler::ColumnsFiller;
+
 /// Name of the column that holds the texts of a dataset of texts.
 const TEXT: &str = "text";
 /// Columns that a message lists.
@@ -120,11 +124,12 @@ impl Columns {
                 found: listed(&given.names()),
             })?;
             let is_only = inputs.len() == 1 && names.len() == 1;
-            let is_text = source == ValueSource::Text || is_only || given.is_text(own);
             let is_string = datatype == Datatype::Bytes || input.categories.contains_key(name);
             let categories = signature.known_categories(input, at, name);
+            let known = Vocabulary::new(categories.chain(signature.encoded_words(input, at)));
+            let is_text = source == ValueSource::Text || known.is_empty() && (is_only || given.is_text(own));
             Ok(Column {
-                known: Vocabulary::new(categories.chain(signature.encoded_words(input, at))),
+                known,
                 is_as_written: is_string && signature.strings.as_written && source != ValueSource::Text,
                 is_nullable: signature.strings.fills_nullable
                     && signature.strings.nullable.contains(&(input.name.clone(), at)),
@@ -234,27 +239,12 @@ impl Columns {
         &'c self,
         record: &'c Record<'_>,
     ) -> impl Iterator<Item = (&'c str, String)> + 'c {
-        let known = self.columns.iter().filter(|column| !column.known.is_empty());
-        known.filter_map(|column| {
-            let word = column.text(record).ok().filter(|word| !word.is_empty())?;
-            let is_missing = word == "NaN" && column.source != ValueSource::Word;
-            (!is_missing && !column.known.contains(&word)).then_some((column.name.as_str(), word))
-        })
-    }
-
-    /// Whether it takes only features, as numbers.
-    pub(crate) fn is_numeric(&self) -> bool {
-        let is_number = |column: &Column| {
-            matches!(column.source, ValueSource::Number(_))
-                && column.categories.is_empty()
-                && column.known.is_empty()
-                && !column.is_as_written
-        };
-        self.datatype != Datatype::Bytes && self.columns.iter().all(is_number)
+        let unknown = |column: &'c Column| Some((column.name.as_str(), column.unknown_word(record)?));
+        self.columns.iter().filter_map(unknown)
     }
 
     /// Appends the elements of a record with these features, if it takes nothing else.
-    pub(crate) fn push_numbers(&self, out: &mut Vec<u8>, numbers: &[f64]) -> Result<(), RecordError> {
+    fn push_numbers(&self, out: &mut Vec<u8>, numbers: &[f64]) -> Result<(), RecordError> {
         // Most tables are converted in one go. Without an early exit, both loops are vectorised.
         if self.whole && self.datatype == Datatype::Fp32 {
             let start = out.len();
@@ -299,6 +289,13 @@ impl Columns {
 }
 
 impl Column {
+    fn unknown_word(&self, record: &Record<'_>) -> Option<String> {
+        (!self.known.is_empty()).then_some(())?;
+        let word = self.text(record).ok().filter(|word| !word.is_empty())?;
+        let is_missing = word == "NaN" && self.source != ValueSource::Word;
+        (!is_missing && !self.known.contains(&word)).then_some(word)
+    }
+
     fn number(&self, record: &Record<'_>, datatype: Datatype) -> Option<f64> {
         let word = match (&self.source, record.view) {
             (ValueSource::Number(at), View::Numbers(numbers)) if self.categories.is_empty() => {

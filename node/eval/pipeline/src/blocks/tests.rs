@@ -11,7 +11,7 @@ use fieldmark_tensors::Arena;
 use super::*;
 use crate::{Entrant, Observer, Run, block_on, compare, data};
 
-/// Returns its input, with NaN in place of 99.
+/// Returns its first input, with NaN in place of 99, plus a hash of each row of the other inputs.
 #[derive(Debug)]
 struct Identity;
 
@@ -25,7 +25,16 @@ impl Instance for Identity {
     #[expect(clippy::cast_possible_truncation, reason = "outputs have single precision")]
     fn ask(&self, inputs: Vec<Tensor>) -> Doing<'_, Result<Vec<Tensor>, Refusal>> {
         let output = |number: f64| if number == 99.0 { f32::NAN } else { number as f32 };
-        let values = Vec::from_iter(inputs[0].numbers().into_iter().map(output));
+        let mut values = Vec::from_iter(inputs[0].numbers().into_iter().map(output));
+        for input in &inputs[1..] {
+            let numbers = input.datatype.width().map(|_| input.numbers()).unwrap_or_default();
+            let cells = numbers.iter().map(|number| number.to_string().into_bytes());
+            let cells = Vec::from_iter(cells.chain(input.text_elements().iter().map(|text| text.to_vec())));
+            let width = cells.len() / values.len();
+            for (value, row) in values.iter_mut().zip(cells.chunks(width)) {
+                *value += f32::from(blake3::hash(&row.join(&0)).as_bytes()[0]);
+            }
+        }
         Box::pin(async move { Ok(vec![Tensor::fp32("y", inputs[0].shape.clone(), &values)]) })
     }
 
@@ -82,7 +91,8 @@ fn both_ways(table: &str, models: &[&Signature], run: &Run) -> Result<Evaluated,
         ..ReadOptions::default()
     };
     let (file, _) = data::found(path.to_str().unwrap(), options, models).unwrap();
-    let [by_records, in_blocks] = block_on(Box::pin(async {
+    let snapshot = file.write_snapshot(&folder.path().join("snapshot")).unwrap();
+    let [by_records, in_blocks, of_snapshot] = block_on(Box::pin(async {
         let entrants = futures::future::join_all(models.iter().copied().map(load)).await;
         let (fits, observer) = Observer::fit(models, ("table", &file), &run.metrics).unwrap();
         let candidates = Vec::from_iter(
@@ -100,10 +110,12 @@ fn both_ways(table: &str, models: &[&Signature], run: &Run) -> Result<Evaluated,
         )
         .await;
         let in_blocks = compare(&entrants, ("table", file), run, &|_| (), None).await;
-        [by_records, in_blocks].map(|result| result.map_err(|error| error.message))
+        let of_snapshot = compare(&entrants, ("table", snapshot), run, &|_| (), None).await;
+        [by_records, in_blocks, of_snapshot].map(|result| result.map_err(|error| error.message))
     }))
     .unwrap();
     assert_eq!(format!("{in_blocks:?}"), format!("{by_records:?}"));
+    assert_eq!(format!("{of_snapshot:?}"), format!("{by_records:?}"));
     in_blocks
 }
 
@@ -201,6 +213,42 @@ fn columns_that_are_not_inputs_are_tested_or_named() {
     }
     let untested = &model.tested.as_ref().unwrap().untested_columns;
     assert_eq!(untested, &["shop_id", "a", "instant", "casual", "registered"]);
+}
+
+/// A regressor with the input `a`, and a second one of these columns.
+fn with_strings(name: &str, datatype: &str, columns: &[&str], categories: &str) -> Signature {
+    let manifest = format!(
+        "[model]\nname = '{name}'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n\
+         [[input]]\nname = 'a'\ndatatype = 'FP32'\nshape = [-1, 1]\n\
+         [[input]]\nname = 'x'\ndatatype = '{datatype}'\nshape = [-1, {}]\ncolumns = {columns:?}\n\
+         categories = {{ {categories} }}\n\
+         [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 1]\nrole = 'value'",
+        columns.len()
+    );
+    let mut signature = Signature::of(&Manifest::parse(&manifest).unwrap());
+    signature.strings.as_written = true;
+    signature
+}
+
+#[test]
+fn categories_reach_models_and_findings_as_they_do_from_records() {
+    // The second column has more distinct cells than a dictionary holds.
+    let row = |at: usize| {
+        let city = ["Köln", "Kiel", "", "NA", "Ulm"][at % 5];
+        let (code, flag) = (["01067", "1067", "7", ""][at % 4], ["yes", "no", "TRUE"][at % 3]);
+        format!("r{at},{},0.{},{city},v{},{code},{flag}\n", 100 + at % 5 * 30, at % 7, at % 17_000)
+    };
+    let rows = format!("id,label,a,city,visit,code,flag\n{}", String::from_iter((0..20_000).map(row)));
+    let categories = "city = ['Kiel', 'Köln'], code = ['01067', '7']";
+    let coded = with_strings("coded", "FP32", &["city", "a", "code", "flag"], categories);
+    let strings = with_strings("strings", "BYTES", &["code", "visit", "city"], categories);
+    let found = both_ways(&rows, &[&coded, &strings], &Run::default()).unwrap();
+    let expected = "does not know the category in column 'code' for 5000 of 20000 records: '1067' (5000)";
+    assert_eq!(found.notes.iter().filter(|note| note.contains(expected)).count(), 2, "{:?}", found.notes);
+    assert!(found.models[0].findings.iter().any(|found| found.condition.contains("'city'")));
+    let whole = with_strings("whole", "INT64", &["city"], "city = ['Kiel', 'Köln']");
+    let error = both_ways(&rows, &[&whole], &Run::default()).unwrap_err();
+    assert!(error.contains("record 'r2': ") && error.contains("city"), "{error}");
 }
 
 #[test]

@@ -79,9 +79,9 @@ pub(crate) fn to_onnx<'a>(input: &Input<'a>, expected: &ValueType) -> Result<Ses
     }
 }
 
-fn to_texts(input: &Input<'_>, texts: &[Bytes]) -> Result<Tensor<String>, Failure> {
-    let text = |(at, bytes): (usize, &Bytes)| match std::str::from_utf8(bytes) {
-        Ok(text) if !bytes.contains(&0) => Ok(text.to_owned()),
+fn to_texts<'t>(input: &Input<'_>, texts: &'t [Bytes]) -> Result<Tensor<String>, Failure> {
+    let text = |(at, bytes): (usize, &'t Bytes)| match std::str::from_utf8(bytes) {
+        Ok(text) if !bytes.contains(&0) => Ok(text),
         Ok(_) => Err(Failure::input(format!(
             "input {:?}: string {at} contains a NUL character",
             input.name
@@ -91,7 +91,7 @@ fn to_texts(input: &Input<'_>, texts: &[Bytes]) -> Result<Tensor<String>, Failur
             input.name
         ))),
     };
-    let texts: Vec<String> = texts.iter().enumerate().map(text).collect::<Result<_, _>>()?;
+    let texts: Vec<&str> = texts.iter().enumerate().map(text).collect::<Result<_, _>>()?;
     Tensor::from_string_array((input.shape, texts.as_slice()))
         .map_err(|error| thrown(FailureCode::Input, &error))
 }
