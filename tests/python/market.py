@@ -72,11 +72,11 @@ def wait(what, is_done):
 
 
 @contextmanager
-def served(*words):
+def served(*words, home=ACME):
     ready = Path("ready.json")
     ready.unlink(missing_ok=True)
     ports = ["--http=127.0.0.1:0", "--grpc=127.0.0.1:0", f"--ready-file={ready}"]
-    with subprocess.Popen([program(), "--home", ACME, "serve", *words, *ports], stdout=subprocess.PIPE, text=True) as server:
+    with subprocess.Popen([program(), "--home", home, "serve", *words, *ports], stdout=subprocess.PIPE, text=True) as server:
         try:
             wait("the server", lambda: server.poll() is not None or (ready.exists() and ready.read_text().endswith("\n")))
             yield json.loads(ready.read_text()), server
@@ -265,6 +265,17 @@ class Market(unittest.TestCase):
             run(ACME, *upgrade["rollback"].split()[1:])
             post(load, "")
             self.assertEqual(post(f"{url}/infer", coded)["outputs"], before)
+
+    def test_7_a_new_company_serves_the_best_model_after_three_commands(self):
+        invite, rows = json.loads(run(LAB, "invite", "--for", "newco", "--json"))["invite"], self.rows["telco"]
+        joined = json.loads(run("newco", "join", invite, "--trust", "--start", "--json"))
+        self.addCleanup(os.kill, joined["pid"], signal.SIGTERM)
+        printed = run("newco", "search", "--dataset", "telco.csv", "--yes").splitlines()[-1].split()
+        best = max(self.models["telco"], key=lambda model: accuracy_score(rows["Churn"], model.predict(rows)))
+        self.assertEqual(printed, ["fieldmark", "serve", best.name, "--feedback"])
+        with served(*printed[2:], home="newco") as (ready, _):
+            found = post(f"http://{ready['http']}/invocations", rows[:50].to_json(orient="records"))
+        self.assertEqual(found["predictions"], best.predict(rows[:50]))
 
 
 if __name__ == "__main__":

@@ -115,9 +115,9 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
     if args.trust || received::confirms_trust(&invite, &home, out)? {
         trust(&mut home, &offered, out)?;
     }
-    let is_started = by_url::start(global, args, &invite.addresses, out)?.is_some();
+    let pid = by_url::start(global, args, &invite.addresses, out)?;
     let client = running(global, &invite.addresses)?;
-    if has_new_role && client.is_some() && !is_started {
+    if has_new_role && client.is_some() && pid.is_none() {
         out.warning("added the role \"aggregator\" to config.toml; restart the node to apply it");
     }
     let status = client
@@ -148,6 +148,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
         made: done.made,
         connecting: done.connecting,
         connected: done.connected,
+        pid,
         trusted,
         next: &done.next,
     });
@@ -214,6 +215,8 @@ struct Joined<'d> {
     made: bool,
     connecting: bool,
     connected: bool,
+    /// Of the node that `--start` started.
+    pid: Option<u32>,
     trusted: Vec<PublicKey>,
     next: &'d [String],
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -358,7 +358,8 @@ pub(crate) fn decode_numeric<'b>(bytes: &'b [u8], numbers: &mut Vec<f64>) -> io:
         head.attributes.push(left.text()?);
     }
     for _ in 0..left.length()?.ok_or_else(broken)? {
-        head.spellings.push(left.text()?.zip(left.text()?).ok_or_else(broken)?);
+        head.spellings
+            .push(left.text()?.zip(left.text()?).ok_or_else(broken)?);
     }
     let [1, words @ ..] = left.0 else {
         return Err(broken());

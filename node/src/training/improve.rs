@@ -19,6 +19,7 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::{Finished, Lesson, Trainer};
 use fieldmark_package::last_layer::{Place, StoredLayer};
 use fieldmark_package::{Weights, import, place};
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
@@ -110,7 +111,10 @@ pub(crate) fn check(
             false
         }
     };
-    let base = node.runners.signed(lesson.base)?;
+    let base = match lesson.trainer {
+        Trainer::LastLayer(..) => whole(node, lesson.base)?,
+        _ => node.runners.signed(lesson.base)?,
+    };
     let mut expected = Vec::new();
     for (path, change) in changes(node, &base, finished)? {
         expected.push((path, change.hash(node, &held(node, &base, path)?, lesson)?));
@@ -232,12 +236,25 @@ fn hash_of(bytes: &[u8]) -> ContentHash {
 
 /// Where a file of the base release is stored.
 fn held(node: &NodeHandle, base: &Release, path: &str) -> Result<PathBuf, CommandError> {
-    node.runners.file_of(base, path).ok_or_else(|| {
-        let name = format!("{}@{}", base.name, base.version);
-        let message =
-            format!("the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`");
-        CommandError::new("not-found", message)
-    })
+    node.runners
+        .file_of(base, path)
+        .ok_or_else(|| not_downloaded(base))
+}
+
+/// A release of which every file may be read. A join downloads only those that run.
+fn whole(node: &NodeHandle, id: RecordId) -> Result<Release, CommandError> {
+    let signed = node.runners.signed(id)?;
+    match node.runners.release(id)?.artifacts == signed.artifacts {
+        true => Ok(signed),
+        false => Err(not_downloaded(&signed)),
+    }
+}
+
+fn not_downloaded(base: &Release) -> CommandError {
+    let name = format!("{}@{}", base.name, base.version);
+    let message =
+        format!("the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`");
+    CommandError::new("not-found", message)
 }
 
 /// Writes the package of the result. Unchanged files are links into the blob store, and are only read.
@@ -246,7 +263,7 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
     if let Trainer::Table(setup) = &lesson.trainer {
         return table::lay_out(node, finished, setup, folder);
     }
-    let base = node.runners.signed(lesson.base)?;
+    let base = whole(node, lesson.base)?;
     let changes = changes(node, &base, finished)?;
     for artifact in &base.artifacts {
         let (source, target) = (held(node, &base, &artifact.path)?, folder.join(&artifact.path));

@@ -19,7 +19,8 @@ pub(crate) fn rows(_: &Options) -> Result<Vec<Row>> {
     let headers = [("content-type", "application/json".to_owned())];
     let mut rows = Vec::new();
     for count in [1_u32, 100] {
-        let record = |(at, region)| json!({"age": 20 + at % 50, "income": 10.25 + f64::from(at), "region": region});
+        let record =
+            |(at, region)| json!({"age": 20 + at % 50, "income": 10.25 + f64::from(at), "region": region});
         let records = Vec::from_iter((0..count).zip(REGIONS.iter().cycle()).map(record));
         let input = |(name, datatype): (&str, &str)| {
             let data = Vec::from_iter(records.iter().filter_map(|record| record.get(name)));

@@ -119,7 +119,10 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
 }
 
 fn ranking(workspace: &Workspace, program: &Path, options: &Options) -> Result<()> {
-    let table = workspace.root().join(super::training::TABLES).join("adult.csv.gz");
+    let table = workspace
+        .root()
+        .join(super::training::TABLES)
+        .join("adult.csv.gz");
     ensure!(table.is_file(), "{} not found", table.display());
     let packages = [MODULE.ensure(workspace)?, EVALUATION.ensure(workspace)?];
     let mut command = Command::new("python3");

@@ -125,6 +125,10 @@ fn head(row: &Row) -> Head<'_> {
         class: row.target.class().map(str::as_bytes),
         value: row.target.value().unwrap_or_default(),
         attributes: row.attributes.iter().map(Option::as_deref).collect(),
-        spellings: Vec::from_iter(row.spellings.iter().map(|(key, text)| (key.as_str(), text.as_str()))),
+        spellings: Vec::from_iter(
+            row.spellings
+                .iter()
+                .map(|(key, text)| (key.as_str(), text.as_str())),
+        ),
     }
 }

@@ -12,7 +12,9 @@ use fieldmark_eval::{Label, RecordInfo, Row, RowPrediction};
 use fieldmark_fl::registry::Observation;
 use fieldmark_node_data::{DatasetFile, NumericRow};
 use fieldmark_prediction::conditions::ValueMatcher;
-use fieldmark_prediction::{BlockInputs, ByCell, DatasetSchema, Decoder, DistinctCells, RecordError, Regressor, Request};
+use fieldmark_prediction::{
+    BlockInputs, ByCell, DatasetSchema, Decoder, DistinctCells, RecordError, Regressor, Request,
+};
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::task::ColumnLevels;
 use fieldmark_results::CommandError;
@@ -63,8 +65,7 @@ struct Outcome {
 
 /// Makes blocks of rows.
 struct Filler {
-    /// By model, with its name.
-    models: Vec<(String, BlockInputs, Arc<Inputs>)>,
+    models: Vec<FilledModel>,
     distinct: DistinctCells,
     ranged_width: usize,
     /// The attributes that findings read: those that models take, and the indices of the others.
@@ -75,6 +76,15 @@ struct Filler {
     request_rows: usize,
     selection: Selection,
     secret: [u8; 32],
+}
+
+/// What the current block has for one model.
+struct FilledModel {
+    name: String,
+    block: BlockInputs,
+    /// Columns with a category that it does not know. They are counted together with their rows.
+    unknown: Vec<(String, String)>,
+    inputs: Arc<Inputs>,
 }
 
 /// Reads the outputs of one model.
@@ -92,12 +102,16 @@ impl Blocks {
             .filter(|_| file.has_numeric_rows() && !scoring.needs_records())?;
         let row_bytes = file.summary().columns.len() * size_of::<f64>();
         let chunk_rows = CHUNK_BYTES.div_ceil(row_bytes.max(1)).min(CHUNK);
-        let mut distinct = DistinctCells::new(&DatasetSchema::of(file));
+        let mut distinct = DistinctCells::new(&DatasetSchema::of(file))?;
         let mut models = Vec::new();
         let mut scorers = Vec::new();
         for (Candidate { fit, .. }, indices) in scoring.candidates.iter().zip(&observer.indices) {
-            let inputs = fit.inputs.preparation.in_blocks(row_bytes, &mut distinct)?;
-            models.push((fit.name.clone(), inputs, Arc::clone(&fit.inputs)));
+            models.push(FilledModel {
+                name: fit.name.clone(),
+                block: fit.inputs.preparation.in_blocks(row_bytes, &mut distinct)?,
+                unknown: Vec::new(),
+                inputs: Arc::clone(&fit.inputs),
+            });
             scorers.push(Arc::new(if let Decoder::Value(regressor) = &fit.decoder {
                 Scorer::Values(regressor.clone())
             } else {
@@ -110,12 +124,14 @@ impl Blocks {
                 Scorer::Classes(Box::new(indices.clone()), classes.collect::<Option<_>>()?)
             }));
         }
-        let mut sizes = models.iter().map(|(_, inputs, _)| inputs.rows_max.min(chunk_rows));
+        let mut sizes = models.iter().map(|model| model.block.rows_max.min(chunk_rows));
         let request_rows = sizes.next().filter(|first| sizes.all(|other| other == *first))?;
         let inputs = scoring.conditions.inputs.iter();
         let filler = Filler {
             models,
-            inputs: inputs.map(|input| (input.clone(), distinct.cache(&input.0.name))).collect(),
+            inputs: inputs
+                .map(|input| (input.clone(), distinct.cache(&input.0.name)))
+                .collect(),
             distinct,
             request_rows,
             ranged_width: scoring.conditions.width,
@@ -159,7 +175,10 @@ impl Blocks {
 impl Filler {
     /// Sends blocks until the table ends, or nobody takes them.
     fn read(mut self, file: DatasetFile, send: &mpsc::Sender<Block>) -> Result<(), CommandError> {
-        let spelled = self.models.iter().flat_map(|(.., own)| own.preparation.spelled_columns());
+        let spelled = self
+            .models
+            .iter()
+            .flat_map(|model| model.inputs.preparation.spelled_columns());
         let file = file.with_spellings(&Vec::from_iter(spelled));
         let secret = self.secret;
         let mut block = Block::default();
@@ -200,17 +219,24 @@ impl Filler {
             .extend_from_slice(row.numbers.get(..self.ranged_width).unwrap_or_default());
         let coded = self.distinct.next(row);
         for (input, cache) in &mut self.inputs {
-            block.cells.push_str(cache.get(&coded, |record| input_cell(input, record.words).into_owned()));
+            block
+                .cells
+                .push_str(cache.get(&coded, |record| input_cell(input, record.words).into_owned()));
             block.cell_ends.push(block.cells.len());
         }
         for at in &self.attributes {
             block.cells.extend(row.attributes.get(*at).copied().flatten());
             block.cell_ends.push(block.cells.len());
         }
-        for (name, inputs, own) in &mut self.models {
+        for FilledModel {
+            name, block, unknown, ..
+        } in &mut self.models
+        {
             let id = || String::from_utf8_lossy(row.id);
-            inputs
-                .push(&coded, &mut |column, word| own.unknown().add(column, word))
+            block
+                .push(&coded, &mut |column, word| {
+                    unknown.push((column.to_owned(), word.to_owned()))
+                })
                 .map_err(|error| invalid(format!("{name}, record '{}': {error}", id())))?;
         }
         Ok(())
@@ -218,9 +244,10 @@ impl Filler {
 
     /// False if the receiver has left, which then has an error of its own.
     fn send(&mut self, block: &mut Block, send: &mpsc::Sender<Block>) -> bool {
-        for (_, inputs, own) in &mut self.models {
-            own.unknown().add_records(block.persons.len());
-            block.requests.push(inputs.request(block.persons.len()));
+        let rows = block.persons.len();
+        for model in &mut self.models {
+            model.inputs.unknown().add(rows, model.unknown.drain(..));
+            block.requests.push(model.block.request(rows));
         }
         send.blocking_send(std::mem::take(block)).is_ok()
     }
@@ -265,7 +292,8 @@ impl Block {
         );
         let mut ranged = self.ranged.chunks(scoring.conditions.width.max(1));
         let cells = self.cells();
-        let mut cells = cells.chunks((scoring.conditions.inputs.len() + scoring.conditions.others.len()).max(1));
+        let mut cells =
+            cells.chunks((scoring.conditions.inputs.len() + scoring.conditions.others.len()).max(1));
         for (at, (class, person)) in self.classes.iter().zip(&self.persons).enumerate() {
             let mut label = Label::Class(*class);
             let outcomes = self.outcomes.iter().filter_map(|outcomes| outcomes.get(at));

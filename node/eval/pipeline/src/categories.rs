@@ -141,29 +141,29 @@ pub struct Unknown {
 impl Unknown {
     /// Counts the categories of some records.
     pub fn count(&mut self, preparation: &Preparation, records: &[Record<'_>]) {
-        if !preparation.may_mismatch() {
-            return;
+        if preparation.may_mismatch() {
+            let cells = records
+                .iter()
+                .flat_map(|record| preparation.unknown_words(record));
+            self.add(records.len(), cells);
         }
-        self.records += records.len();
-        for record in records {
-            for (column, word) in preparation.unknown_words(record) {
-                self.add(column, &word);
+    }
+
+    /// Counts so many records, which have these unknown words in these columns.
+    pub(crate) fn add(&mut self, records: usize, cells: impl Iterator<Item = (impl Into<String>, String)>) {
+        self.records += records;
+        for (column, word) in cells {
+            let (count, values) = self.columns.entry(column.into()).or_default();
+            let word: String = word
+                .chars()
+                .filter(|c| !c.is_control())
+                .take(SHOWN_CHARS)
+                .collect();
+            *count += 1;
+            if values.len() < COUNTED_MAX || values.contains_key(&word) {
+                *values.entry(word).or_default() += 1;
             }
         }
-    }
-
-    /// Counts one cell of a record that [`Self::add_records`] counts.
-    pub(crate) fn add(&mut self, column: &str, word: &str) {
-        let (count, values) = self.columns.entry(column.to_owned()).or_default();
-        let word: String = word.chars().filter(|c| !c.is_control()).take(SHOWN_CHARS).collect();
-        *count += 1;
-        if values.len() < COUNTED_MAX || values.contains_key(&word) {
-            *values.entry(word).or_default() += 1;
-        }
-    }
-
-    pub(crate) fn add_records(&mut self, records: usize) {
-        self.records += records;
     }
 
     /// A message for each column, after whether the model knows none of its values.

@@ -3,7 +3,7 @@
 //! It is computed from a [`Record`], by the code that reads records. Blocks of rows therefore have no rules of their own for strings.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_data::{NumericRow, View};
 use rustc_hash::FxHashMap;
@@ -43,15 +43,21 @@ pub struct DistinctCells {
 }
 
 impl DistinctCells {
-    /// For the rows of a dataset.
+    /// `None` if two columns of the dataset have the same name, as `x` and `attr.x` do.
     #[must_use]
-    pub fn new(schema: &DatasetSchema) -> Self {
-        Self {
+    pub fn new(schema: &DatasetSchema) -> Option<Self> {
+        let mut names = BTreeSet::new();
+        let are_unique = schema
+            .columns
+            .iter()
+            .chain(&schema.words)
+            .all(|name| names.insert(name));
+        are_unique.then(|| Self {
             numbers: schema.columns.clone(),
             attributes: schema.words.clone(),
             columns: Vec::new(),
             key: Vec::new(),
-        }
+        })
     }
 
     /// A cache for something that depends only on a row's cell in this column.
@@ -62,7 +68,8 @@ impl DistinctCells {
             let find = |names: &[String]| names.iter().position(|own| own == name);
             self.columns.push(Dictionary {
                 name: name.to_owned(),
-                place: (find(&self.numbers).map(Place::Number)).or_else(|| find(&self.attributes).map(Place::Attribute)),
+                place: (find(&self.numbers).map(Place::Number))
+                    .or_else(|| find(&self.attributes).map(Place::Attribute)),
                 codes: FxHashMap::default(),
                 bytes: 0,
                 current: (0, true),
@@ -79,10 +86,13 @@ impl DistinctCells {
         for column in &mut self.columns {
             self.key.clear();
             match column.place {
-                Some(Place::Number(at)) => self.key.extend(row.numbers.get(at).iter().flat_map(|number| number.to_le_bytes())),
+                Some(Place::Number(at)) => self
+                    .key
+                    .extend(row.numbers.get(at).iter().flat_map(|number| number.to_le_bytes())),
                 Some(Place::Attribute(at)) => {
                     let word = row.attributes.get(at).copied().flatten();
-                    self.key.extend_from_slice(word.map_or(&[SEPARATOR; 2], str::as_bytes));
+                    self.key
+                        .extend_from_slice(word.map_or(&[SEPARATOR; 2], str::as_bytes));
                 }
                 None => {}
             }
@@ -131,7 +141,12 @@ impl CodedRow<'_> {
     }
 
     pub(crate) fn record(&self) -> Record<'_> {
-        let make = || (View::Numbers(self.row.numbers.to_vec()), self.row.words(&self.cells.attributes));
+        let make = || {
+            (
+                View::Numbers(self.row.numbers.to_vec()),
+                self.row.words(&self.cells.attributes),
+            )
+        };
         let (view, words) = self.record.get_or_init(make);
         Record { view, words }
     }

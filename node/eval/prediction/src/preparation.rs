@@ -12,7 +12,9 @@ use crate::error::FIXED_BYTES_MAX;
 use crate::picture::Pixels;
 use crate::schema::{PADDED_TEXT_BYTES_MAX, Rows};
 use crate::table::{Columns, ColumnsFiller};
-use crate::{CodedRow, DatasetSchema, Decoder, DistinctCells, Record, RecordError, Signature, Structured, Unfit};
+use crate::{
+    CodedRow, DatasetSchema, Decoder, DistinctCells, Record, RecordError, Signature, Structured, Unfit,
+};
 
 /// Bytes of inputs from which on a request takes no further record.
 const BYTES_MAX: usize = 16 << 20;
@@ -83,7 +85,11 @@ impl BlockInputs {
     ///
     /// # Errors
     /// [`RecordError::Value`] for a value that the datatype cannot hold.
-    pub fn push(&mut self, row: &CodedRow<'_>, unknown: &mut impl FnMut(&str, &str)) -> Result<(), RecordError> {
+    pub fn push(
+        &mut self,
+        row: &CodedRow<'_>,
+        unknown: &mut impl FnMut(&str, &str),
+    ) -> Result<(), RecordError> {
         let mut inputs = self.inputs.iter_mut();
         inputs.try_for_each(|(_, input)| input.push(row, self.rows_max, unknown))
     }

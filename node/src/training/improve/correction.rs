@@ -31,7 +31,7 @@ pub(crate) fn correctable(
     base: RecordId,
     columns: &[ColumnLevels],
 ) -> Result<(ImprovedPart, Vec<ColumnLevels>), CommandError> {
-    let release = node.runners.release(base)?;
+    let release = super::whole(node, base)?;
     held(node, &release, MANIFEST_FILE)?;
     let path = held(node, &release, &release.entry)?;
     if release.has_head() {

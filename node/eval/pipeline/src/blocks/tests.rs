@@ -27,7 +27,11 @@ impl Instance for Identity {
         let output = |number: f64| if number == 99.0 { f32::NAN } else { number as f32 };
         let mut values = Vec::from_iter(inputs[0].numbers().into_iter().map(output));
         for input in &inputs[1..] {
-            let numbers = input.datatype.width().map(|_| input.numbers()).unwrap_or_default();
+            let numbers = input
+                .datatype
+                .width()
+                .map(|_| input.numbers())
+                .unwrap_or_default();
             let cells = numbers.iter().map(|number| number.to_string().into_bytes());
             let cells = Vec::from_iter(cells.chain(input.text_elements().iter().map(|text| text.to_vec())));
             let width = cells.len() / values.len();
@@ -236,19 +240,40 @@ fn categories_reach_models_and_findings_as_they_do_from_records() {
     let row = |at: usize| {
         let city = ["Köln", "Kiel", "", "NA", "Ulm"][at % 5];
         let (code, flag) = (["01067", "1067", "7", ""][at % 4], ["yes", "no", "TRUE"][at % 3]);
-        format!("r{at},{},0.{},{city},v{},{code},{flag}\n", 100 + at % 5 * 30, at % 7, at % 17_000)
+        format!(
+            "r{at},{},0.{},{city},v{},{code},{flag}\n",
+            100 + at % 5 * 30,
+            at % 7,
+            at % 17_000
+        )
     };
-    let rows = format!("id,label,a,city,visit,code,flag\n{}", String::from_iter((0..20_000).map(row)));
+    let rows = format!(
+        "id,label,a,city,visit,code,flag\n{}",
+        String::from_iter((0..20_000).map(row))
+    );
     let categories = "city = ['Kiel', 'Köln'], code = ['01067', '7']";
     let coded = with_strings("coded", "FP32", &["city", "a", "code", "flag"], categories);
     let strings = with_strings("strings", "BYTES", &["code", "visit", "city"], categories);
     let found = both_ways(&rows, &[&coded, &strings], &Run::default()).unwrap();
     let expected = "does not know the category in column 'code' for 5000 of 20000 records: '1067' (5000)";
-    assert_eq!(found.notes.iter().filter(|note| note.contains(expected)).count(), 2, "{:?}", found.notes);
-    assert!(found.models[0].findings.iter().any(|found| found.condition.contains("'city'")));
+    assert_eq!(
+        found.notes.iter().filter(|note| note.contains(expected)).count(),
+        2,
+        "{:?}",
+        found.notes
+    );
+    assert!(
+        found.models[0]
+            .findings
+            .iter()
+            .any(|found| found.condition.contains("'city'"))
+    );
     let whole = with_strings("whole", "INT64", &["city"], "city = ['Kiel', 'Köln']");
     let error = both_ways(&rows, &[&whole], &Run::default()).unwrap_err();
-    assert!(error.contains("record 'r2': ") && error.contains("city"), "{error}");
+    assert!(
+        error.contains("record 'r2': ") && error.contains("city"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -277,11 +302,7 @@ impl crate::TrainingSplit for ByClass {
         self.is_same_dataset
     }
 
-    fn rule(
-        &self,
-        _: &fieldmark_prediction::DatasetSchema,
-        _: &fieldmark_prediction::Preparation,
-    ) -> crate::HeldOutRule {
+    fn rule(&self, _: &DatasetSchema, _: &fieldmark_prediction::Preparation) -> crate::HeldOutRule {
         Box::new(|source| source.target.class() == Some("yes"))
     }
 }

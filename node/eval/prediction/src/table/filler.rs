@@ -40,7 +40,9 @@ impl ColumnsFiller {
         let reader = |column: &Column| match column.source {
             _ if takes_strings && column.is_text => None,
             ValueSource::Text => None,
-            ValueSource::Number(at) if !takes_strings && column.known.is_empty() && column.categories.is_empty() => {
+            ValueSource::Number(at)
+                if !takes_strings && column.known.is_empty() && column.categories.is_empty() =>
+            {
                 Some(Reader::Number(at))
             }
             _ => Some(Reader::Cell(cells.cache(&column.name))),
@@ -64,7 +66,12 @@ impl ColumnsFiller {
         rows_max: usize,
         unknown: &mut impl FnMut(&str, &str),
     ) -> Result<(), RecordError> {
-        let Self { columns, readers, dense, texts } = self;
+        let Self {
+            columns,
+            readers,
+            dense,
+            texts,
+        } = self;
         if dense.is_empty() && texts.is_empty() {
             let elements = rows_max * columns.columns.len();
             match columns.datatype.width() {
@@ -79,7 +86,11 @@ impl ColumnsFiller {
             let converted = match reader {
                 Reader::Cell(cache) => cache.get(row, |record| convert(columns, column, record)),
                 Reader::Number(at) => {
-                    if !row.numbers().get(*at).is_some_and(|number| push(dense, columns.datatype, *number)) {
+                    if !row
+                        .numbers()
+                        .get(*at)
+                        .is_some_and(|number| push(dense, columns.datatype, *number))
+                    {
                         columns.push(dense, column, &row.record())?;
                     }
                     continue;
