@@ -253,7 +253,12 @@ fn categories_reach_models_and_findings_as_they_do_from_records() {
     );
     let categories = "city = ['Kiel', 'Köln'], code = ['01067', '7']";
     let coded = with_strings("coded", "FP32", &["city", "a", "code", "flag"], categories);
-    let strings = with_strings("strings", "BYTES", &["code", "visit", "city"], categories);
+    let strings = with_strings(
+        "strings",
+        "BYTES",
+        &["code", "visit", "city"],
+        &format!("{categories}, visit = ['v1']"),
+    );
     let found = both_ways(&rows, &[&coded, &strings], &Run::default()).unwrap();
     let expected = "does not know the category in column 'code' for 5000 of 20000 records: '1067' (5000)";
     assert_eq!(

@@ -10,6 +10,7 @@ use crate::thrown;
 use bytes::Bytes;
 use fieldmark_sandbox::{Content, Datatype, Dense, Failure, FailureCode, Input, Outputs};
 use half::{bf16, f16};
+use ort::AsPointer as _;
 use ort::memory::{Allocator, MemoryInfo};
 use ort::session::SessionInputValue;
 use ort::value::{
@@ -79,21 +80,37 @@ pub(crate) fn to_onnx<'a>(input: &Input<'a>, expected: &ValueType) -> Result<Ses
     }
 }
 
-fn to_texts<'t>(input: &Input<'_>, texts: &'t [Bytes]) -> Result<Tensor<String>, Failure> {
-    let text = |(at, bytes): (usize, &'t Bytes)| match std::str::from_utf8(bytes) {
-        Ok(text) if !bytes.contains(&0) => Ok(text),
-        Ok(_) => Err(Failure::input(format!(
-            "input {:?}: string {at} contains a NUL character",
-            input.name
-        ))),
-        Err(_) => Err(Failure::input(format!(
-            "input {:?}: string {at} is not valid UTF-8",
-            input.name
-        ))),
+/// `Tensor::from_string_array` would allocate twice for each string, which takes longer than a small model's prediction.
+fn to_texts(input: &Input<'_>, texts: &[Bytes]) -> Result<DynTensor, Failure> {
+    let mut terminated = Vec::with_capacity(texts.iter().map(|text| text.len() + 1).sum());
+    let mut starts = Vec::with_capacity(texts.len());
+    for (at, text) in texts.iter().enumerate() {
+        let invalid =
+            |problem: &str| Failure::input(format!("input {:?}: string {at} {problem}", input.name));
+        std::str::from_utf8(text).map_err(|_| invalid("is not valid UTF-8"))?;
+        if text.contains(&0) {
+            return Err(invalid("contains a NUL character"));
+        }
+        starts.push(terminated.len());
+        terminated.extend_from_slice(text);
+        terminated.push(0);
+    }
+    let pointers = Vec::from_iter(
+        starts
+            .iter()
+            .map(|start| terminated.as_ptr().wrapping_add(*start).cast()),
+    );
+    let wrong = |error: ort::Error| thrown(FailureCode::Input, &error);
+    let shape = Shape::from(input.shape);
+    let mut tensor =
+        DynTensor::new(&Allocator::default(), TensorElementType::String, shape).map_err(wrong)?;
+    // SAFETY: each pointer is to a NUL-terminated string in `terminated`, which the call copies. It refuses a count that is not the
+    // tensor's.
+    let filled = unsafe {
+        let status = (ort::api().FillStringTensor)(tensor.ptr_mut(), pointers.as_ptr(), pointers.len());
+        ort::Error::result_from_status(status)
     };
-    let texts: Vec<&str> = texts.iter().enumerate().map(text).collect::<Result<_, _>>()?;
-    Tensor::from_string_array((input.shape, texts.as_slice()))
-        .map_err(|error| thrown(FailureCode::Input, &error))
+    filled.map(|()| tensor).map_err(wrong)
 }
 
 /// A value over bytes that stay mapped for the life of the process.
