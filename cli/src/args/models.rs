@@ -160,18 +160,12 @@ pub(crate) struct Publish {
 pub(crate) struct Search {
     /// Search terms, matched against names, summaries, tags, vendors, columns, classes and model cards [default: list all releases]
     #[arg(value_name = "TEXT")]
-    pub(crate) text: Vec<String>,
+    pub(crate) terms: Vec<String>,
     /// Find the models that fit this file, directory or registered dataset, and rank them on it
     ///
     /// The data stays on this machine. Candidates follow from its header, and are downloaded before any value is read.
     #[arg(long, value_name = "NAME|PATH", conflicts_with = "sort")]
     pub(crate) dataset: Option<String>,
-    /// The dataset's label column
-    #[arg(long, value_name = "COLUMN", hide_short_help = true)]
-    pub(crate) label: Option<String>,
-    /// The dataset's column of texts
-    #[arg(long = "text", value_name = "COLUMN", hide_short_help = true)]
-    pub(crate) text_column: Option<String>,
     /// Maximum number of models that are downloaded and scored
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=16), hide_short_help = true)]
     pub(crate) top: u8,
@@ -219,6 +213,8 @@ pub(crate) struct Search {
     pub(crate) offset: usize,
     #[command(flatten)]
     pub(crate) metrics: super::metrics::MetricArgs,
+    #[command(flatten)]
+    pub(crate) reading: super::datasets::Reading,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
 }

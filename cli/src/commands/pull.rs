@@ -7,7 +7,7 @@ use std::time::Duration;
 use fieldmark_api::marketplace::LicenseText;
 use fieldmark_api::node::Event;
 use fieldmark_api::releases::{
-    CancelledPull, Holder, Holders, Pull as Ask, Pulled, ReleaseDetail, ReleaseRow,
+    CancelledPull, Held, Holder, Holders, Pull as Ask, Pulled, ReleaseDetail, ReleaseRow,
 };
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::HEAD_FILE;
@@ -36,6 +36,17 @@ const SOURCES_MAX: usize = 3;
 /// Most lines of a licence that are shown.
 const LICENSE_LINES: usize = 20;
 
+/// Why a release is downloaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// Ctrl-C ends the download, and a second one the command at once.
+    Pull,
+    /// Another command needs it. Ctrl-C ends that command, and the node goes on.
+    Use,
+    /// The same, but the user has not chosen the release, so it is only cached.
+    Trial,
+}
+
 /// `pull`
 pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result<()> {
     if let Some(folder) = &args.out {
@@ -48,7 +59,7 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
     if let Some(fits) = &fits {
         out.note(&format!("{} {}.", title(&release.row), fits.describe()));
     }
-    let pulled = fetch(&client, (&release.row, Files::All), out, true)?;
+    let pulled = fetch(&client, (&release.row, Files::All), out, Purpose::Pull)?;
     if release.row.whole {
         out.note("this node already had all files; nothing was downloaded");
     }
@@ -206,11 +217,33 @@ pub(super) fn downloaded(
             size_bytes,
             ..release.row.clone()
         };
-        fetch(client, (&row, files), out, false)?;
+        fetch(client, (&row, files), out, Purpose::Use)?;
         // Its manifest and card are known only now.
         release = client.get(&format!("releases/{}", release.row.id))?;
     }
     Ok(release.into_read())
+}
+
+/// Downloads a release into the cache. Names keep their meaning, so no server changes its model.
+pub(super) fn cache(client: &Client, release: &ReleaseRow, out: &Output) -> anyhow::Result<()> {
+    if !release.whole {
+        fetch(client, (release, Files::All), out, Purpose::Trial)?;
+    }
+    Ok(())
+}
+
+/// Downloads a release unless it is here, and keeps one that is only cached.
+pub(super) fn keep(client: &Client, reference: &str, out: &Output) -> anyhow::Result<()> {
+    let release = downloaded(client, reference, Files::All, out)?.row;
+    let held = client.get::<Held>("held")?;
+    if held
+        .releases
+        .iter()
+        .any(|own| own.id == release.id && own.state == "lent")
+    {
+        fetch(client, (&release, Files::All), out, Purpose::Use)?;
+    }
+    Ok(())
 }
 
 /// Reports a withdrawal, and a result that is worse than its parent.
@@ -222,13 +255,12 @@ fn print_notices(release: &ReleaseDetail, out: &Output) {
     super::models::warn_if_worse(&release.row, out);
 }
 
-/// Has the node fetch a release, and shows how far it is. Where it is `stoppable`, Ctrl-C ends the download, and a second
-/// one the command at once; otherwise Ctrl-C ends the command as ever, and the node goes on.
+/// Has the node fetch a release, and shows how far it is.
 fn fetch(
     client: &Client,
     (release, files): (&ReleaseRow, Files),
     out: &Output,
-    stoppable: bool,
+    purpose: Purpose,
 ) -> anyhow::Result<Answer<Pulled>> {
     let id = release.id;
     let bar = out.bytes_bar(release.size_bytes, &format!("pulling {}", title(release)));
@@ -237,6 +269,7 @@ fn fetch(
     let body = Ask {
         release: id.to_string(),
         to_run: files == Files::ToRun,
+        cache: purpose == Purpose::Trial,
     };
     // Threads of their own: whatever the node does, a second Ctrl-C ends the command.
     std::thread::spawn(move || {
@@ -246,7 +279,9 @@ fn fetch(
     watch(client, release, &bar);
     let fetched = super::block_on(async {
         let mut result = pin!(result);
-        let mut interrupts = stoppable.then(|| signal(SignalKind::interrupt())).transpose()?;
+        let mut interrupts = (purpose == Purpose::Pull)
+            .then(|| signal(SignalKind::interrupt()))
+            .transpose()?;
         tokio::select! {
             result = &mut result => return result?,
             () = interrupted(&mut interrupts) => {}

@@ -75,7 +75,7 @@ pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Re
 /// The query parameters that narrow the search, each followed by `&`.
 fn filters(args: &Search) -> String {
     let filters = [
-        ("text", args.text.join(" ")),
+        ("text", args.terms.join(" ")),
         ("tag", args.tag.clone().unwrap_or_default()),
         ("task", args.task.join(",")),
         ("language", args.language.join(",")),

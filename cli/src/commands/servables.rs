@@ -13,7 +13,6 @@ use fieldmark_package::{Package, RunnerBuilder, Source as Location};
 use fieldmark_pipeline::ServedPipeline;
 use fieldmark_prediction::{Signature, Takes};
 use fieldmark_protocol::manifest::MANIFEST_FILE;
-use fieldmark_protocol::release::Files;
 use fieldmark_serving::{Catalog, Failure as Refused, Kind, Offered, PoolOptions, Servable, TensorSpec};
 use fieldmark_tensors::{Datatype, element_count};
 use serde_json::{Value, json};
@@ -55,9 +54,7 @@ impl Source {
         if is_path(named) {
             return Ok(Self::Folder(super::absolute(Path::new(named))?));
         }
-        match Client::connect(global)
-            .and_then(|client| super::pull::downloaded(&client, named, Files::All, out))
-        {
+        match Client::connect(global).and_then(|client| super::pull::keep(&client, named, out)) {
             Err(error) if classify(&error).0 != Exit::NoNode => return Err(error),
             _ => releases::tell_withdrawn(global, named, out),
         }

@@ -295,7 +295,15 @@ async fn load(repository: &Repository, models: &[String], out: &Output) -> anyho
 async fn reload(repository: &Repository, models: &[String], out: &Output) {
     for name in models {
         match repository.reload(name).await {
-            Ok(_) => out.note(&format!("{name}: reloaded")),
+            Ok(_) => {
+                let versions = repository
+                    .describe(name, None)
+                    .map(|(versions, _)| versions.join(", "));
+                out.note(&format!(
+                    "{name}: reloaded; serving version {}",
+                    versions.unwrap_or_default()
+                ));
+            }
             Err(failure) => out.note(&format!(
                 "{name}: reload failed, still serving the previous version: {failure}"
             )),

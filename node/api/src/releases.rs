@@ -261,6 +261,9 @@ pub struct Pull {
     /// Download only the files that a join needs. If those are not all, they are cached, and no name refers to the release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub to_run: bool,
+    /// Cache the release for a week, and leave every name as it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cache: bool,
 }
 
 /// A downloaded release.

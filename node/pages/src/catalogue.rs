@@ -28,6 +28,7 @@ pub fn catalogue(site: Site, page: &CataloguePage) -> Markup {
         h1 { "Models" }
         p.scenario { "Find the model that does best in the field, and run it on your own machine." }
         (form::form(&page.search))
+        p.note { "To rank the models that fit your own data, run " code { "fieldmark search --dataset FILE" } ". The data stays on your machine." }
         @match &page.results {
             Ok(found) => (results(&page.search, &found.for_display())),
             Err(message) => p.banner.bad.typed role="alert" { strong { "Invalid search: " } (message) },
@@ -148,7 +149,7 @@ fn publisher(row: &ReleaseRow) -> Markup {
 }
 
 pub(crate) fn license(row: &ReleaseRow) -> Markup {
-    html! { @if row.license.is_empty() { "no licence stated" } @else { bdi { (row.license) } } }
+    html! { @if ["", fieldmark_protocol::card::UNSTATED].contains(&row.license.as_str()) { "no licence stated" } @else { bdi { (row.license) } } }
 }
 
 pub(crate) fn task_link(task: &str) -> Markup {

@@ -26,23 +26,54 @@ pub(crate) fn section(name: &str, contract: Option<&DataContract>) -> Markup {
 
 /// The columns that a release's manifest names; nothing without any.
 pub(crate) fn inputs(release: &ReleaseDetail) -> Markup {
-    let manifest = release
-        .manifest
-        .as_deref()
-        .and_then(|text| Manifest::parse(text).ok());
-    let columns = manifest
-        .iter()
-        .flat_map(|manifest| ColumnSpec::of_inputs(&manifest.inputs));
-    let rows =
-        Vec::from_iter(columns.map(|column| vec![column.name, column.r#type, column.categories.join(", ")]));
+    let row = |column: ColumnSpec| match column.categories.as_slice() {
+        [] => vec![column.name, column.r#type],
+        categories => vec![column.name, format!("one of {}", categories.join(", "))],
+    };
+    let rows = Vec::from_iter(input_columns(release).into_iter().map(row));
     html! {
         @if !rows.is_empty() {
             section aria-labelledby="inputs" {
                 h2 #inputs { "Inputs" }
-                (table("Input columns", &["Column", "Type", "Categories"], &rows))
+                (table("Input columns", &["Column", "Values"], &rows))
             }
         }
     }
+}
+
+/// What a classifier or a regressor predicts from what, by its signature rather than its card.
+pub(crate) fn purpose(release: &ReleaseDetail) -> Markup {
+    const CLASSES_MAX: usize = 6;
+    let (data, kind) = release.row.task.split_once('-').unwrap_or_default();
+    let source = match (data, input_columns(release).len()) {
+        ("tabular", 0) => "a row of a table".to_owned(),
+        ("tabular", columns) => format!("{} of a table", crate::text::plural(columns as u64, "column")),
+        ("text", _) => "a text".to_owned(),
+        ("image", _) => "an image".to_owned(),
+        _ => return html! {},
+    };
+    let classes = Vec::from_iter(release.labels.iter().take(CLASSES_MAX));
+    html! {
+        @if kind == "regression" { p.scenario { "Predicts a number from " (source) "." } }
+        @if kind == "classification" && !classes.is_empty() {
+            p.scenario {
+                "Predicts from " (source) ". Its classes are "
+                @for (at, class) in classes.iter().enumerate() { @if at > 0 { ", " } q { bdi { (class) } } }
+                @if release.labels.len() > CLASSES_MAX { " and " (release.labels.len() - CLASSES_MAX) " more" }
+                "."
+            }
+        }
+    }
+}
+
+fn input_columns(release: &ReleaseDetail) -> Vec<ColumnSpec> {
+    let manifest = release
+        .manifest
+        .as_deref()
+        .and_then(|text| Manifest::parse(text).ok());
+    manifest
+        .map(|manifest| ColumnSpec::of_inputs(&manifest.inputs))
+        .unwrap_or_default()
 }
 
 fn table(title: &str, header: &[&str], rows: &[Vec<String>]) -> Markup {

@@ -273,7 +273,7 @@ fn footer(host: PageHost) -> Markup {
                 }
                 @if host.is_node() {
                     p {
-                        "Trust is that of this node: “you” is its owner. Names are not verified, so compare fingerprints. "
+                        "The owner of this node decides who is trusted here. Names are not verified, so compare fingerprints. "
                         a href="/status" { "About this node" }
                     }
                 } @else if !host.is_alone() { p { "Names are not verified, so compare fingerprints." } }

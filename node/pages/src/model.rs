@@ -67,6 +67,7 @@ fn head(overview: &ModelOverview) -> Markup {
     html! {
         p.eyebrow { @if row.task.is_empty() { "Model" } @else { (task_link(&row.task)) } " " (access_badge(row.access)) }
         h1 { (row.name) wbr; span.version { "@" (row.version) } }
+        (crate::contract::purpose(release))
         p.meta { "Published by " (identity::byline(&overview.publisher)) }
         @if row.withdrawn {
             p.banner.bad.typed {

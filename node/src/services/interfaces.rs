@@ -7,7 +7,7 @@ use fieldmark_node_core::views::search::{Inputs, Interface};
 use fieldmark_node_data::plain_name;
 use fieldmark_prediction::{Signature, Takes};
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::manifest::Manifest;
+use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
 
 use crate::services::cards::{self, Audience};
 use crate::services::handle::NodeHandle;
@@ -22,6 +22,26 @@ pub(crate) fn signature(handle: &NodeHandle, store: &dyn Read, view: &ReleaseVie
         None => None,
     };
     Some(Signature::new(&view.release, manifest.as_ref()))
+}
+
+/// Whether a table has all columns of a restricted release, which the index must not hold. `None` if this node's users may not read
+/// its manifest. Blocks.
+pub(crate) fn fits_restricted(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    view: &ReleaseView,
+    data: &Inputs,
+) -> Option<bool> {
+    let file = view
+        .release
+        .artifacts
+        .iter()
+        .find(|file| file.path == MANIFEST_FILE)?;
+    let manifest = Manifest::parse(&cards::text(handle, store, view, file, Audience::Owner)?).ok()?;
+    let needed = interface(&Signature::new(&view.release, Some(&manifest)))
+        .inputs
+        .columns;
+    Some(!needed.is_empty() && needed.keys().all(|key| data.columns.contains_key(key)))
 }
 
 /// A signature as the search index has it. Texts and images fit only the models that predict a class or a number.

@@ -12,11 +12,11 @@ use fieldmark_api::marketplace::Listing;
 use fieldmark_api::releases::{
     DataOutline, Matches, NearMiss, ReleaseRow, Releases, ResultGroup, Search, Sort,
 };
-use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::io::Event;
 use fieldmark_node_core::views::marketplace::{Directory, Evidence, Reader};
-use fieldmark_node_core::views::search::{Changes, Fit as DataFit, Hit, Indexer, Query};
-use fieldmark_prediction::Signature;
+use fieldmark_node_core::views::search::{Changes, Fit as DataFit, Hit, Indexer, Inputs, Query};
+use fieldmark_prediction::{Signature, Takes};
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::machine::Read;
 use fieldmark_supervisor::{Fit, LlamaServer, Machine};
@@ -130,7 +130,8 @@ impl NodeHandle {
             sort: Sort::Relevance,
             ..search.clone()
         };
-        let (fitting, near) = (find(search, DataFit::Wholly)?, find(&few, DataFit::Nearly)?);
+        let (mut fitting, near) = (find(search, DataFit::Wholly)?, find(&few, DataFit::Nearly)?);
+        let restricted = self.add_restricted(store, search, &inputs, &mut fitting)?;
         let state = lock(&self.searcher.state);
         let miss = |row: &ReleaseRow| NearMiss {
             id: row.id,
@@ -140,8 +141,45 @@ impl NodeHandle {
         Ok(Matches {
             fitting,
             near_misses: near.releases.iter().map(miss).collect(),
+            more_near_misses: near.total.saturating_sub(near.releases.len()),
+            restricted,
             undescribed: state.indexer.undescribed(),
         })
+    }
+
+    /// Adds the downloaded restricted models that fit a table to the first page, and returns the names of those that may fit.
+    fn add_restricted(
+        &self,
+        store: &dyn Read,
+        search: &Search,
+        inputs: &Inputs,
+        fitting: &mut Releases,
+    ) -> Result<Vec<String>, Failure> {
+        let mut hidden = Vec::new();
+        if inputs.columns.is_empty() || search.offset > 0 {
+            return Ok(hidden);
+        }
+        let mut search = search.clone();
+        if search.access.is_empty() {
+            "request,feedback".clone_into(&mut search.access);
+        }
+        for row in self.search_models(store, &search)?.releases {
+            let is_listed = fitting.releases.iter().any(|listed| listed.id == row.id);
+            let view = catalogue::release(store, &row.id)?;
+            let Some(view) = view.filter(|view| view.release.restriction.is_some() && !is_listed) else {
+                continue;
+            };
+            let hides_columns = || Signature::new(&view.release, None).takes() == Takes::Numbers;
+            match interfaces::fits_restricted(self, store, &view, inputs) {
+                Some(true) => {
+                    fitting.releases.insert(0, row);
+                    fitting.total += 1;
+                }
+                None if hides_columns() => hidden.push(view.label()),
+                _ => {}
+            }
+        }
+        Ok(hidden)
     }
 
     fn run_query(&self, store: &dyn Read, search: &Search, query: &Query) -> Result<Releases, Failure> {

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use fieldmark_loadgen::http::Message;
+use fieldmark_tests::Programs;
 use serde_json::{Value, json};
 
 use crate::load::{closed, message, server};
@@ -15,7 +16,20 @@ const REGIONS: [&str; 3] = ["north", "south", "west"];
 
 pub(crate) fn rows(_: &Options) -> Result<Vec<Row>> {
     let model = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/exports/customers.onnx");
-    let (server, _scratch) = server(&[model], &[])?;
+    let folder = tempfile::tempdir()?;
+    let package = folder.path().join("customers");
+    let mut import = Programs::beside_this_test()?.fieldmark();
+    import.env("FIELDMARK_DATA", folder.path().join("data"));
+    let imported = import
+        .args(["import", "--from"])
+        .args([&model, &package])
+        .output()?;
+    ensure!(
+        imported.status.success(),
+        "{}",
+        String::from_utf8_lossy(&imported.stderr)
+    );
+    let (server, _scratch) = server(&[package], &[])?;
     let headers = [("content-type", "application/json".to_owned())];
     let mut rows = Vec::new();
     for count in [1_u32, 100] {

@@ -58,7 +58,7 @@ pub(super) const RULES: &[Rule] = &[
     rule("challenge join", &["--metric"], "with --scores", |run| run.has("--scores")),
     rule("challenge join", &[RUNNER, SERVER, "--python --no-cache"],
         "when models are run, not with --scores", |run| !run.has("--scores")),
-    rule("search", &[RUNNER, "--python --label --text --top --yes --metric --positive --threshold"],
+    rule("search", &[RUNNER, DATA, FORMAT, COLUMNS, "--slice --person --python --top --yes --metric --positive --threshold"],
         "with --dataset", |run| run.has("--dataset")),
     rule("import", &[RUNNER], "without --no-run", |run| !run.has("--no-run")),
     rule("bench", &[RUNNER, POOL, "--python"], "without --url", |run| !run.has("--url")),

@@ -7,18 +7,17 @@ use std::time::{Duration, Instant};
 use fieldmark_api::node::Status;
 use fieldmark_api::releases::{DataOutline, Matches, NearMiss, ReleaseDetail, ReleaseRow};
 use fieldmark_node_core::kernel::company_policy::Subject;
-use fieldmark_node_data::ReadOptions;
 use fieldmark_pipeline::Request;
 use fieldmark_pipeline::candidates::{self, Ranking};
-use fieldmark_protocol::RecordId;
-use fieldmark_protocol::release::Files;
-use fieldmark_results::Evaluated;
+use fieldmark_protocol::{RecordId, card};
+use fieldmark_results::{Evaluated, LocalScores};
 use fieldmark_supervisor::Machine;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::args::{Global, Search};
 use crate::client::Client;
+use crate::commands::datasets::reading;
 use crate::commands::evaluate::report;
 use crate::commands::{host, policy, pull};
 use crate::failure::Failure;
@@ -28,6 +27,8 @@ use crate::text;
 /// How long the command waits for the next manifest, and for all.
 const STALLED: Duration = Duration::from_secs(3);
 const WAIT_MAX: Duration = Duration::from_secs(30);
+/// The restricted models that a note names.
+const NAMED_MAX: usize = 3;
 
 /// The result of the command.
 #[derive(Debug, Default, Serialize)]
@@ -41,7 +42,7 @@ struct Found {
     evaluation: Option<Value>,
     /// The RMSE of always predicting the mean label.
     constant_rmse: Option<f64>,
-    /// The reference of the model with the best score on the data.
+    /// The reference of the model with the best score on the data, if that beats a constant prediction.
     best: Option<String>,
     notes: Vec<String>,
 }
@@ -68,11 +69,7 @@ pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output
     let (client, host) = (Client::connect(global)?, host::new(global, &args.runner, out));
     let mut request = Request {
         dataset: Some(dataset.to_owned()),
-        reading: ReadOptions {
-            label: args.label.clone(),
-            text: args.text_column.clone(),
-            ..ReadOptions::default()
-        },
+        reading: reading::options(&args.reading)?,
         metrics: args.metrics.options(),
         ..Request::default()
     };
@@ -96,13 +93,18 @@ pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output
     let mut evaluated = None;
     if !best.is_empty() && may_download(&best, args.yes, &mut found, out)? {
         for row in &best {
-            match pull::downloaded(&client, &row.id.to_string(), Files::All, out) {
-                Ok(_) => request.models.push(row.id.to_string()),
+            match pull::cache(&client, row, out) {
+                Ok(()) => request.models.push(row.id.to_string()),
                 Err(error) => found.leave_out(row, causes(&error)),
             }
         }
         let ranking = (!request.models.is_empty()).then(|| candidates::rank(&host, &request));
-        evaluated = conclude(ranking.unwrap_or_default(), &best, &client, &mut found)?;
+        evaluated = conclude(
+            ranking.transpose()?.unwrap_or_default(),
+            &best,
+            &client,
+            &mut found,
+        )?;
     }
     evaluated.iter().for_each(|found| out.caveats(&found.conclusion));
     out.result(&found, || describe(&found, evaluated.as_ref()))?;
@@ -143,6 +145,7 @@ fn matching(global: &Global, client: &Client, args: &Search, outline: &DataOutli
     );
     policy.rules()?;
     let mut found = Found {
+        notes: notes(&matches, outline),
         near_misses: matches.near_misses,
         ..Found::default()
     };
@@ -152,31 +155,50 @@ fn matching(global: &Global, client: &Client, args: &Search, outline: &DataOutli
             Err(refusal) => found.leave_out(&row, refusal.message),
         }
     }
-    let remarks = matches.fitting.notes.iter();
-    found.notes.extend(
-        remarks
-            .map(|note| format!("Note: {note}"))
-            .chain(matches.fitting.untrusted.note()),
-    );
+    Ok(found)
+}
+
+/// Says which models may be missing from the candidates.
+fn notes(matches: &Matches, outline: &DataOutline) -> Vec<String> {
+    let mut notes = Vec::new();
+    if matches.more_near_misses > 0 {
+        let count = text::plural(matches.more_near_misses, "more model");
+        notes.push(format!("A few columns are missing for {count}."));
+    }
+    notes.extend(matches.fitting.notes.iter().map(|note| format!("Note: {note}")));
+    notes.extend(matches.fitting.untrusted.note());
     if matches.fitting.more {
-        found.notes.push(format!(
+        notes.push(format!(
             "{} models fit; raise --limit to list all.",
             matches.fitting.total
         ));
     }
     if matches.undescribed > 0 {
         let count = text::plural(matches.undescribed, "release");
-        found.notes.push(format!(
+        notes.push(format!(
             "The inputs of {count} are not known yet: no peer has sent the manifest."
         ));
     }
+    if !matches.restricted.is_empty() {
+        let names = Vec::from_iter(matches.restricted.iter().take(NAMED_MAX).map(String::as_str));
+        let more = if matches.restricted.len() > NAMED_MAX {
+            " and others"
+        } else {
+            ""
+        };
+        notes.push(format!(
+            "The columns of {}{more} are restricted. Such a model is matched after `fieldmark access request MODEL` and `fieldmark pull MODEL`.",
+            names.join(", ")
+        ));
+    }
     if matches.fitting.total == 0 && !outline.texts && !outline.images {
-        found.notes.push(
-            "Rename columns that a model spells differently. For texts, name their column with --text."
+        notes.push(
+            "If a model spells a column differently, pass --column YOURS=ITS. For texts, name their column with --text. A model without \
+             column names is never matched, but `fieldmark evaluate` takes it."
                 .to_owned(),
         );
     }
-    Ok(found)
+    notes
 }
 
 /// Lists what would be downloaded, and asks.
@@ -198,7 +220,7 @@ fn may_download(
         text::plural(missing.len(), "model"),
         text::bytes(bytes)
     );
-    if is_confirmed || out.can_ask() {
+    if !is_confirmed && out.can_ask() {
         out.note(&super::releases(&missing, &Machine::here()));
     }
     out.note(&format!(
@@ -235,13 +257,20 @@ fn conclude(
         return Ok(None);
     };
     let first = fieldmark_eval::conclusion::ranked(&evaluated).first().copied();
-    if let Some(id) = first.and_then(|model| model.release) {
-        found.best = Some(
-            client
-                .get::<ReleaseDetail>(&format!("releases/{id}"))?
-                .into_read()
-                .reference,
-        );
+    if first.is_some_and(|model| !beats_constant(model, &evaluated)) {
+        let note = "The first model is no better than a constant prediction on this data. Check the label column, and set it with --label.";
+        found.notes.push(note.to_owned());
+    } else if let Some(id) = first.and_then(|model| model.release) {
+        let best = client
+            .get::<ReleaseDetail>(&format!("releases/{id}"))?
+            .into_read();
+        if !card::is_open_license(&best.row.license) {
+            let (name, license) = (&best.reference, &best.row.license);
+            found.notes.push(format!(
+                "{name} has the licence '{license}', which is not a standard open licence. Check its terms before you use the model."
+            ));
+        }
+        found.best = Some(best.reference);
     }
     // R² is one minus the ratio of the model's squared error to that of the mean.
     found.constant_rmse = evaluated.models.iter().rev().find_map(|model| {
@@ -250,6 +279,18 @@ fn conclude(
     });
     found.evaluation = Some(json!(report::json(&evaluated, None)));
     Ok(Some(evaluated))
+}
+
+/// Whether a model's balanced accuracy or R² is above that of a constant. With rare classes, a useful model can be less accurate than one.
+fn beats_constant(model: &LocalScores, evaluated: &Evaluated) -> bool {
+    let chance = 1.0 / evaluated.classes.len().max(2) as f64;
+    let exceeds = |name: &str, constant: f64| model.metrics.get(name).map(|metric| metric.value > constant);
+    let verdicts = [
+        exceeds("r2", 0.0),
+        exceeds("balanced-accuracy", chance),
+        exceeds("auroc", 0.5),
+    ];
+    verdicts.contains(&Some(true)) || !verdicts.contains(&Some(false))
 }
 
 fn describe(found: &Found, evaluated: Option<&Evaluated>) -> String {
@@ -268,8 +309,12 @@ fn describe(found: &Found, evaluated: Option<&Evaluated>) -> String {
     }
     let left_out = found
         .left_out
-        .iter()
-        .map(|one| format!("{} was not scored: {}", one.name, one.reason));
+        .chunk_by(|one, next| one.reason == next.reason)
+        .filter_map(|same| {
+            let names = Vec::from_iter(same.iter().map(|one| one.name.as_str())).join(", ");
+            let verb = if same.len() == 1 { "was" } else { "were" };
+            Some(format!("{names} {verb} not scored: {}", same.first()?.reason))
+        });
     let near = found.near_misses.iter();
     let near = near.map(|one| {
         format!(

@@ -166,6 +166,10 @@ pub struct Matches {
     pub fitting: Releases,
     /// Other models, which need a few more columns.
     pub near_misses: Vec<NearMiss>,
+    /// Number of near misses that are not listed.
+    pub more_near_misses: usize,
+    /// Table models, as `name@version`, whose columns are restricted. They are matched once they are downloaded.
+    pub restricted: Vec<String>,
     /// Number of releases whose inputs are not known, because their manifests have not arrived.
     pub undescribed: usize,
 }

@@ -155,7 +155,8 @@ impl Blocks {
         let candidates = scoring.candidates;
         let mut working = FuturesOrdered::new();
         let started = Instant::now();
-        let mut done = 0;
+        // A block passes the models in turn, so the time of one request decides how many blocks keep them busy.
+        let (mut done, requests) = (0, u32::try_from(candidates.len()).unwrap_or(1));
         loop {
             tokio::select! {
                 biased;
@@ -164,7 +165,7 @@ impl Blocks {
                 }
                 Some(block) = working.next() => {
                     block?.add_to(scoring)?;
-                    done += 1;
+                    done += requests;
                 }
                 else => return reader.await.map_err(interrupted)?,
             }

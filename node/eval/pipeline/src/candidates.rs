@@ -1,10 +1,13 @@
 //! Evaluates models that a search found for a dataset: none was chosen by the user, so one that fails stops no other.
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use fieldmark_node_data::{ReadOptions, alike, column_names, has_encoded_images};
+use fieldmark_prediction::{Signature, Takes};
 use fieldmark_results::{CommandError, Evaluated};
 
+use crate::data::{FileLabel, shared_label};
 use crate::evaluate::{Request, evaluate};
 use crate::host::{Context, Host, absolute, is_image};
 use crate::models::Models;
@@ -72,35 +75,84 @@ pub struct Ranking {
 }
 
 /// Evaluates the models together. If that fails, it leaves out those that fail alone, and then those that cannot be compared with
-/// the ones before them.
-#[must_use]
-pub fn rank(host: &Context, request: &Request) -> Ranking {
+/// the ones before them. All are scored against the same label column.
+///
+/// # Errors
+/// `usage` if several columns could be the label.
+pub fn rank(host: &Context, request: &Request) -> anyhow::Result<Ranking> {
+    let mut ranking = Ranking::default();
+    let error = match evaluate(host, request) {
+        Ok(outcome) => {
+            ranking.found = Some(outcome.found);
+            return Ok(ranking);
+        }
+        Err(error) => error,
+    };
+    let mut request = request.clone();
+    let signatures = readable(host, &mut request.models, &mut ranking.failed);
+    let signatures = Vec::from_iter(&signatures);
+    if request.reading.label.is_none() && !signatures.is_empty() && host.dataset(request.data())?.is_none() {
+        match shared_label((request.data(), &request.reading), &signatures)? {
+            FileLabel::Guessed(label, note) => {
+                request.reading.label = Some(label);
+                request.sample.notes.extend(note);
+            }
+            FileLabel::Absent => ranking.lacks_labels = true,
+            FileLabel::Evident => ranking.lacks_labels = are_unlabelled_images(host, &request, &signatures),
+        }
+    }
+    if !ranking.lacks_labels {
+        // Nothing has changed if one model has failed alone.
+        let known = (request.models.len() == 1 && ranking.failed.is_empty()).then_some(error);
+        leave_out_failures(host, &request, known, &mut ranking);
+    }
+    Ok(ranking)
+}
+
+/// The signatures of the models whose packages can be read; the others are moved to `failed`. Those with the most common task come
+/// first, because only models of one task can be compared.
+fn readable(host: &Context, models: &mut Vec<String>, failed: &mut Vec<(String, String)>) -> Vec<Signature> {
+    let spinner = host.spinner("loading the models");
+    let mut found = Vec::new();
+    for name in models.drain(..) {
+        match Models::find(host, std::slice::from_ref(&name), &spinner) {
+            Ok(model) => found.extend(model.signatures().pop().map(|own| (name, own.clone()))),
+            Err(error) => failed.push((name, format!("{error:#}"))),
+        }
+    }
+    spinner.finish_and_clear();
+    let tasks = Vec::from_iter(found.iter().map(|(_, model)| model.task()));
+    found
+        .sort_by_cached_key(|(_, model)| Reverse(tasks.iter().filter(|task| **task == model.task()).count()));
+    let signatures;
+    (*models, signatures) = found.into_iter().unzip();
+    signatures
+}
+
+/// Evaluates as many of the models together as possible. `known` is the error of the only one.
+fn leave_out_failures(
+    host: &Context,
+    request: &Request,
+    known: Option<anyhow::Error>,
+    ranking: &mut Ranking,
+) {
     let run = |models: &[String], limit: Option<u32>| {
         let models = models.to_vec();
-        evaluate(
-            host,
-            &Request {
-                models,
-                limit,
-                ..request.clone()
-            },
-        )
-        .map(|outcome| outcome.found)
-    };
-    let (mut kept, mut ranking) = (request.models.clone(), Ranking::default());
-    let mut together = run(&kept, None);
-    if together.is_err() && lacks_labels(host, request) {
-        return Ranking {
-            lacks_labels: true,
-            ..ranking
+        let request = Request {
+            models,
+            limit,
+            ..request.clone()
         };
-    }
+        evaluate(host, &request).map(|outcome| outcome.found)
+    };
+    let mut kept = request.models.clone();
+    let mut together = known.map(Err);
     for (is_alone, limit) in [
         (true, Some(TRIAL_RECORDS)),
         (false, Some(TRIAL_RECORDS)),
         (false, None),
     ] {
-        if together.is_ok() || kept.len() < 2 {
+        if kept.len() < 2 || matches!(together, Some(Ok(_))) {
             break;
         }
         let tried = std::mem::take(&mut kept);
@@ -117,29 +169,24 @@ pub fn rank(host: &Context, request: &Request) -> Ranking {
                     .extend(kept.pop().map(|model| (model, format!("{error:#}"))));
             }
         }
-        if !kept.is_empty() && kept.len() < tried.len() {
-            together = run(&kept, None);
+        if !kept.is_empty() && (together.is_none() || kept.len() < tried.len()) {
+            together = Some(run(&kept, None));
         }
     }
-    match together {
-        Ok(found) => ranking.found = Some(found),
-        Err(error) => ranking
+    match together.or_else(|| (!kept.is_empty()).then(|| run(&kept, None))) {
+        Some(Ok(found)) => ranking.found = Some(found),
+        Some(Err(error)) => ranking
             .failed
             .extend(kept.into_iter().map(|model| (model, format!("{error:#}")))),
+        None => {}
     }
-    ranking
 }
 
-/// Whether the data can be read only without labels, and none were named.
-fn lacks_labels(host: &Context, request: &Request) -> bool {
-    let is_unlabelled = |name: &String| -> anyhow::Result<bool> {
-        let spinner = host.spinner("reading the data");
-        let models = Models::find(host, std::slice::from_ref(name), &spinner)?;
-        let open = |model| crate::unlabelled::open(&**host, (request.data(), &request.reading), model);
-        let opened = models.signatures().pop().map(open).transpose();
-        spinner.finish_and_clear();
-        Ok(opened?.is_some_and(|opened| !opened.has_labels))
-    };
-    let mut verdicts = request.models.iter().filter_map(|name| is_unlabelled(name).ok());
-    request.reading.label.is_none() && verdicts.next() == Some(true) && verdicts.all(|lacks| lacks)
+fn are_unlabelled_images(host: &Context, request: &Request, models: &[&Signature]) -> bool {
+    let open = |model| crate::unlabelled::open(&**host, (request.data(), &request.reading), model).ok();
+    let mut of_images = models
+        .iter()
+        .copied()
+        .filter(|model| model.takes() == Takes::Images);
+    of_images.find_map(open).is_some_and(|opened| !opened.has_labels)
 }

@@ -253,17 +253,13 @@ fn check_pairs(file: &DatasetFile, models: &[&Signature], sample: &mut Sample) {
     }
 }
 
-/// Any file: each row is a record where no column names records, and the truth is found by what the models answer.
-fn file(
-    path: &Path,
-    stated: ReadOptions,
-    models: &[&Signature],
-) -> anyhow::Result<(DatasetFile, Vec<String>)> {
+/// How any file is read for these models: each row is a record where no column names records.
+fn reading_for(stated: ReadOptions, models: &[&Signature]) -> ReadOptions {
     let taken: Vec<String> = models.iter().flat_map(|model| model.columns()).collect();
     // One column alone may be the one with texts, unless it has categories.
     let mut inputs = models.iter().flat_map(|model| &model.inputs);
     let mut features = if taken.len() > 1 || inputs.any(|input| !input.categories.is_empty()) {
-        taken.clone()
+        taken
     } else {
         Vec::new()
     };
@@ -290,27 +286,81 @@ fn file(
     let drops_labels = matches_labels(&options, models);
     let stays = |class: &str| drops_labels && class.is_empty();
     options.label_map = LabelMap::new(options.mapping.take_labels(stays));
+    options
+}
+
+/// Opens any file. Unless its header names the label column, that is found by the models' classes.
+fn file(
+    path: &Path,
+    stated: ReadOptions,
+    models: &[&Signature],
+) -> anyhow::Result<(DatasetFile, Vec<String>)> {
+    let mut options = reading_for(stated, models);
     match open_with(path, &options) {
         Err(DataError::Missing { name: "label", .. }) if options.target == TargetKind::Class => {}
         opened => return opened.map(told).map_err(|error| invalid(error).into()),
     }
-    let mut notes = Vec::new();
+    let note = guess_label(path, &mut options, models)?;
+    let (file, mut notes) = open_with(path, &options).map(told).map_err(invalid)?;
+    notes.extend(note);
+    Ok((file, notes))
+}
+
+/// The label column of a file for which none is stated.
+#[derive(Debug)]
+pub(crate) enum FileLabel {
+    /// The header decides, or the file cannot be read.
+    Evident,
+    /// It was found by the models' classes, with a note unless its name says so.
+    Guessed(String, Option<String>),
+    Absent,
+}
+
+/// The label column that these models would be evaluated against together, even if some of them do not fit the file.
+pub(crate) fn shared_label(
+    (name, stated): (&str, &ReadOptions),
+    models: &[&Signature],
+) -> anyhow::Result<FileLabel> {
+    let (path, mut options) = (located(name, stated)?, reading_for(stated.clone(), models));
+    if !matches!(
+        open_with(&path, &options),
+        Err(DataError::Missing { name: "label", .. })
+    ) {
+        return Ok(FileLabel::Evident);
+    }
+    let is_class = options.target == TargetKind::Class;
+    let note = is_class
+        .then(|| guess_label(&path, &mut options, models))
+        .transpose()?;
+    Ok(options.label.map_or(FileLabel::Absent, |label| {
+        FileLabel::Guessed(label, note.flatten())
+    }))
+}
+
+/// Sets the label column if exactly one has the models' classes, and returns a note on that.
+fn guess_label(
+    path: &Path,
+    options: &mut ReadOptions,
+    models: &[&Signature],
+) -> anyhow::Result<Option<String>> {
+    let taken: Vec<String> = models.iter().flat_map(|model| model.columns()).collect();
+    let mut note = None;
     let several = models.iter().find_map(|model| Independent::new(model));
     let several = several
-        .map(|model| of_each_label(path, &options, &model.labels))
+        .map(|model| of_each_label(path, options, &model.labels))
         .transpose();
     let mut columns = Vec::new();
     match several.map_err(invalid)?.flatten() {
         Some(label) => options.label = Some(label),
-        None => columns = truths(path, &options, models, &taken).map_err(invalid)?,
+        None => columns = truths(path, options, models, &taken).map_err(invalid)?,
     }
     let explicit = Vec::from_iter(columns.iter().filter(|name| LabelGroup::Explicit.has(name)));
     match columns.as_slice() {
-        [] if options.label.is_none() => options.label = explicit_label(path, &options),
+        [] if options.label.is_none() => options.label = explicit_label(path, options),
         [] => {}
         [_, _, ..] if explicit.len() == 1 => options.label = explicit.into_iter().next().cloned(),
         [only] => {
-            notes.push(format!(
+            note = Some(format!(
                 "using '{only}' as the label column: it is the only column that matches the models' classes (override \
                  with --label)"
             ));
@@ -326,9 +376,7 @@ fn file(
             return Err(CommandError::usage(message).into());
         }
     }
-    let (file, mut all) = open_with(path, &options).map(told).map_err(invalid)?;
-    all.append(&mut notes);
-    Ok((file, all))
+    Ok(note)
 }
 
 /// The only column with a name such as `y_true`.

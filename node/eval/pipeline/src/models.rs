@@ -109,6 +109,7 @@ impl Models {
                 facts: package.table_facts(),
             });
         }
+        tell_apart(&mut found);
         Ok(Self {
             builder,
             found,
@@ -376,4 +377,23 @@ fn packaged(
         spinner.suspend(|| host.note(&format!("{}: {note}", name.to_string_lossy())));
     }
     Ok(started.folder)
+}
+
+/// Adds its id to the title of a release if another vendor's has the same.
+fn tell_apart(found: &mut [Found]) {
+    let titles = Vec::from_iter(
+        found
+            .iter()
+            .filter_map(|own| Some((own.id?, own.signature.title.clone()))),
+    );
+    for own in found {
+        let is_shared = |id: &RecordId| {
+            titles
+                .iter()
+                .any(|(other, title)| other != id && *title == own.signature.title)
+        };
+        if let Some(id) = own.id.filter(is_shared) {
+            Arc::make_mut(&mut own.signature).title += &format!(" ({})", id.short());
+        }
+    }
 }

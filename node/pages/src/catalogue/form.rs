@@ -69,7 +69,7 @@ pub(super) fn form(search: &Search) -> Markup {
         form.finder action="/" method="get" role="search" {
             div.search {
                 label for="text" { "Search models" }
-                input #text type="search" name="text" value=(search.text) placeholder="Search names, tasks and model cards";
+                input #text type="search" name="text" value=(search.text) placeholder="Name, task or column";
                 select name="sort" aria-label="Sort by" {
                     @for sort in Sort::ALL { option value=(sort.name()) selected[sort == search.sort] { (sort_label(sort)) } }
                 }

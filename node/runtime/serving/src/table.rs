@@ -57,6 +57,16 @@ pub struct UnknownCategories {
     pub warnings: Vec<String>,
 }
 
+impl UnknownCategories {
+    /// Names them in a model's refusal, because a strict encoder's own error has no row.
+    pub(crate) fn explain(&self, mut failure: Failure) -> Failure {
+        if self.count > 0 && matches!(failure.kind, crate::Kind::Invalid | crate::Kind::Model) {
+            failure.message = format!("{}. Its error was: {}", self.warnings.join("; "), failure.message);
+        }
+        failure
+    }
+}
+
 /// The preprocessing and decoding of a table model. Its methods may block.
 pub trait Table: fmt::Debug + Send + Sync {
     /// Its columns, each once.

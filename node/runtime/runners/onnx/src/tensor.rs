@@ -14,7 +14,7 @@ use ort::AsPointer as _;
 use ort::memory::{Allocator, MemoryInfo};
 use ort::session::SessionInputValue;
 use ort::value::{
-    DynTensor, DynTensorValueType, DynValue, Shape, Tensor, TensorElementType, TensorRefMut, ValueType,
+    DynTensor, DynTensorValueType, DynValue, Shape, TensorElementType, TensorRefMut, ValueType,
 };
 use std::io::Write as _;
 

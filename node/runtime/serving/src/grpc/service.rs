@@ -87,9 +87,10 @@ impl Service {
             lease
                 .model()
                 .answer_tagged(request, arrived, tag.as_ref())
-                .await?,
+                .await
+                .map_err(|failure| unknown.explain(failure))?,
         )?;
-        if let Ok(count @ 1..) = i64::try_from(unknown) {
+        if let Ok(count @ 1..) = i64::try_from(unknown.count) {
             let parameter_choice = Some(proto::infer_parameter::ParameterChoice::Int64Param(count));
             let parameter = proto::InferParameter { parameter_choice };
             response

@@ -75,16 +75,20 @@ impl Lease {
         &self.loaded.model
     }
 
-    /// Gives a request of the Open Inference Protocol the model's own inputs, and returns the number of unknown categories in it.
+    /// Gives a request of the Open Inference Protocol the model's own inputs, and returns the unknown categories in it.
     /// Tensors whose meaning a reload has changed are refused.
-    pub(crate) async fn accept(&self, request: &mut Request, held: Reservation) -> Result<usize, Failure> {
+    pub(crate) async fn accept(
+        &self,
+        request: &mut Request,
+        held: Reservation,
+    ) -> Result<table::UnknownCategories, Failure> {
         let (servable, arrived) = (self.model().servable(), Instant::now());
         let mut changes = self.loaded.changes.iter().filter(|_| !self.is_pinned);
         let accepted = match table::by_column(servable, request, held).await {
-            Ok(Some(unknown)) => Ok(unknown.count),
+            Ok(Some(unknown)) => Ok(unknown),
             Ok(None) => changes
                 .try_for_each(|change| change.check(servable, &request.inputs))
-                .map(|()| 0),
+                .map(|()| table::UnknownCategories::default()),
             Err(failure) => Err(failure),
         };
         accepted.map_err(|failure| self.model().refused(failure, arrived))

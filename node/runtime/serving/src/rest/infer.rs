@@ -101,7 +101,8 @@ async fn answer(
     let answer = lease
         .model()
         .answer_tagged(request, arrived, tag.as_ref())
-        .await?;
+        .await
+        .map_err(|failure| unknown.explain(failure))?;
     // Such a model still names a class, which a client would take for a prediction.
     if has_null && answer.outputs.iter().flat_map(Tensor::numbers).any(f64::is_nan) {
         let message = "the model returned NaN for a request with missing values (null); send values, or add an imputer to the model";
@@ -114,8 +115,10 @@ async fn answer(
     held.set(size)?;
     let packing = wanted_packing(&parts.headers);
     let mut response = off_thread(size, move || written(&answer, &forms, packing, held)).await??;
-    if unknown > 0 {
-        response.headers_mut().insert(UNKNOWN_CATEGORIES, unknown.into());
+    if unknown.count > 0 {
+        response
+            .headers_mut()
+            .insert(UNKNOWN_CATEGORIES, unknown.count.into());
     }
     Ok(response)
 }

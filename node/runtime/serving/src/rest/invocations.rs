@@ -103,7 +103,8 @@ async fn answer(
     let (mut request, rows, unknown, mut held) =
         prepared.map_err(|failure| model.refused(failure, arrived))?;
     *tag = shared.tag_request(model.servable(), &mut request, &parts.headers)?;
-    let answer = model.answer_tagged(request, arrived, tag.as_ref()).await?;
+    let answer = model.answer_tagged(request, arrived, tag.as_ref()).await;
+    let answer = answer.map_err(|failure| unknown.explain(failure))?;
     let write = move || {
         let mut fields = table.predictions(&answer.outputs, rows)?;
         let mut add = |name: &str, value| fields.insert(name.to_owned(), value);

@@ -153,6 +153,7 @@ async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), 
 #[utoipa::path(post, path = "/pulls", responses((status = OK, body = Pulled), Failure))]
 pub(crate) async fn pull(handle: NodeHandle, Json(pull): Json<Pull>) -> JsonResult<Pulled> {
     let files = if pull.to_run { Files::ToRun } else { Files::All };
+    let is_cached = pull.cache;
     let view = read(&handle, move |store| {
         let view = known(store, &catalogue::newest(store, &pull.release)?)?;
         let worse = fieldmark_node_core::series::campaigns::worse_than_parent(store, &view)?;
@@ -163,8 +164,8 @@ pub(crate) async fn pull(handle: NodeHandle, Json(pull): Json<Pull>) -> JsonResu
     let (release, files) = (view.id, view.release.widest(files));
     room::prepare(&handle, &view, files).await?;
     let command = match files {
-        Files::ToRun => RegistryCommand::Cache { release, files }.into(),
-        Files::All => Command::Pull { release },
+        Files::All if !is_cached => Command::Pull { release },
+        _ => RegistryCommand::Cache { release, files }.into(),
     };
     match fetch(&handle, command).await? {
         Reply::Pulled { bytes } => Ok(Json(Pulled {
