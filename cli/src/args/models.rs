@@ -47,7 +47,7 @@ pub(crate) enum ModelAction {
     #[command(
         after_help = "Examples:\n  fieldmark search --dataset customers.csv\n  fieldmark search handwritten digits\n  fieldmark search --task text-classification --license apache-2.0,mit --fits --sort field"
     )]
-    Search(Search),
+    Search(Box<Search>),
     /// Show a release with its card and field results, a vendor, or a task
     #[command(
         after_help = "Examples:\n  fieldmark show digits-cnn@1.0.0\n  fieldmark show --vendor ada\n  fieldmark show --task text-classification"
