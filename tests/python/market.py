@@ -188,6 +188,8 @@ class Market(unittest.TestCase):
         pandas.DataFrame(rows, columns=["text", "label"]).to_csv("texts.csv", index=False)
         found = self.search("texts.csv", "--yes")
         self.assertEqual(([one["name"] for one in found["left_out"]], found["best"]), (["medium@1.0.0"], "tone"))
+        pandas.DataFrame(rows, columns=["text", "mood"]).replace({"happy": "HAPPY", "sad": "SAD"}).to_csv("mood.csv", index=False)
+        self.assertEqual(self.search("mood.csv", "--yes")["best"], "tone")
 
     def test_4_one_label_serves_all_models_and_a_wrong_one_gives_no_advice(self):
         rows = self.rows["telco"]

@@ -156,7 +156,18 @@ pub(crate) struct Publish {
     pub(crate) no_mirrors: bool,
 }
 
+/// `search -h` has no room for the data options.
+fn in_search(option: clap::Arg) -> clap::Arg {
+    let is_of_data = ["target", "person", "label", "text"].contains(&option.get_id().as_str());
+    if is_of_data {
+        option.hide_short_help(true)
+    } else {
+        option
+    }
+}
+
 #[derive(Debug, Args)]
+#[command(mut_args(in_search))]
 pub(crate) struct Search {
     /// Search terms, matched against names, summaries, tags, vendors, columns, classes and model cards [default: list all releases]
     #[arg(value_name = "TEXT")]

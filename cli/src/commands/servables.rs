@@ -13,6 +13,7 @@ use fieldmark_package::{Package, RunnerBuilder, Source as Location};
 use fieldmark_pipeline::ServedPipeline;
 use fieldmark_prediction::{Signature, Takes};
 use fieldmark_protocol::manifest::MANIFEST_FILE;
+use fieldmark_protocol::release::Files;
 use fieldmark_serving::{Catalog, Failure as Refused, Kind, Offered, PoolOptions, Servable, TensorSpec};
 use fieldmark_tensors::{Datatype, element_count};
 use serde_json::{Value, json};
@@ -54,7 +55,9 @@ impl Source {
         if is_path(named) {
             return Ok(Self::Folder(super::absolute(Path::new(named))?));
         }
-        match Client::connect(global).and_then(|client| super::pull::keep(&client, named, out)) {
+        match Client::connect(global)
+            .and_then(|client| super::pull::downloaded(&client, named, Files::All, out))
+        {
             Err(error) if classify(&error).0 != Exit::NoNode => return Err(error),
             _ => releases::tell_withdrawn(global, named, out),
         }
@@ -174,6 +177,20 @@ impl Models {
             sources.entry(name).or_default().push(source);
         }
         Ok(Self { servables, sources })
+    }
+
+    /// Has a running node keep the releases that it has only cached.
+    pub(crate) fn keep(&self, out: &Output) -> anyhow::Result<()> {
+        for source in self.sources.values().flatten() {
+            if let Source::Release(reference) = source
+                && let Err(error) = Client::connect(&self.servables.global)
+                    .and_then(|client| super::pull::keep(&client, reference, out))
+                && classify(&error).0 != Exit::NoNode
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// The names of the models that are releases.

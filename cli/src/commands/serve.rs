@@ -107,6 +107,7 @@ fn find(
         recording,
     };
     let models = Models::find(&args.models, servables, out)?;
+    models.keep(out)?;
     spinner.finish_and_clear();
     for line in models
         .released()

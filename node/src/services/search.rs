@@ -159,7 +159,10 @@ impl NodeHandle {
         if inputs.columns.is_empty() || search.offset > 0 {
             return Ok(hidden);
         }
-        let mut search = search.clone();
+        let mut search = Search {
+            limit: None,
+            ..search.clone()
+        };
         if search.access.is_empty() {
             "request,feedback".clone_into(&mut search.access);
         }

@@ -258,7 +258,7 @@ fn conclude(
     };
     let first = fieldmark_eval::conclusion::ranked(&evaluated).first().copied();
     if first.is_some_and(|model| !beats_constant(model, &evaluated)) {
-        let note = "The first model is no better than a constant prediction on this data. Check the label column, and set it with --label.";
+        let note = "The first model is not significantly better than a constant prediction on this data. Check the label column, and set it with --label.";
         found.notes.push(note.to_owned());
     } else if let Some(id) = first.and_then(|model| model.release) {
         let best = client
@@ -281,10 +281,11 @@ fn conclude(
     Ok(Some(evaluated))
 }
 
-/// Whether a model's balanced accuracy or R² is above that of a constant. With rare classes, a useful model can be less accurate than one.
+/// Whether a model's balanced accuracy, AUROC or R² is significantly above that of a constant. With rare classes, a useful model can
+/// be less accurate than one. A model that has none of these metrics is not judged.
 fn beats_constant(model: &LocalScores, evaluated: &Evaluated) -> bool {
-    let chance = 1.0 / evaluated.classes.len().max(2) as f64;
-    let exceeds = |name: &str, constant: f64| model.metrics.get(name).map(|metric| metric.value > constant);
+    let chance = 1.0 / evaluated.classes.len().max(1) as f64;
+    let exceeds = |name: &str, constant: f64| model.metrics.get(name).map(|metric| metric.lo > constant);
     let verdicts = [
         exceeds("r2", 0.0),
         exceeds("balanced-accuracy", chance),

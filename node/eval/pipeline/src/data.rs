@@ -328,13 +328,39 @@ pub(crate) fn shared_label(
     ) {
         return Ok(FileLabel::Evident);
     }
-    let is_class = options.target == TargetKind::Class;
-    let note = is_class
-        .then(|| guess_label(&path, &mut options, models))
-        .transpose()?;
-    Ok(options.label.map_or(FileLabel::Absent, |label| {
-        FileLabel::Guessed(label, note.flatten())
-    }))
+    if options.target != TargetKind::Class {
+        return Ok(FileLabel::Absent);
+    }
+    let mut note = guess_label(&path, &mut options, models)?;
+    // A model with other classes hides the column that the rest would find.
+    if options.label.is_none() {
+        let mut guesses = BTreeMap::new();
+        for model in models {
+            let mut own = options.clone();
+            let note = guess_label(&path, &mut own, &[model])?;
+            let is_input = |label: &String| {
+                models
+                    .iter()
+                    .flat_map(|model| model.columns())
+                    .any(|input| alike(&input, label))
+            };
+            guesses.extend(
+                own.label
+                    .filter(|label| !is_input(label))
+                    .map(|label| (label, note)),
+            );
+        }
+        if let Some(only) = guesses.pop_first().filter(|_| guesses.is_empty()) {
+            (options.label, note) = (Some(only.0), only.1);
+        }
+    }
+    let Some(label) = options.label.clone() else {
+        return Ok(FileLabel::Absent);
+    };
+    if let Ok(file) = open_with(&path, &options) {
+        models.iter().try_for_each(|model| check_indices(&file, model))?;
+    }
+    Ok(FileLabel::Guessed(label, note))
 }
 
 /// Sets the label column if exactly one has the models' classes, and returns a note on that.
