@@ -111,6 +111,19 @@ pub(crate) fn onnx_runtime_for_wheel() -> Result<PathBuf> {
     Ok(cache.root().join(cpu.path()))
 }
 
+/// The Rust target that `FIELDMARK_TARGET` names, if libraries are set up for another architecture. They need a cache of their own.
+fn cross_target() -> Option<String> {
+    std::env::var("FIELDMARK_TARGET")
+        .ok()
+        .filter(|target| !target.is_empty())
+}
+
+/// The architecture that the libraries are for.
+fn architecture() -> String {
+    let target = cross_target().unwrap_or_else(|| std::env::consts::ARCH.to_owned());
+    target.split('-').next().unwrap_or_default().to_owned()
+}
+
 fn fill(workspace: &Workspace, options: &Options, scope: Scope) -> Result<Cache> {
     let cache = Cache::locate()?;
     let torch = torch::Torch { gpu: options.gpu };

@@ -14,7 +14,7 @@ use crate::process;
 /// Unpacks `packages` into `target`.
 ///
 /// `python` is the interpreter version whose wheels are taken, where that matters; the installed
-/// interpreter's own version does not.
+/// interpreter's own version does not. Those wheels are for the build's target, and the others for this machine.
 ///
 /// # Errors
 /// When pip fails; the message carries its last lines.
@@ -23,6 +23,13 @@ pub(super) fn install(packages: &[&str], python: Option<&str>, target: &Path, sc
     command.args(["--no-compile", "--target"]).arg(target);
     if let Some(version) = python {
         command.args(["--python-version", version]);
+        // pip takes only the tags that it is given, not older ones.
+        let tags = (17..=28)
+            .map(|glibc| format!("_2_{glibc}"))
+            .chain(["2014".to_owned()]);
+        for tag in tags.filter(|_| super::cross_target().is_some()) {
+            command.arg(format!("--platform=manylinux{tag}_{}", super::architecture()));
+        }
     }
     finish(command.args(packages))
 }

@@ -69,7 +69,8 @@ fn compiled_place(version: &str) -> String {
 }
 
 fn prebuilt_place(version: &str) -> Option<String> {
-    let is_allowed = env::var_os(COMPILE).is_none_or(|value| value.is_empty());
+    let is_allowed =
+        env::var_os(COMPILE).is_none_or(|value| value.is_empty()) && super::cross_target().is_none();
     is_allowed.then(|| format!("rocksdb-{version}-prebuilt"))
 }
 

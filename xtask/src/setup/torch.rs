@@ -130,10 +130,10 @@ pub(super) fn folder(cache: &Cache) -> PathBuf {
 }
 
 fn libraries() -> impl Iterator<Item = &'static &'static str> {
-    let further = LIBRARIES_OF_AARCH64.iter();
+    let is_aarch64 = super::architecture() == "aarch64";
     LIBRARIES
         .iter()
-        .chain(further.filter(|_| cfg!(target_arch = "aarch64")))
+        .chain(LIBRARIES_OF_AARCH64.iter().filter(move |_| is_aarch64))
 }
 
 /// Moves what the build and the runner need from the unpacked package to `site`: headers, libraries and

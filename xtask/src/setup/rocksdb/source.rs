@@ -53,8 +53,9 @@ pub(super) fn make(workspace: &Workspace, made: &Path) -> Result<()> {
         .args(["--config", "profile.dev.debug = false"])
         .args([Path::new("--manifest-path"), &copy.join("Cargo.toml")])
         .args([Path::new("--target-dir"), &target]);
-    process::run(&mut command)?;
-    let build = target.join("debug/build");
+    let triple = crate::setup::cross_target();
+    process::run(command.args(triple.iter().flat_map(|triple| ["--target", triple])))?;
+    let build = target.join(triple.unwrap_or_default()).join("debug/build");
     let outputs = fs::read_dir(&build).with_context(|| format!("cannot read {}", build.display()))?;
     for output in outputs {
         let library = output?.path().join("out").join(LIBRARY);
