@@ -12,7 +12,7 @@
 //! - **Centring.** Every sum but the counts is released as `2v − max·n`. A bit then contributes ±1
 //!   instead of 0 or 2, which halves the sensitivity of the same information.
 //!
-//! `docs/explanation/privacy.md` derives the sensitivity of every block and what (ε, δ) promises with it.
+//! `docs/explanation/privacy-reports.md` derives the sensitivity of every block.
 //!
 //! The vector is a row of blocks (`schema/block.rs`), each with its bound, weight and exact part of
 //! the squared sensitivity. Beyond counts of right answers a task chooses how views are scored and

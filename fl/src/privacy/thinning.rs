@@ -2,7 +2,7 @@
 //!
 //! A sample of a fixed size lets one unit displace another, which costs four times the ρ in training. Independent draws displace nobody
 //! unless they overflow. That happens with a probability below 2⁻¹⁷⁰, for which every conversion of ρ leaves room in δ, over as many
-//! charges as a filter holds. `docs/explanation/privacy.md` has the argument.
+//! charges as a filter holds. `docs/explanation/privacy-series.md` has the argument.
 
 use libm::{log, log1p};
 

@@ -1,7 +1,7 @@
 //! What a record adds to a paired task besides its tables: how the models differ on it, and the products of those differences.
 //!
 //! The cells of a table form strata, which do not depend on the model, such as the true classes. Each cell has a public score from
-//! 0 to 1. A record's contrasts are the models' scores minus their mean. `docs/explanation/privacy.md` derives the sensitivity.
+//! 0 to 1. A record's contrasts are the models' scores minus their mean. `docs/explanation/privacy-reports.md` derives the sensitivity.
 
 use std::ops::Range;
 

@@ -11,7 +11,7 @@
 //! (`survey.rs`) and given back with [`DatasetFile::reading`], so that later versions are read in the same way. Under a data contract,
 //! nothing is found from rows (`contract.rs`). [`DatasetFile::write_snapshot`] copies the typed rows, so that the file is no longer needed.
 //!
-//! What columns mean is in `columns.rs`, the formats and their limits in `docs/reference/limits.md`.
+//! What columns mean is in `columns.rs`, the formats and their limits in `docs/reference/data.md`.
 //!
 //! Memory is bounded whatever the number of rows: what has to be compared over the whole file is sorted in
 //! unlinked temporary files. A workbook's sheet is held in memory, up to a fixed number of cells, and so are [`Fields`] and

@@ -152,7 +152,7 @@ pub(crate) fn on_node(
     })
 }
 
-/// Refuses the labels that a task before version 13 refuses under its data contract. `docs/explanation/privacy.md` lists that as outside ε.
+/// Refuses the labels that a task before version 13 refuses under its data contract. `docs/upgrading.md` lists that as outside ε.
 pub(crate) fn check_released(task: &Task, data: &Dataset, file: &DatasetFile) -> Result<(), CommandError> {
     let terms = Terms {
         task,

@@ -2,7 +2,7 @@
 //!
 //! Only the owner opens a generation, and the earlier ones are then closed. With an id column, the shell leaves every id of an earlier
 //! generation out of the snapshot. If ids cannot show that records are new, each new version needs the owner's statement.
-//! `docs/explanation/privacy.md` has the argument, and `datasets/placement.rs` the checks that need a dataset's sketch.
+//! `docs/explanation/privacy-budgets.md` has the argument, and `datasets/placement.rs` the checks that need a dataset's sketch.
 //!
 //! Layout in `Column::Meta`: `persons/g/` ‖ source → [`Generation`]. The generations of each id are in pages like those of a population,
 //! under `#` ‖ the first source, which no population can be named. An unreadable page leaves its ids out.

@@ -1,4 +1,4 @@
-//! The ledger of a population: what each person has spent. `docs/explanation/privacy.md` has the argument.
+//! The ledger of a population: what each person has spent. `docs/explanation/privacy-budgets.md` has the argument.
 //!
 //! A population is a data source whose filter lists its charges, and whose limit applies to each person. An [`Admission`] says
 //! which of those charges a set of persons pays, and each person's history lists their admissions. A refund is therefore one

@@ -1,4 +1,4 @@
-//! How requests and their feedback reach the windows of feedback series. `docs/explanation/privacy.md` derives the sensitivity.
+//! How requests and their feedback reach the windows of feedback series. `docs/explanation/privacy-series.md` derives the sensitivity.
 //!
 //! Windows keep their own copies and never read the traffic store, so eviction changes no report. A request id is offered to one
 //! window, ever ([`series`]), where it competes for a [`place`] in the [`pool`]. The report takes the labelled ones ([`members`]).

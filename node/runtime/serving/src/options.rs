@@ -1,5 +1,5 @@
 //! What a server allows, and whom. Whoever reaches the port is hostile, loopback or not: other users, pages in a browser. What
-//! is bounded beside these options is listed in `docs/reference/limits.md`.
+//! is bounded beside these options is listed in `docs/reference/serving.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,9 +10,8 @@ use serde_json::Value;
 
 use super::shell::{Shell, bash};
 
-const TUTORIALS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/tutorials");
-/// The tutorials with a tour; each continues the one before.
-const TOURS: [&str; 3] = ["vendor", "company", "operator"];
+/// The tutorial with the three tours; each continues the one before.
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/tutorials/tour.md");
 /// The folder that is made once, and that every machine then has.
 const TOUR: &str = "tour";
 /// The hub model that the vendor publishes. A mock hub serves a tiny random one under its name.
@@ -106,10 +105,7 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     for other in others {
         symlink(first.home.join(TOUR), other.home.join(TOUR))?;
     }
-    let mut tours = String::new();
-    for tour in TOURS {
-        tours.push_str(&fs::read_to_string(format!("{TUTORIALS}/{tour}.md"))?);
-    }
+    let tours = fs::read_to_string(PAGE)?;
     let (mut invite, mut typed) = (None, 0);
     for (at, block) in blocks(&tours) {
         if block.contains(HUB_MODEL) && hub_variables.is_none() {

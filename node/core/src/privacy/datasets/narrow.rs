@@ -1,7 +1,7 @@
 //! Whether the rows that two narrow tables have in common are equal by chance.
 //!
 //! A table with a few coarse columns has few possible rows, so unrelated tables share many. Such an overlap is judged by how often
-//! each row occurs in both tables, and by their order ("Recognising copies" in `docs/explanation/privacy.md`). Whatever is not
+//! each row occurs in both tables, and by their order ("Recognising copies" in `docs/explanation/privacy-budgets.md`). Whatever is not
 //! known to be chance remains an overlap.
 //!
 //! A source's [`History`] is in `Column::Meta` at `narrow/ ‖ name of the source`, little-endian: `version u8 = 1 ‖ BLAKE3 of the

@@ -1,7 +1,7 @@
 //! A registered dataset in a feedback series: giving the consent, and which windows the dataset enters.
 //!
 //! It enters one released result for each set of releases, and an early window only if it is in no result at all. That follows from
-//! public records, this node's earlier reports and the owner's statements, never from the data. `docs/explanation/privacy.md` has the
+//! public records, this node's earlier reports and the owner's statements, never from the data. `docs/explanation/privacy-series.md` has the
 //! argument.
 
 use std::collections::{BTreeMap, BTreeSet};

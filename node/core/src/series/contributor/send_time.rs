@@ -1,6 +1,6 @@
 //! The noisy send time: a report leaves after the time that its records were allowed, plus noise, instead of after the worst case.
 //!
-//! `docs/explanation/privacy.md` has the argument, and [`super::time_charge`] the accounting.
+//! `docs/explanation/privacy-reports.md` has the argument, and [`super::time_charge`] the accounting.
 
 use fieldmark_fl::noise::{DiscreteGaussian, Ratio};
 use fieldmark_fl::privacy::{Delta, Rho, calibrate_rho};

@@ -1,7 +1,7 @@
 //! The first window of a series that starts with history: it opens at once, and a company may report to it when it is ready.
 //!
 //! The owner's command only lowers the time up to which that window takes requests, so a request's own time still chooses its window.
-//! `docs/explanation/privacy.md` has the argument.
+//! `docs/explanation/privacy-series.md` has the argument.
 
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::series::{self, Series};
