@@ -31,7 +31,7 @@ impl Programs {
             ensure!(
                 path.is_file(),
                 "{} not found; install it from the same source as fieldmark (the crate fieldmark-demo; see \
-                 docs/guides/operations.md)",
+                 docs/installation.md)",
                 path.display()
             );
         }
@@ -165,7 +165,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let error = Programs::in_folder(folder.path()).unwrap_err().to_string();
         assert!(
-            error.contains("fieldmark") && error.contains("docs/guides/operations.md"),
+            error.contains("fieldmark") && error.contains("docs/installation.md"),
             "{error}"
         );
     }

@@ -25,8 +25,7 @@ pub struct TrustPolicy {
     /// Sets of those aggregators, each assumed to have at least one honest member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sets: Vec<BTreeSet<PublicKey>>,
-    /// The aggregators that protect a report only as `sets` states. Each of the others is assumed to be honest by itself, as in the
-    /// policies of versions before 0.6.0.
+    /// The aggregators that protect a report only as `sets` states. Each of the others is assumed to be honest by itself.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub only_in_sets: BTreeSet<PublicKey>,
     /// Vendors whose Python models may run on private records, although nobody can check what state such a model keeps. It does

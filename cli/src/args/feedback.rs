@@ -283,7 +283,7 @@ pub(crate) struct RequestSeries {
     #[arg(long, value_name = "CLASS", requires = "label_delay")]
     #[arg(conflicts_with_all = ["ratings", "target_range", "label_rate", "no_label_check"])]
     pub(crate) default_label: Option<String>,
-    /// Do not test whether the labelled requests are a random sample; nodes before 0.4.0 need this
+    /// Do not test whether the labelled requests are a random sample
     #[arg(long, conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) no_label_check: bool,
     /// Do not look for the conditions under which a model fails, which leaves the overall score less noise
@@ -381,7 +381,7 @@ pub(crate) struct RequestSeries {
     #[arg(long, value_name = "LOW,HIGH", value_parser = range, allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["ratings", "classes", "positive", "threshold"])]
     pub(crate) target_range: Option<[f64; 2]>,
-    /// 12 keeps the series open to nodes of 0.5.0, which score unknown labels as errors and clamp a regressor's labels [default: 13]
+    /// 12 measures the series by the earlier rules (see docs/upgrading.md) [default: 13]
     #[arg(long, value_name = "VERSION", hide_short_help = true)]
     pub(crate) task_version: Option<u32>,
     /// Score only requests that are replayed, never logged predictions

@@ -31,7 +31,7 @@ section! {
         #[serde(default)]
         pub description: String,
         /// The lowest and the highest fraction of the labelled records that it is expected to have, such as `[0.05, 0.2]`. Companies
-        /// and leaderboards warn of a share outside it. Nodes up to version 0.3.0 cannot join a task that has it. Default: any.
+        /// and leaderboards warn of a share outside it. Default: any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub share: Option<[f64; 2]>,
     }

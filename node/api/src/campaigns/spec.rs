@@ -124,8 +124,7 @@ section! {
         /// Cost and default: as for challenges.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub plans_by_size: Option<bool>,
-        /// `12` keeps the campaign open to nodes of 0.5.0, and measures it by their rules: a label that is no class counts as an error, and
-        /// a regressor's labels are clamped to the target range, both without a warning. Default: the rules of version 13.
+        /// `12` measures the campaign by the earlier rules that `docs/upgrading.md` lists. Default: the current rules, version 13.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub task_version: Option<u32>,
         /// Eligible companies, as identities or published names. `"@invited"` adds whoever redeems an invite from

@@ -118,12 +118,11 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub pixels_max: Option<u32>,
         /// Whether isolated mode sends a report after a noisy time that follows the sizes of its records, instead of the worst case.
-        /// It adds 5.4% to the noise, and needs task version 12. Default: true with a neural text, image or audio model of 8 MB or
-        /// more, except with `paired = false` or in a series below version 11.
+        /// It adds 5.4% to the noise. Default: true with a neural text, image or audio model of 8 MB or more, except with
+        /// `paired = false` or in a series of an early task version.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub plans_by_size: Option<bool>,
-        /// `12` keeps the task open to nodes of 0.5.0, and measures it by their rules: a label that is no class counts as an error, and
-        /// a regressor's labels are clamped to the target range, both without a warning. Default: the rules of version 13.
+        /// `12` measures the task by the earlier rules that `docs/upgrading.md` lists. Default: the current rules, version 13.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub task_version: Option<u32>,
         /// Queries with more passages are left out. Default: 32.
@@ -204,14 +203,14 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub calibration: Option<bool>,
         /// Whether scores are also measured under conditions, such as dark images or long texts, to find where a model fails. It
-        /// needs task version 12, and adds noise. Default: true for a feedback series with `score_logs`, a label check or paired
+        /// adds noise. Default: true for a feedback series with `score_logs`, a label check or paired
         /// sums, if `epsilon` × `records_max` is at least 1000.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub conditions: Option<bool>,
         /// Confirms that the task may publish the categories, split points and target range of your own restricted models. Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub publish_levels: bool,
-        /// Makes the challenge a series of feedback windows on production traffic.
+        /// Makes the file define a feedback series on companies' datasets or traffic, instead of a challenge.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub feedback: Option<FeedbackSpec>,
         /// What the models take, which selects the conditions. Default: as the first release states.
@@ -328,8 +327,8 @@ section! {
         /// The class of a request that has no label after `label_delay`, which it needs. Default: such a request is not scored.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub default_label: Option<String>,
-        /// Whether reports compare labelled with unlabelled requests, so that results hide the metrics that the labels would bias. It needs
-        /// task version 11. Default: true for classes or numbers with `score_logs` or a ranking metric, unless `paired = false`.
+        /// Whether reports compare labelled with unlabelled requests, so that results hide the metrics that the labels would bias.
+        /// Default: true for classes or numbers with `score_logs` or a ranking metric, unless `paired = false`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub check_labels: Option<bool>,
         /// Whether new releases of the models enter the next window by themselves. Default: false.
@@ -339,7 +338,7 @@ section! {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub score_logs: bool,
         /// Whether companies may report the requests that they already have to the first window, as soon as it is open. `reports_expected`
-        /// then applies to that window alone. It needs task version 11, and no `label_delay`. Default: false.
+        /// then applies to that window alone. It rules out `label_delay`. Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub history: bool,
         /// For the forecast only: the fraction of requests that get a label or rating in time. Default: 1.

@@ -17,7 +17,7 @@ pub enum ConfigError {
     Isolation { variable: &'static str, value: String },
     /// A binary is not where it should be.
     #[error(
-        "{program} not found in {}; install it from the same source as fieldmark (see docs/guides/operations.md)",
+        "{program} not found in {}; install it from the same source as fieldmark (see docs/installation.md)",
         list(folders)
     )]
     NotFound {
@@ -42,7 +42,7 @@ pub enum StartError {
     /// The runner that its runtime needs is not installed.
     #[error(
         "release {name}: {runtime} releases need {program}, which is not installed next to fieldmark; install it from the same \
-         source as fieldmark (see docs/guides/operations.md)"
+         source as fieldmark (see docs/installation.md)"
     )]
     NoRunner {
         name: String,

@@ -61,7 +61,7 @@ pub(crate) fn find(given: Option<&Path>, provider: Option<&str>) -> Result<PathB
 /// The error for a library that was found but does not work.
 pub(crate) fn unusable(library: &Path, cause: &str) -> String {
     format!(
-        "cannot use ONNX Runtime at {}: {cause}; docs/guides/operations.md lists the supported versions",
+        "cannot use ONNX Runtime at {}: {cause}; docs/installation.md lists the supported versions",
         library.display()
     )
 }
