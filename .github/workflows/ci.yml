@@ -19,9 +19,14 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
+  # The tests that need root run through the runner's sudo.
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 240
     env:
       CARGO_TARGET_DIR: ${{ github.workspace }}/target
     steps:
@@ -29,7 +34,7 @@ jobs:
         with:
           persist-credentials: false
       - name: Free disk space for the build and the test models
-        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/share/swift /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
       - name: Allow user namespaces, for the tests of full isolation and of several hosts
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - uses: actions/setup-python@v6
@@ -42,7 +47,7 @@ jobs:
           rustup default 1.95
       - uses: taiki-e/install-action@v2
         with:
-          tool: cargo-nextest
+          tool: cargo-nextest,cargo-deny
       - name: Cache the compiled dependencies and the libraries that they link
         uses: Swatinem/rust-cache@v2
         with:
@@ -63,12 +68,12 @@ jobs:
         if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v6
         with:
-          name: durations-${{ github.run_attempt }}
+          name: durations-${{ runner.arch }}-${{ github.run_attempt }}
           path: |
             target/nextest/*/junit.xml
             target/cargo-timings
       - uses: actions/upload-pages-artifact@v5
-        if: github.ref_type == 'tag'
+        if: github.ref_type == 'tag' && runner.arch == 'X64'
         with:
           path: target/manual
           # A release may wait for its approval.
@@ -76,7 +81,11 @@ jobs:
 
   # The README's two commands, as a newcomer runs them: without a cache, libtorch or nextest.
   readme:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
@@ -88,3 +97,20 @@ jobs:
           rustup default 1.95
       - run: cargo xtask demo --exit
       - run: CI=false cargo xtask test
+
+  other-systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, windows-2025]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check that the README's first command names the way that works
+        shell: bash
+        run: |
+          rustup toolchain install 1.95 --profile minimal
+          (cargo +1.95 xtask demo 2>&1 || true) | grep "Fieldmark needs Linux"

@@ -20,78 +20,80 @@ jobs:
 
   # No cache is used here, so that the provenance covers all of the build.
   wheel:
-    runs-on: ubuntu-24.04
-    # Binaries built on a newer system need symbols that glibc 2.34 lacks.
-    container: rust:1.95-bookworm
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    container:
+      # Binaries built on a newer system need symbols that glibc 2.34 lacks.
+      image: rust:1.95-bookworm
+      volumes:
+        - /usr/local/lib/android:/unused/android
+        - /usr/share/dotnet:/unused/dotnet
     timeout-minutes: 180
     steps:
+      - name: Free disk space on the runner
+        run: find /unused -mindepth 2 -delete
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Check that the tag matches the version
-        if: github.ref_type == 'tag'
-        run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: apt-get update && apt-get install --yes --no-install-recommends python3-pip python3-venv
-      - run: cargo fetch --locked
-      - run: cargo xtask package --for-release
+      - run: cargo xtask release wheel ${TAG:+--tag "$TAG"}
+        env:
+          TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
       - uses: actions/upload-artifact@v6
         with:
-          name: wheel
-          path: target/package/*.whl
+          name: wheel-${{ runner.arch }}
+          path: target/dist/*.whl
           if-no-files-found: error
 
   demo:
     needs: wheel
-    runs-on: ubuntu-24.04
-    timeout-minutes: 15
     strategy:
       fail-fast: false
       matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
         python: ["3.10", "3.11", "3.12", "3.13", "3.14"]
-    steps:
-      - uses: actions/setup-python@v6
-        with:
-          python-version: ${{ matrix.python }}
-      - uses: actions/download-artifact@v7
-        with:
-          name: wheel
-      - name: Check the metadata, and PyPI's limit of 100 MiB
-        run: |
-          pipx run twine check --strict ./*.whl
-          test "$(stat --format=%s ./*.whl)" -le $((100 << 20))
-      - run: pip install ./*.whl
-      - run: fieldmark --version
-      - run: fieldmark demo --exit
-
-  image:
-    needs: wheel
-    runs-on: ubuntu-24.04
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
       - uses: actions/download-artifact@v7
         with:
-          name: wheel
-          path: dist
+          name: wheel-${{ runner.arch }}
+          path: target/dist
+      - run: rustup toolchain install 1.95 --profile minimal
+      - run: cargo +1.95 xtask release try
+
+  image:
+    needs: wheel
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 25
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v7
+        with:
+          name: wheel-${{ runner.arch }}
+          path: target/dist
+      - run: rustup toolchain install 1.95 --profile minimal
       - run: >-
-          docker build --file docs/examples/Containerfile --tag fieldmark
+          cargo +1.95 xtask release image
           --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-          --label "org.opencontainers.image.revision=$GITHUB_SHA" dist
-      - run: docker run --rm fieldmark fieldmark demo --exit
-      - name: Check that the default command starts a healthy node
-        run: |
-          docker run --detach --name node --network none --health-interval 2s fieldmark
-          trap 'docker logs node; docker stop node' EXIT
-          health() { docker inspect --format '{{.State.Health.Status}}' node; }
-          while [[ $(health) == starting ]]; do sleep 2; done
-          [[ $(health) == healthy ]]
-      - run: docker save --output image.tar fieldmark
+          --label "org.opencontainers.image.revision=$GITHUB_SHA"
       - uses: actions/upload-artifact@v6
         with:
-          name: image
-          path: image.tar
+          name: image-${{ runner.arch }}
+          path: target/dist/image-*.tar
           if-no-files-found: error
 
   # The jobs below publish what the jobs above tried, and run no code of the repository. They all wait for this one.
@@ -108,7 +110,8 @@ jobs:
     steps:
       - uses: actions/download-artifact@v7
         with:
-          name: wheel
+          pattern: wheel-*
+          merge-multiple: true
           path: dist
       - uses: actions/attest@v4
         with:
@@ -127,20 +130,24 @@ jobs:
     steps:
       - uses: actions/download-artifact@v7
         with:
-          name: image
-      - name: Push the image
+          pattern: image-*
+          merge-multiple: true
+      - name: Push one image for both architectures
         id: push
         env:
           TOKEN: ${{ github.token }}
         run: |
           name=ghcr.io/${GITHUB_REPOSITORY,,}
           tagged=$name:${GITHUB_REF_NAME#v}
-          docker load --input image.tar
-          docker tag fieldmark "$tagged"
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-          docker push "$tagged"
-          pushed=$(docker inspect --format '{{index .RepoDigests 0}}' "$tagged")
-          printf 'name=%s\ndigest=%s\n' "$name" "${pushed#*@}" >>"$GITHUB_OUTPUT"
+          for arch in x86_64 aarch64; do
+            docker load --input "image-$arch.tar"
+            docker tag fieldmark "$tagged-$arch"
+            docker push "$tagged-$arch"
+          done
+          docker manifest create "$tagged" "$tagged-x86_64" "$tagged-aarch64"
+          digest=$(docker manifest push "$tagged" | tail -n 1)
+          printf 'name=%s\ndigest=%s\n' "$name" "$digest" >>"$GITHUB_OUTPUT"
       - uses: actions/attest@v4
         with:
           subject-name: ${{ steps.push.outputs.name }}
@@ -171,7 +178,8 @@ jobs:
     steps:
       - uses: actions/download-artifact@v7
         with:
-          name: wheel
+          pattern: wheel-*
+          merge-multiple: true
       - name: Create the GitHub release
         env:
           GH_TOKEN: ${{ github.token }}

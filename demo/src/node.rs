@@ -28,8 +28,10 @@ pub struct NodeOptions {
     pub listen: Vec<String>,
     /// libp2p addresses of nodes to join through.
     pub bootstrap: Vec<String>,
-    /// Whether it serves the public pages, on a free port on loopback.
+    /// Whether it serves the public pages.
     pub pages: bool,
+    /// Their address. Default: a free port on loopback.
+    pub pages_address: Option<String>,
 }
 
 /// What a node says about itself once it serves.
@@ -76,7 +78,10 @@ impl Node {
             command.args(addresses.iter().flat_map(|address| [flag, address.as_str()]));
         }
         if options.pages {
-            command.args(["--pages", "127.0.0.1:0"]);
+            command.args([
+                "--pages",
+                options.pages_address.as_deref().unwrap_or("127.0.0.1:0"),
+            ]);
         }
         let (events, log) = (
             logs.join(format!("{}.jsonl", participant.name)),

@@ -161,9 +161,15 @@ impl Nodes {
     /// # Errors
     /// When one does not get ready.
     pub fn start(people: &People, logs: &Path) -> Result<Self> {
+        Self::start_with_pages(people, logs, None)
+    }
+
+    /// The same with the pages at this address.
+    pub(crate) fn start_with_pages(people: &People, logs: &Path, address: Option<String>) -> Result<Self> {
         let (first, others) = people.all.split_first().context("there are no participants")?;
         let options = NodeOptions {
             pages: true,
+            pages_address: address,
             ..NodeOptions::default()
         };
         let first = Node::started(first, logs, &options)?;
@@ -227,6 +233,7 @@ impl Nodes {
             listen: before.multiaddrs.clone(),
             bootstrap,
             pages: before.pages.is_some(),
+            pages_address: None,
         };
         self.all.push(Node::started(participant, &self.logs, &options)?);
         Ok(())

@@ -58,6 +58,9 @@ pub struct Options {
     /// After the leaderboard, find where a churn model fails, and train a better version
     #[arg(long)]
     pub training: bool,
+    /// Address of the pages, such as 0.0.0.0:8080 in a container [default: a free port on loopback]
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "exit")]
+    pub pages: Option<std::net::SocketAddr>,
     /// Random seed for the companies' data
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
@@ -100,6 +103,7 @@ fn run_in_folder(programs: &Programs, usual: &Path, options: &Options, interrupt
         None => Folder::fresh(usual)?,
     };
     let mut run = Run::begin(programs, &folder, interrupt);
+    run.pages = options.pages.map(|address| address.to_string());
     let network = steps::run(&mut run, options.seed, options.training)?;
     say(format_args!(
         "\nboard   {}\npage    {}\nsite    {}\nrun     {}\nlogs    {}\ntotal   {}",

@@ -13,6 +13,13 @@
 //! Everything here is pure: no socket, file, clock, thread or entropy of its own; randomness
 //! arrives as seeds or generators. What the package deliberately does not know: identities,
 //! signatures, records of the ledger and wire messages.
+#![cfg_attr(
+    test,
+    allow(
+        clippy::disallowed_methods,
+        reason = "the standard functions are an independent reference for `libm`"
+    )
+)]
 
 #[cfg(any(test, feature = "test-support"))]
 pub mod audit;
@@ -46,6 +53,7 @@ pub mod selection;
 pub mod sites;
 pub mod softmax;
 pub mod splitmix;
+mod student;
 pub mod synthetic;
 pub mod table;
 pub mod training;

@@ -19,7 +19,7 @@ pub fn predict(weights: &[f32], features: &[f32]) -> usize {
 pub fn gradient(weights: &[f32], features: &[f32], label: usize) -> Vec<f32> {
     let scores = scores(weights, features);
     let most = scores.iter().copied().fold(f32::NEG_INFINITY, f32::max);
-    let parts: Vec<f32> = scores.iter().map(|score| (score - most).exp()).collect();
+    let parts: Vec<f32> = scores.iter().map(|score| libm::expf(score - most)).collect();
     let whole = parts.iter().sum::<f32>();
     let row = |(class, part): (usize, &f32)| {
         let error = part / whole - if class == label { 1.0 } else { 0.0 };

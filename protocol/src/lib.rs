@@ -3,6 +3,13 @@
 //!
 //! Bytes from peers, files and users enter through constructors that check every bound and return an
 //! error; a value of a type in this package is valid. Nothing here reads a clock, a file or a socket.
+#![cfg_attr(
+    test,
+    allow(
+        clippy::disallowed_methods,
+        reason = "the standard functions are an independent reference for `libm`"
+    )
+)]
 
 pub mod access;
 pub mod address;

@@ -14,6 +14,7 @@ import joblib
 import lightgbm
 import numpy
 import pandas
+import sklearn
 import xgboost
 from people import people, pipeline
 from sklearn.compose import TransformedTargetRegressor
@@ -29,7 +30,7 @@ from sklearn.preprocessing import OneHotEncoder, QuantileTransformer
 from sklearn.svm import SVC
 
 import fieldmark
-from fieldmark.program import ask
+from fieldmark.program import ask, program
 
 CACHE = Path(os.environ["XDG_CACHE_HOME"]) / "fieldmark"
 
@@ -97,6 +98,16 @@ class SavedModels(unittest.TestCase):
         model = pipeline(SVC()).fit(self.rows, self.truth)
         joblib.dump(model, "svm.joblib")
         self.assert_auroc("svm.joblib", model.decision_function(self.rows))
+
+    def test_the_converter_is_installed_once_or_not_at_all(self) -> None:
+        joblib.dump(pipeline(SVC()).fit(self.rows, self.truth), "once.joblib")
+        ask(["import", "--from", "once.joblib", "first"])
+        packages = next(CACHE.glob(f"environments/converter-*/*/scikit_learn-{sklearn.__version__}.dist-info")).parent
+        for home, variables in [("second", {}), ("third", {"XDG_CACHE_HOME": os.path.abspath("empty"), "PYTHONPATH": str(packages)})]:
+            environment = os.environ | {"PIP_NO_INDEX": "1"} | variables
+            for words in (["init"], ["import", "--from", "once.joblib", f"{home}-package"]):
+                subprocess.run([program(), "--home", home, *words], env=environment, check=True, capture_output=True)
+            self.assertEqual([*Path(home).glob("environments/*"), *Path("empty").glob("*/environments/*")], [])
 
     def test_mlflow_names_the_columns_of_a_regressor_in_skops(self) -> None:
         rows = self.rows[["y", "x"]].to_numpy()

@@ -22,7 +22,7 @@ pub use fieldmark_demo::{
     CommandOutput, Digits, LABELS, Node, NodeOptions, Nodes, PAUSE, PIXEL_MAX, Participant, People, Programs,
     Random, Ready, SIDE, SLICES, Spec, answer, together, until,
 };
-pub use fieldmark_skip::{prepared, skip};
+pub use fieldmark_skip::{lacks_root, prepared, skip};
 pub use hosts::{Home, Host, Hosts, Line, Pilot, Policy, Proxies, Running, Traffic, or_skip};
 pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL_Q4, TINY, TINY_Q4, gguf, gguf_package};
 pub use mock_hub::MockHub;

@@ -57,6 +57,8 @@ enum Suite {
     Training(training::Options),
     /// Models on datasets, beside ONNX Runtime in Python; servers of language models, beside load generators; scores from elsewhere
     Evaluate(evaluate::Options),
+    /// The operators of checked graphs on extreme values, beside the time bounds on which the send time's privacy rests
+    Bounds,
     /// A blob from node to node
     Blobs(blobs::Options),
     /// What an idle node with 20 peers and 1,000 logs moves over the network in a day
@@ -83,6 +85,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         // Its arithmetic is optimised in every build, and the demo is timed as `cargo xtask demo` builds it.
         Suite::Training(options) => training::run(ordinary, options),
         Suite::Evaluate(options) => evaluate::run(workspace, options),
+        Suite::Bounds => programs::bounds(ordinary),
         Suite::Blobs(options) => blobs::run(workspace, options),
         Suite::Ranking(options) => programs::run(workspace, "ranking", options),
         Suite::Network(options) => network::run(workspace, options),

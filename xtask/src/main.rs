@@ -1,91 +1,25 @@
-//! `cargo xtask`: every command a developer or the CI runs, so that both run the same thing.
-//!
-//! It owns how the workspace is set up, built, checked and measured. It knows the product only from
-//! outside: it starts the built binaries and reads what they print. It builds without RocksDB, libp2p
-//! and libtorch, because it has to run before they are there.
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "a developer's command talks to its terminal"
-)]
+//! Starts `cargo xtask`. On other systems than Linux, it has no dependencies, and only names the way that works.
 
 use std::process::ExitCode;
 
-use anyhow::Result;
-use clap::{Parser, Subcommand};
-
-mod bench;
-mod cache;
-mod demo;
-mod docs;
-mod fuzz;
-mod gpu;
-mod layers;
-mod lint;
-mod package;
-mod portable;
-mod process;
-mod setup;
-mod sim;
-mod test;
-mod workspace;
-
-use workspace::Workspace;
-
-/// Developer commands of Fieldmark.
-#[derive(Debug, Parser)]
-#[command(name = "xtask", bin_name = "cargo xtask")]
-struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Debug, Subcommand)]
-enum Command {
-    /// Download what the build needs into the user's cache, once for all clones
-    Setup(setup::Options),
-    /// Run the whole loop with real processes: three models, five companies, one leaderboard
-    Demo(fieldmark_demo::scenario::Options),
-    /// Build everything and run the fast tests, or with --slow the others
-    Test(test::Options),
-    /// Check formatting, style, links, layers, features, licences, Python and clippy
-    Lint,
-    /// Generate the reference pages, and build the manual as a site (needs micromamba)
-    Docs(docs::Options),
-    /// Check the dependency rules between packages
-    Layers,
-    /// Run many seeds of a simulation scenario
-    Sim(sim::Options),
-    /// Fuzz the decoders with mutated inputs
-    Fuzz(fuzz::Options),
-    /// Try every runtime on this machine's GPU and CPU, and print a table
-    Gpu,
-    /// Build the Python wheel with all binaries
-    Package(package::Options),
-    /// Run benchmarks against their baselines
-    Bench(bench::Options),
-}
-
+#[cfg(target_os = "linux")]
 fn main() -> ExitCode {
-    run(Arguments::parse().command).unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
-        ExitCode::FAILURE
-    })
+    xtask::main()
 }
 
-fn run(command: Command) -> Result<ExitCode> {
-    let workspace = Workspace::locate()?;
-    match command {
-        Command::Setup(options) => setup::run(&workspace, &options).map(|()| ExitCode::SUCCESS),
-        Command::Demo(options) => demo::run(&workspace, &options),
-        Command::Test(options) => test::run(&workspace, &options),
-        Command::Lint => lint::run(&workspace).map(|()| ExitCode::SUCCESS),
-        Command::Docs(options) => docs::run(&workspace, &options).map(|()| ExitCode::SUCCESS),
-        Command::Layers => layers::run(&workspace).map(|()| ExitCode::SUCCESS),
-        Command::Sim(options) => sim::run(&workspace, &options),
-        Command::Fuzz(options) => fuzz::run(&workspace, &options),
-        Command::Gpu => gpu::run(&workspace),
-        Command::Package(options) => package::run(&workspace, &options),
-        Command::Bench(options) => bench::run(&workspace, &options),
-    }
+#[cfg(not(target_os = "linux"))]
+#[expect(clippy::print_stderr, reason = "a developer's command talks to its terminal")]
+fn main() -> ExitCode {
+    let way = match cfg!(windows) {
+        true => {
+            "Install WSL2 with `wsl --install`, clone the repository inside Linux, and run this command there."
+        }
+        false => {
+            "Run the demo in Docker, and open the address that it prints:\n\n  \
+             docker build --file docs/examples/Containerfile.dev --tag fieldmark-dev docs/examples\n  \
+             docker run --rm -it --init -p 127.0.0.1:8080:8080 -v \"$PWD\":/src -v fieldmark-cache:/cache fieldmark-dev"
+        }
+    };
+    eprintln!("error: Fieldmark needs Linux, because its sandbox does. {way}\n\nSee docs/installation.md.");
+    ExitCode::FAILURE
 }

@@ -7,7 +7,7 @@ use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
@@ -37,7 +37,7 @@ pub(crate) const PROGRAMS: [&str; 8] = [
     "fieldmark-runner-gguf",
     "fieldmark-leash",
 ];
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The dependencies, as lines of the wheel's metadata. Only TorchScript needs the PyTorch that its runner was compiled against.
 const REQUIREMENTS: &str = "\
@@ -49,6 +49,7 @@ Provides-Extra: sklearn
 Requires-Dist: scikit-learn; extra == 'sklearn'
 Requires-Dist: skl2onnx; extra == 'sklearn'
 Requires-Dist: pandas; extra == 'sklearn'
+Requires-Dist: onnxruntime; extra == 'sklearn'
 Provides-Extra: transformers
 Requires-Dist: transformers>=5.1,<6; extra == 'transformers'
 Requires-Dist: torch>=2.6; extra == 'transformers'
@@ -72,20 +73,20 @@ const COMPLETIONS: [(&str, &str); 3] = [
 pub(crate) struct Options {
     /// Folder to write the wheel to
     #[arg(long, value_name = "DIR", default_value = "target/package")]
-    out: PathBuf,
+    pub(crate) out: PathBuf,
     /// Package the binaries in this directory instead of building them. For testing: they may depend on this machine
     #[arg(long, value_name = "DIR")]
-    binaries: Option<PathBuf>,
+    pub(crate) binaries: Option<PathBuf>,
     /// Fail unless the wheel can be published: it must run on glibc 2.34, and contain no path of this machine
     #[arg(long, conflicts_with = "binaries")]
-    for_release: bool,
+    pub(crate) for_release: bool,
 }
 
-/// Builds the wheel and prints its path.
+/// Builds the wheel, and prints and returns its path.
 ///
 /// # Errors
 /// When something does not build, a program would not run on other machines, or a file cannot be written.
-pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
+pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<PathBuf> {
     // The build comes last, so that everything else fails early.
     let platform = Platform::of_this_machine(options.for_release)?;
     let mut wheel = Wheel::create(&workspace.root().join(&options.out), platform)?;
@@ -109,7 +110,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     wheel.add_shared(&binaries.join("fieldmark"))?;
     let path = wheel.finish(&readme)?;
     println!("{}", path.display());
-    Ok(ExitCode::SUCCESS)
+    Ok(path)
 }
 
 /// Builds the binaries for other machines, and returns their directory.
@@ -309,7 +310,11 @@ mod tests {
         };
         assert!(text("licenses/onnxruntime/LICENSE").contains("MIT License"));
         assert!(text("RECORD").contains("onnxruntime/ThirdPartyNotices.txt,sha256="));
-        assert!(!text("METADATA").contains("Requires-Dist: onnxruntime"));
+        let metadata = text("METADATA");
+        let required = metadata
+            .lines()
+            .filter(|line| line.starts_with("Requires-Dist: onnxruntime"));
+        assert!(required.eq(["Requires-Dist: onnxruntime; extra == 'sklearn'"]));
     }
 
     /// PyPI refuses a wheel that lacks a declared licence file.

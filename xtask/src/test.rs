@@ -5,7 +5,7 @@
 //! The fast tests reuse the demo's build, which has no libtorch. The slow tests need the full build, which optimises more packages.
 //!
 //! A test whose prerequisite is missing records a skip (`fieldmark-skip`). The last line counts those. With `CI=true` a skip
-//! fails the run, unless the test needs `../shared` and that directory does not exist.
+//! fails the run, unless the test needs `../shared` and that directory does not exist, or is in the group [`root`].
 
 use std::collections::BTreeSet;
 use std::panic::resume_unwind;
@@ -18,7 +18,6 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use clap::builder::FalseyValueParser;
 use fieldmark_skip::SKIPS;
-use tempfile::NamedTempFile;
 
 use crate::demo;
 use crate::layers::{self, RUNNER};
@@ -28,6 +27,8 @@ use crate::setup::language_models;
 use crate::setup::packages::{CLIENTS, MODULE, OLDEST_TRANSFORMERS, TRANSFORMERS, VERIFIER};
 use crate::workspace::{Binaries, DEMO_PROFILE, FEATURES, PROGRAMS, Workspace};
 
+mod root;
+
 /// How many tests nextest and `cargo test` run at a time.
 const THREADS: [&str; 2] = ["NEXTEST_TEST_THREADS", "RUST_TEST_THREADS"];
 /// The maintainers' directory with released wheels, which is not part of the repository.
@@ -36,7 +37,7 @@ const SHARED: &str = "../shared";
 const LIBTORCH_TESTS: &str = include_str!("../libtorch-tests.txt");
 
 /// What `cargo xtask test` is asked for.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Options {
     /// Build and test this package alone; several can be named
     #[arg(long = "package", short, value_name = "NAME")]
@@ -56,6 +57,9 @@ pub(crate) struct Options {
     /// Also lint, in the CPU time that the tests leave idle
     #[arg(long, conflicts_with = "no_run")]
     lint: bool,
+    /// Run the tests that need root through sudo [default: with CI=true, if sudo asks for no password]
+    #[arg(long, conflicts_with = "no_run")]
+    sudo: bool,
     /// Passed on to the test runner (`cargo nextest run` where installed, else `cargo test`)
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
@@ -81,10 +85,10 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         false => setup::ensure(workspace),
     })?;
     let everything = options.packages.is_empty();
-    let mut tests = command(workspace, options);
+    let mut variables = Vec::new();
     if everything || layers::starts_programs(workspace, &options.packages)? {
         // Downloads leave the CPU to the compiler.
-        let (variables, built) = thread::scope(|scope| {
+        let (prepared, built) = thread::scope(|scope| {
             let prepared = scope.spawn(|| match options.slow || options.all {
                 true => stages.stage("downloads", || prepare(workspace)),
                 false => Ok(Vec::new()),
@@ -96,23 +100,41 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
             )
         });
         built?;
-        tests.envs(variables?);
+        variables = prepared?;
     }
+    let tests = |options: &Options| {
+        let mut tests = command(workspace, options);
+        tests.envs(variables.iter().cloned());
+        tests
+    };
     if options.no_run {
-        return process::status(&mut tests).map(exit_code);
+        return process::status(&mut tests(options)).map(exit_code);
     }
     if everything && (options.slow || options.all) && options.arguments.is_empty() {
         let mut documentation = workspace.cargo();
         documentation.args(["test", "--workspace", "--doc", "--quiet"]);
         stages.stage("doctests", || process::run(&mut documentation))?;
     }
-    let skips = NamedTempFile::new().context("cannot create a temporary file")?;
     let lint = options.lint.then(|| thread::spawn(lint_at_low_priority));
-    let ended = stages.stage("tests", || process::status(tests.env(SKIPS, skips.path())))?;
+    let (mut ended, mut skips) = stages.stage("tests", || with_skips(tests(options)))?;
     let is_ci = env::var_os("CI").is_some_and(|value| value == "true");
+    let group = root::take_group(&mut skips);
+    if !group.is_empty() && (options.sudo || is_ci && root::has_sudo()) {
+        let again = Options {
+            arguments: [&["--".to_owned(), "--exact".to_owned()], group.as_slice()].concat(),
+            full_build: !options.reuses_demo(),
+            ..options.clone()
+        };
+        let (as_root, more) =
+            stages.stage("group root", || with_skips(root::through_sudo(tests(&again))?))?;
+        ended = if ended.success() { as_root } else { ended };
+        skips += &more;
+    } else {
+        eprint!("{}", root::not_run(&group));
+    }
     let lacks_shared = !workspace.root().join(SHARED).exists();
     let may_skip = |line: &str| !is_ci || lacks_shared && line.contains(SHARED);
-    let (report, code) = outcome(ended, &fs::read_to_string(skips.path())?, may_skip);
+    let (report, code) = outcome(ended, &skips, may_skip);
     if options.reuses_demo() {
         eprintln!("== tests that need libtorch were left out; --full-build runs them too");
     }
@@ -123,6 +145,16 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         })?;
     }
     Ok(code)
+}
+
+/// Runs tests, and returns how they ended and the skips that they recorded.
+fn with_skips(mut tests: Command) -> Result<(ExitStatus, String)> {
+    // In /tmp itself, Linux may forbid even root to append to another user's file.
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let skips = folder.path().join("skips");
+    fs::write(&skips, "")?;
+    let ended = process::status(tests.env(SKIPS, &skips))?;
+    Ok((ended, fs::read_to_string(skips)?))
 }
 
 /// Builds the programs, together with the tests if all packages are tested.
@@ -205,6 +237,8 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
     }
     // The tests' models are in this repository, so they may run at any isolation level.
     tests.env("FIELDMARK_ISOLATION", "best-effort");
+    // Their records are not private, so checked graphs are also tested where their time bounds are not measured.
+    tests.env("FIELDMARK_TIME_BOUNDS", "assumed");
     tests
 }
 

@@ -112,7 +112,7 @@ pub(crate) fn open_series(global: &Global, model_name: &str) -> Vec<String> {
             ),
         };
         text::plain(&format!(
-            "The series '{}' measures {model_name} on production traffic, for ε = {} {scope}: {}",
+            "The series '{}' measures {model_name} on companies' own data, for ε = {} {scope}: {}",
             series.name,
             series::epsilon(&series.forecast),
             series::join_command(&series.name, &series.forecast, series.needs_trust)

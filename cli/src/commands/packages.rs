@@ -29,6 +29,7 @@ pub(crate) fn builder(
 ) -> anyhow::Result<RunnerBuilder> {
     let config = super::isolation::supervisor(global, args.isolation)?;
     let mut builder = RunnerBuilder::new(super::cache(global)?, config);
+    builder.shared_home = super::user_cache().ok();
     builder.python.clone_from(&args.python);
     builder.allowed = allowed(global)?;
     builder.asked = args.allowance();

@@ -21,6 +21,8 @@ pub(super) struct Run<'d> {
     pub(super) programs: &'d Programs,
     /// Where everything goes.
     pub(super) folder: &'d Folder,
+    /// The address of the operator's pages, if the user chose one.
+    pub(super) pages: Option<String>,
     interrupt: &'d Interrupt,
     started: Instant,
     /// The phases so far.
@@ -33,6 +35,7 @@ impl<'d> Run<'d> {
         Self {
             programs,
             folder,
+            pages: None,
             interrupt,
             started: Instant::now(),
             phases: Vec::new(),

@@ -127,7 +127,7 @@ fn init(run: &Run<'_>) -> Result<People> {
 }
 
 fn start(run: &Run<'_>, people: &People) -> Result<Nodes> {
-    let nodes = Nodes::start(people, &run.folder.logs())?;
+    let nodes = Nodes::start_with_pages(people, &run.folder.logs(), run.pages.clone())?;
     let slowest = nodes
         .iter()
         .map(|(_, ready)| ready.after)
@@ -352,6 +352,8 @@ impl Network {
             .pages
             .clone()
             .context("the operator's node does not serve web pages")?;
+        // A browser cannot open the address that stands for all interfaces.
+        let pages = pages.replace("0.0.0.0:", "127.0.0.1:").replace("[::]:", "[::1]:");
         let leaderboard = format!("http://{pages}/challenges/{}", self.board.challenge);
         say(format_args!(
             "\nserving http://{pages}/ until Ctrl-C; the leaderboard is at {leaderboard}"

@@ -29,7 +29,7 @@ fn margin(skill: f64, rows: usize) -> f64 {
 }
 
 fn normal(rng: &mut ChaCha8Rng) -> f64 {
-    (-2.0 * (1.0 - uniform(rng)).ln()).sqrt() * (std::f64::consts::TAU * uniform(rng)).cos()
+    (-2.0 * libm::log(1.0 - uniform(rng))).sqrt() * libm::cos(std::f64::consts::TAU * uniform(rng))
 }
 
 fn pick<'a, T>(all: &'a [T], rng: &mut ChaCha8Rng) -> &'a T {
@@ -212,7 +212,7 @@ fn intervals_cover_with_1_to_10_rows_per_person() {
 #[ignore = "slow: 8,000 simulated datasets"]
 fn intervals_cover_with_heavy_tailed_rows_per_person() {
     // Quantiles of a Pareto distribution with the index 1.1, up to 500 rows.
-    let size = |at: u32| to_usize((1_000.0 / f64::from(at)).powf(1.0 / 1.1).floor()).min(500);
+    let size = |at: u32| to_usize(libm::pow(1_000.0 / f64::from(at), 1.0 / 1.1).floor()).min(500);
     let sizes = Vec::from_iter((1..=1_000).map(size));
     assert_eq!(SETTINGS.map(|setting| covers(&sizes, setting)), [true; 4]);
 }

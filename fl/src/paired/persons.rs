@@ -6,10 +6,8 @@
 use std::collections::BTreeMap;
 
 use fieldmark_protocol::PersonId;
-use statrs::distribution::{ContinuousCDF as _, StudentsT};
 
 use super::sums::Terms;
-use crate::normal::cdf;
 
 /// Beyond so many degrees of freedom, a quantile changes only in its fifth digit.
 const FREEDOM_MAX: f64 = 10_000.0;
@@ -65,6 +63,5 @@ pub(crate) fn unseen_variance(of_row: f64, persons: f64) -> f64 {
 
 /// Student's quantile with the tail of the normal quantile `z`, for a variance that is estimated from so many persons.
 pub(crate) fn student(z: f64, persons: f64) -> f64 {
-    let distribution = StudentsT::new(0.0, 1.0, (persons - 1.0).clamp(1.0, FREEDOM_MAX));
-    distribution.map_or(z, |t| t.inverse_cdf(cdf(z)).max(z))
+    crate::student::quantile(z, (persons - 1.0).clamp(1.0, FREEDOM_MAX))
 }

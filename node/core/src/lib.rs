@@ -3,6 +3,13 @@
 //! [`NodeCore`] takes an [`io::Input`] and yields [`io::Output`]s; [`driver::Driver`] joins it to a
 //! store so that nothing leaves before what it rests on is durable. The node's shells and the
 //! simulator drive the very same structs. There is no socket, task, file, clock or entropy here.
+#![cfg_attr(
+    test,
+    allow(
+        clippy::disallowed_methods,
+        reason = "the standard functions are an independent reference for `libm`"
+    )
+)]
 
 pub mod aggregation;
 pub mod audit;

@@ -3,6 +3,11 @@
 //! The traffic has 3% positives, probabilities below 0.1, daily and weekly cycles in volume and in risk, random differences between
 //! days, and persons who send bursts of equal requests and return. 5% have labels, which arrive sooner for positives and for errors.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "simulated traffic need not be bit-identical"
+)]
+
 use std::collections::BTreeMap;
 use std::f64::consts::TAU;
 

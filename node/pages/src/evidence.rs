@@ -64,7 +64,7 @@ fn basis(board: &LeaderboardSummary) -> Markup {
         @if board.open_to_anyone {
             " " abbr.badge.warn title="Anyone could contribute, so all companies may be one party." { "open to anyone" }
         }
-        @if board.in_production { " · production traffic" }
+        @if board.in_production { " · production data" }
         @if board.per_site { " · mean within sites" }
         " · " (text::day(board.released_at_ms))
     }

@@ -5,10 +5,25 @@
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::{env, thread};
 
 /// Names the file that gets a line `TEST: REASON` for every skip.
 pub const SKIPS: &str = "FIELDMARK_SKIPS";
+
+/// The reason of the tests that form the group `root`.
+pub const NEEDS_ROOT: &str = "needs root";
+
+/// Whether the current test must end because it needs root. `cargo xtask test` can then run it again through `sudo`.
+#[must_use]
+pub fn lacks_root() -> bool {
+    // The directory of a process belongs to its effective user.
+    let is_root = std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0);
+    if !is_root {
+        skip(NEEDS_ROOT);
+    }
+    !is_root
+}
 
 /// Records that the current test, or a part of it, does not run.
 ///

@@ -3,7 +3,7 @@
 //! What this guards: a node that a model cannot open, or gets unasked; a GPU that does not work and ends a command instead of being
 //! passed over; one that was named and is silently left out; one that `doctor` calls usable although CUDA does not start.
 //!
-//! Only root can make nodes; for others these say so and end.
+//! Only root can make device nodes, so these tests are in the group `root`.
 
 use std::fs;
 use std::path::Path;
@@ -105,6 +105,9 @@ fn typed_on(
             .env("FIELDMARK_DATA", folder.join("data"));
         answer(programs, command, WORK_MAX)
     };
+    if fieldmark_tests::lacks_root() {
+        return Ok(None);
+    }
     let tried = on_machine(&[], Path::new("true"))?;
     if tried.code != Some(0) {
         fieldmark_tests::skip(&format!("cannot simulate a GPU: {}", tried.last_words()));

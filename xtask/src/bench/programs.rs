@@ -95,6 +95,24 @@ fn neural(workspace: &Workspace, program: &Path, options: &PrivateOptions) -> Re
     run_command(&mut command, &options.program)
 }
 
+/// Times ONNX Runtime's kernels, and compares them with the bounds of the graph check.
+pub(super) fn bounds(workspace: &Workspace) -> Result<ExitCode> {
+    let binaries = workspace.build(&["--bin", "fieldmark-launcher", "--example", "bounds"])?;
+    let mut command = Command::new("python3");
+    command
+        .arg(workspace.root().join("tests/benches/bounds.py"))
+        .arg(
+            binaries
+                .path("fieldmark-launcher")?
+                .with_file_name("examples/bounds"),
+        )
+        .env("PYTHONPATH", EVALUATION.ensure(workspace)?);
+    Ok(match process::status(&mut command)?.success() {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    })
+}
+
 /// Measures noise and accounting, and then a node that charges the persons of a population.
 pub(super) fn privacy(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     workspace.build(PROGRAMS)?;

@@ -436,7 +436,7 @@ impl<'a> Joining<'a> {
         );
         parts.extend(match &enrolled.own_forecast {
             Some(own) => Some(format!(
-                "If every company has traffic like yours:\n{}",
+                "If every company has data like yours:\n{}",
                 precision(own)
             )),
             None => forecast.map(precision),

@@ -195,12 +195,12 @@ impl Agreement {
         }
         let term = |found: f64, expected: f64| {
             if found > 0.0 {
-                found * (found / expected).ln()
+                found * libm::log(found / expected)
             } else {
                 0.0
             }
         };
         let divergence = term(self.equal, self.chance) + term(1.0 - self.equal, 1.0 - self.chance);
-        self.compared * divergence >= unlikely + (tries.max(1) as f64).ln()
+        self.compared * divergence >= unlikely + libm::log(tries.max(1) as f64)
     }
 }

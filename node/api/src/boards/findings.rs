@@ -125,7 +125,7 @@ impl Weaknesses {
             return Vec::new();
         }
         let whole = if in_production {
-            "labelled traffic"
+            "labelled records"
         } else {
             "records"
         };

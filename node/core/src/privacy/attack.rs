@@ -52,17 +52,17 @@ fn largest(mut low: f64, is_excluded: impl Fn(f64) -> bool) -> f64 {
 }
 
 fn kullback_leibler(p: f64, q: f64) -> f64 {
-    p * (p / q).ln() + (1.0 - p) * ((1.0 - p) / (1.0 - q)).ln()
+    p * libm::log(p / q) + (1.0 - p) * libm::log((1.0 - p) / (1.0 - q))
 }
 
 /// Whether Bernoulli(p) diverges from Bernoulli(q) by more than ρ-zCDP allows, at the order 1 or on a grid of higher orders.
 fn violates(rho: f64, p: f64, q: f64) -> bool {
-    let outcomes = [(p, q), (1.0 - p, 1.0 - q)].map(|(p, q)| (p.ln(), (p / q).ln()));
+    let outcomes = [(p, q), (1.0 - p, 1.0 - q)].map(|(p, q)| (libm::log(p), libm::log(p / q)));
     let violates_order = |step: i32| {
         // α − 1
-        let excess = (f64::from(step) / 16.0).exp();
+        let excess = libm::exp(f64::from(step) / 16.0);
         let [yes, no] = outcomes.map(|(log_probability, loss)| log_probability + excess * loss);
-        let log_moment = yes.max(no) + (-(yes - no).abs()).exp().ln_1p();
+        let log_moment = yes.max(no) + libm::log1p(libm::exp(-(yes - no).abs()));
         log_moment > excess * (1.0 + excess) * rho
     };
     kullback_leibler(p, q) > rho || (-64..=128).any(violates_order)

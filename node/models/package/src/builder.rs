@@ -28,6 +28,8 @@ pub use head::VectorModel;
 pub struct RunnerBuilder {
     /// Folder for release folders and environments: a node's data folder, or a cache.
     pub home: PathBuf,
+    /// Where the converters' environments are installed, if the user's data directories share them. Default: in `home`.
+    pub shared_home: Option<PathBuf>,
     /// The interpreter of python packages, a name on the `PATH` or a path. Default: `python3`.
     pub python: PathBuf,
     /// The runners' binaries, and limits where nothing else is said.
@@ -51,6 +53,7 @@ impl RunnerBuilder {
         let (home, python) = (home.into(), PathBuf::from("python3"));
         Self {
             home,
+            shared_home: None,
             python,
             config,
             allowed: Allowances::new(),

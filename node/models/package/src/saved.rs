@@ -24,7 +24,7 @@ use serde_json::json;
 use crate::inspect::foreign;
 use crate::job::{Job, JobError, option};
 use crate::python::Interpreter;
-use crate::transformers::Installation;
+use crate::transformers::{Installation, Layout};
 use crate::{PackageError, RunnerBuilder, files, folder};
 
 const COMPARISON: (&str, &str) = ("comparison.py", include_str!("saved/comparison.py"));
@@ -227,12 +227,7 @@ impl SavedModel {
                 "cannot install PyTorch's ONNX exporter: {error}. Install onnxscript and onnxruntime next to PyTorch instead"
             ))
         })?;
-        let imports = layout.package_paths().map(|path| option("import-path", path));
-        let libraries = layout
-            .library_paths
-            .iter()
-            .map(|path| option("library-path", path));
-        let packages: Vec<OsString> = imports.chain(libraries).collect();
+        let packages = package_options(&layout);
         builder
             .progress
             .say(&format!("converting {}", self.file.display()));
@@ -247,11 +242,27 @@ impl SavedModel {
         job.take("versions.json", &listed).map_err(failed)?;
         let versions = environment::Versions::parse(&files::read_text(&listed)?);
         let versions = versions.ok_or_else(|| self.refused("the file records invalid library versions"))?;
+        let current = Installation::any(&builder.python).ok();
+        if let Some(current) =
+            current.filter(|current| versions.can_convert_with(&current.layout.import_paths))
+        {
+            builder
+                .progress
+                .say(&format!("converting {}", self.file.display()));
+            let packages = package_options(&current.layout);
+            // After a failure, the converter's own environment decides whether the model or these packages are the cause.
+            if script(job, "convert.py", &current.interpreter, &job.given(), packages)
+                .await
+                .is_ok()
+            {
+                return Ok(());
+            }
+        }
         let installed = Box::pin(versions.environment(interpreter, builder)).await;
         let installed = installed.map_err(|error| {
             self.refused(&format!(
-                "cannot install its libraries ({versions}) for Python {}: {error}. The converter has its own environment, and \
-                 does not use installed packages. If a version has no wheel for this Python, select another with --python. If pip \
+                "cannot install its libraries ({versions}) for Python {}: {error}. The converter needs its own environment, because \
+                 the installed packages do not suffice. If a version has no wheel for this Python, select another with --python. If pip \
                  cannot reach an index, download these requirements elsewhere (see docs/guides/converting.md): {}",
                 interpreter.version,
                 versions.quoted_requirements()
@@ -284,6 +295,16 @@ impl SavedModel {
             detail: format!("cannot convert the model to ONNX: {cause}"),
         }
     }
+}
+
+/// The runner's options that let it import the packages of an installation.
+fn package_options(layout: &Layout) -> Vec<OsString> {
+    let imports = layout.package_paths().map(|path| option("import-path", path));
+    let libraries = layout
+        .library_paths
+        .iter()
+        .map(|path| option("library-path", path));
+    imports.chain(libraries).collect()
 }
 
 async fn script(

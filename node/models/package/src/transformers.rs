@@ -29,6 +29,7 @@ use serde_json::Value;
 pub(crate) use encoder::pooling;
 pub use fieldmark_protocol::release::EXPORTED_ENTRY;
 pub use installation::Installation;
+pub(crate) use installation::Layout;
 
 use crate::inspect::safetensors;
 use crate::{PackageError, files};

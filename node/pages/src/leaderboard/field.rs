@@ -41,7 +41,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
             with simultaneous 95% confidence across all models."
             @if board.per_site { " Scores are computed within each site and then averaged, and ranks follow the differences within sites." }
             @if board.has_baseline() { " The “" (board.clean_slice) "” slice is the lab baseline." }
-            @else if board.in_use.is_some() { " These scores come from production traffic, so there is no lab baseline." }
+            @else if board.in_use.is_some() { " These scores come from production data, so there is no lab baseline." }
         }
     })
 }

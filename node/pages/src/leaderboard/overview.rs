@@ -56,7 +56,7 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
     let named = eligible.iter().take(NAMED_MAX);
     html! {
         dd {
-            @if board.in_use.is_some() { "Production traffic" } @else { "Private data" }
+            @if board.in_use.is_some() { "Production data" } @else { "Private data" }
             @if board.phase == "released" {
                 " of " (text::plural(board.contributors, "company"))
                 @if let Some(records) = &board.records { ", about " (text::whole(records.value)) " records" }

@@ -242,7 +242,7 @@ fn the_names_of_conditions_stay_text() {
     board.models[0].weaknesses.as_mut().unwrap().findings[0].condition = "<img src=x>".to_owned();
     let page = shown(&board);
     assert!(
-        page.contains("fails on &lt;img src=x&gt; (11% of the labelled traffic)"),
+        page.contains("fails on &lt;img src=x&gt; (11% of the labelled records)"),
         "{page}"
     );
     assert!(!shown(&sample::board()).contains("id=\"findings\""));

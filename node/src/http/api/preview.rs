@@ -455,7 +455,7 @@ fn words(name: &str) -> &'static str {
         ("label-check", _) => {
             "labelled and unlabelled requests by prediction, and labels by class, which shows your label rate"
         }
-        ("conditions", _) => "record counts and scores by condition, which show the mix of your traffic",
+        ("conditions", _) => "record counts and scores by condition, which show the mix of your data",
         ("outputs", _) => {
             "right and wrong predictions by confidence, wrong ones by class, and top-5 accuracy"
         }

@@ -22,7 +22,7 @@ use fieldmark_tensors::{Arena, Tensor};
 
 use self::classes::Classes;
 use self::timing::Timing;
-use super::stateless::first_row;
+use super::stateless::{first_row, require_time_bounds};
 use super::{Runners, ask_patiently, load};
 use crate::inference::largest::Largest;
 use crate::support::spawn_blocking;
@@ -95,6 +95,7 @@ impl Runners {
             if release.runtime != Runtime::Onnx {
                 return Err("it is not an ONNX model".to_owned());
             }
+            require_time_bounds()?;
             let sample = self.sample(&release).map_err(|error| error.message)?;
             let sample = first_row(&release, &sample, usize::MAX);
             let sample = sample.ok_or("its manifest does not give its inputs a fixed size")?;

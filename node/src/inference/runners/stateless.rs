@@ -1,5 +1,6 @@
 //! Loads a release for private records if this node finds its graph stateless. Nothing that the vendor declares is trusted.
 
+use std::env::consts::ARCH;
 use std::time::Duration;
 
 use fieldmark_package::inspect;
@@ -10,6 +11,11 @@ use fieldmark_tensors::Tensor;
 
 use super::Runners;
 use crate::support::spawn_blocking;
+
+/// The architectures on which `cargo xtask bench bounds` has confirmed the time bounds of the allowed operators.
+const MEASURED: [&str; 1] = ["x86_64"];
+/// `unmeasured` gives every record a fork on any machine. In a development build, `assumed` lets tests use checked graphs on any.
+const TIME_BOUNDS: &str = "FIELDMARK_TIME_BOUNDS";
 
 /// A loaded stateless model.
 #[derive(Debug)]
@@ -29,6 +35,7 @@ impl Runners {
         if release.runtime != Runtime::Onnx {
             return Err("it is not an ONNX model".to_owned());
         }
+        require_time_bounds()?;
         let mut spec = Box::pin(self.spec(id)).await.map_err(|error| error.message)?;
         if spec.tokenizer.is_some() || spec.hidden_layer.is_some() || spec.postprocessor.is_some() {
             return Err("it has a tokenizer or a head".to_owned());
@@ -53,6 +60,23 @@ impl Runners {
     }
 }
 
+/// A checked graph has no time limit, so its send time is private only if the bounds hold on this machine. The error is the reason why
+/// each record needs a process.
+pub(super) fn require_time_bounds() -> Result<(), String> {
+    check_time_bounds(ARCH, std::env::var(TIME_BOUNDS).ok().as_deref())
+}
+
+fn check_time_bounds(architecture: &str, stated: Option<&str>) -> Result<(), String> {
+    match stated {
+        Some("assumed") if cfg!(debug_assertions) => Ok(()),
+        Some("unmeasured") => Err(format!("{TIME_BOUNDS} is set to unmeasured")),
+        _ if MEASURED.contains(&architecture) => Ok(()),
+        _ => Err(format!(
+            "the time bounds of its operators are not measured on {architecture}"
+        )),
+    }
+}
+
 /// The first record of a sample, in the order of the release's inputs, if it has at most `axes_max` axes, all of a fixed size.
 pub(super) fn first_row(release: &Release, sample: &[Tensor], axes_max: usize) -> Option<Vec<Tensor>> {
     let rows = release.inputs.iter().map(|input| match input.shape.as_slice() {
@@ -62,4 +86,22 @@ pub(super) fn first_row(release: &Release, sample: &[Tensor], axes_max: usize) -
         _ => None,
     });
     rows.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_share_a_process_only_on_a_measured_architecture() {
+        assert!(check_time_bounds("x86_64", None).is_ok());
+        assert!(check_time_bounds("x86_64", Some("unmeasured")).is_err());
+        for stated in [None, Some(""), Some("measured")] {
+            assert!(
+                check_time_bounds("aarch64", stated)
+                    .unwrap_err()
+                    .contains("not measured on aarch64")
+            );
+        }
+    }
 }

@@ -19,9 +19,12 @@ const DIRECTORY: &str = "/sys/devices/system/cpu";
 
 /// Calls `work` on a thread that sees `cpus` CPUs, a multiple of 64. Skips it without the privilege to mount, or under a CPU quota.
 pub(super) fn with_cpus(cpus: usize, work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
+    if fieldmark_tests::lacks_root() {
+        return Ok(());
+    }
     let imitate = || -> Result<Option<String>> {
         if let Err(error) = list(cpus) {
-            return Ok(Some(format!("imitating CPUs needs root ({error})")));
+            return Ok(Some(format!("cannot mount a list of CPUs ({error})")));
         }
         let (sender, receiver) = mpsc::sync_channel(1);
         // It starts before the filter, which it would inherit.

@@ -245,7 +245,7 @@ impl Counts {
         let repeats = |(a, b): &(u32, u32)| u64::from(a.saturating_sub(1)) + u64::from(b.saturating_sub(1));
         // Chance repeats rows within the tables at least as often as across them.
         let is_unexplained = across > 2 * pairs.iter().map(repeats).sum::<u64>();
-        let z_min = (Z_SQUARED_MIN + 2.0 * (tries as f64).ln()).sqrt();
+        let z_min = (Z_SQUARED_MIN + 2.0 * libm::log(tries as f64)).sqrt();
         if is_unexplained || pairs.iter().all(|(a, b)| a == b) || similarity(&pairs) >= z_min {
             Evidence::Shared
         } else if is_contained(&pairs) {

@@ -57,7 +57,7 @@ impl Mean {
 
     /// Twice the binomial log-likelihood ratio against a mean. It is conservative for values between 0 and 1.
     fn deviance(self, mean: f64) -> f64 {
-        let term = |seen: f64, expected: f64| seen * (seen.max(1e-9) / expected.max(1e-9)).ln();
+        let term = |seen: f64, expected: f64| seen * libm::log(seen.max(1e-9) / expected.max(1e-9));
         2.0 * self.count * (term(self.value(), mean) + term(1.0 - self.value(), 1.0 - mean))
     }
 }
@@ -83,7 +83,7 @@ pub(super) struct Rule {
 impl Rule {
     fn matters(self, baseline: f64, value: f64) -> bool {
         (self.is_two_sided || value < baseline)
-            && 2.0 * (baseline.sqrt().asin() - value.sqrt().asin()).abs() >= self.effect_min
+            && 2.0 * (libm::asin(baseline.sqrt()) - libm::asin(value.sqrt())).abs() >= self.effect_min
     }
 }
 

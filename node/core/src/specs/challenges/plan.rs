@@ -435,7 +435,7 @@ fn score_and_gap(rehearsed: &Rehearsed) -> (f64, f64) {
 /// The chance that a report comes after the close of a window.
 fn late(window: f64, hours: f64) -> f64 {
     if hours > 0.0 {
-        (-window / hours).exp2()
+        libm::exp2(-window / hours)
     } else {
         0.0
     }

@@ -217,7 +217,7 @@ fn both(earlier: Option<Vec<f32>>, mut scores: Vec<f32>) -> Vec<f32> {
 
 fn inverse_frequency(scores: &[f32]) -> f32 {
     let (all, matching) = (scores.len(), scores.iter().filter(|score| **score > 0.0).count());
-    (((all - matching) as f32 + 0.5) / (matching as f32 + 0.5)).ln_1p()
+    libm::log1pf(((all - matching) as f32 + 0.5) / (matching as f32 + 0.5))
 }
 
 /// Matches of one token in releases, their publishers' names and their cards.

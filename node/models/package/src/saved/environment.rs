@@ -27,6 +27,14 @@ const PACKAGES: [(&str, &str); 12] = [
     ("skops", "0.16.0"),
     ("xgboost-cpu", "3.2.0"),
 ];
+/// What any conversion imports, as the starts of installed directories. The converter extends skl2onnx, so that has the tested version.
+const REQUIRED: [&str; 5] = [
+    "onnx-",
+    "onnxruntime",
+    "pandas-",
+    "scikit_learn-",
+    "skl2onnx-1.20.",
+];
 /// Installed only for a model that needs them.
 const OPTIONAL: [&str; 3] = ["imbalanced-learn", "pyarrow", "xgboost"];
 /// The runner's version, wherever it has a wheel.
@@ -41,12 +49,30 @@ pub(super) async fn exporter(
     interpreter: &Interpreter,
     builder: &RunnerBuilder,
 ) -> Result<PathBuf, PackageError> {
-    let folder = absolute(builder.home.join("environments")).map_err(PackageError::io(&builder.home))?;
     let requirements = format!("{EXPORTER}{ONNX_RUNTIME}");
+    let own = environments(&builder.home)?;
+    let folder = match own.join(Environments::id_of(&requirements, interpreter)).is_dir() {
+        true => own,
+        false => shared_environments(builder)?,
+    };
     Environments::in_folder(folder)
         .without_hashes()
         .install(&requirements, interpreter, &builder.config, &builder.progress)
         .await
+}
+
+fn environments(home: &Path) -> Result<PathBuf, PackageError> {
+    absolute(home.join("environments")).map_err(PackageError::io(home))
+}
+
+/// Where a converter is installed: once for the user, or in the data directory if that is not possible.
+fn shared_environments(builder: &RunnerBuilder) -> Result<PathBuf, PackageError> {
+    let is_writable =
+        |folder: &PathBuf| std::fs::create_dir_all(folder).is_ok() && tempfile::tempfile_in(folder).is_ok();
+    let shared = builder.shared_home.as_deref().map(environments).transpose()?;
+    shared
+        .filter(is_writable)
+        .map_or_else(|| environments(&builder.home), Ok)
 }
 
 /// The packages that a model needs, with their versions. An empty version means any.
@@ -75,12 +101,19 @@ impl Versions {
         builder: &RunnerBuilder,
     ) -> Result<PathBuf, PackageError> {
         let family = Environments::id_of(&Self(BTreeMap::new()).requirements(), interpreter);
-        let folder = builder.home.join(format!("environments/converter-{family:.16}"));
-        let folder = absolute(&folder).map_err(PackageError::io(&folder))?;
-        let built = names(&folder).into_iter().filter(|name| !name.starts_with('.'));
-        if let Some(found) = built.map(|name| folder.join(name)).find(|path| self.are_in(path)) {
-            return Ok(found);
+        let family = format!("converter-{family:.16}");
+        let homes = [Some(&builder.home), builder.shared_home.as_ref()];
+        for home in homes.into_iter().flatten() {
+            let folder = environments(home)?.join(&family);
+            let built = names(&folder).into_iter().filter(|name| !name.starts_with('.'));
+            if let Some(found) = built
+                .map(|name| folder.join(name))
+                .find(|path| self.are_in(&names(path)))
+            {
+                return Ok(found);
+            }
         }
+        let folder = shared_environments(builder)?.join(family);
         let environments = Environments::in_folder(folder).without_hashes();
         environments
             .install(
@@ -98,12 +131,24 @@ impl Versions {
         format!("\"{packages}\"")
     }
 
-    fn are_in(&self, environment: &Path) -> bool {
-        let installed = names(environment);
+    /// Whether the user's packages in these directories can convert the model. The result is compared with the original either way.
+    pub(super) fn can_convert_with(&self, import_paths: &[PathBuf]) -> bool {
+        let installed = Vec::from_iter(import_paths.iter().flat_map(|path| names(path)));
+        self.are_in(&installed)
+            && REQUIRED
+                .iter()
+                .all(|start| installed.iter().any(|entry| entry.starts_with(start)))
+    }
+
+    /// `installed` has the names in a directory of packages.
+    fn are_in(&self, installed: &[String]) -> bool {
         self.0.iter().all(|(name, version)| {
             let ending = if version.is_empty() { "" } else { ".dist-info" };
-            let start = format!("{}-{version}{ending}", name.replace('-', "_"));
-            installed.iter().any(|entry| entry.starts_with(&start))
+            let names = [name, name.trim_end_matches("-cpu")];
+            let starts = names.map(|name| format!("{}-{version}{ending}", name.replace('-', "_")));
+            installed
+                .iter()
+                .any(|entry| starts.iter().any(|start| entry.starts_with(start)))
         })
     }
 
@@ -172,7 +217,7 @@ mod tests {
     fn an_environment_is_shared_only_if_it_has_the_exact_versions() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("scikit_learn-1.5.10.dist-info")).unwrap();
-        let fits = |json| Versions::parse(json).unwrap().are_in(dir.path());
+        let fits = |json| Versions::parse(json).unwrap().are_in(&names(dir.path()));
         assert!(fits(r#"{"scikit-learn": "1.5.10"}"#) && fits(r#"{"scikit-learn": ""}"#));
         assert!(!fits(r#"{"scikit-learn": "1.5.1"}"#) && !fits(r#"{"pyarrow": ""}"#));
     }

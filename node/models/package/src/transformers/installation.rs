@@ -51,6 +51,11 @@ impl Installation {
         })
     }
 
+    /// As [`Self::find`], whatever is installed.
+    pub(crate) fn any(python: &Path) -> Result<Self, PackageError> {
+        Self::first(python, |_| Ok(()))
+    }
+
     fn first(python: &Path, check: Check) -> Result<Self, PackageError> {
         let own = std::env::current_exe()
             .ok()

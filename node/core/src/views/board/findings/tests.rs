@@ -53,7 +53,7 @@ fn a_planted_weakness_is_on_the_leaderboard_and_leads_the_news() {
     assert_eq!(read.models[0].weaknesses.as_ref().unwrap().findings.len(), 1);
 
     let item = &results(&field, &field.policy())[0];
-    let title = "digits@1.0.0 fails on dark images (10% of the labelled traffic): accuracy 60% [5";
+    let title = "digits@1.0.0 fails on dark images (10% of the labelled records): accuracy 60% [5";
     assert!(
         item.title.starts_with(title) && item.title.ends_with("against 87% overall"),
         "{item:#?}"
