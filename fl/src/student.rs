@@ -55,13 +55,13 @@ fn fraction(a: f64, b: f64, x: f64) -> f64 {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_types, reason = "statrs is the reference")]
 mod tests {
     use statrs::distribution::{ContinuousCDF as _, StudentsT};
 
     use super::*;
 
     #[test]
-    #[expect(clippy::disallowed_types, reason = "it is the reference")]
     fn it_agrees_with_statrs() {
         for freedom in [1.0, 1.5, 2.0, 4.0, 17.3, 500.0, 10_000.0] {
             for z in [0.1, 1.0, 1.96, 2.8, 4.5] {

@@ -1,16 +1,18 @@
 #!/usr/bin/env bash
 # Cross-builds the committed code for aarch64 on x86-64 Debian 12, and tries it under QEMU. docs/guides/contributing.md lists the packages.
 #
-#   run.sh build     the programs and the escape tests
-#   run.sh results   under qemu-user: a proof and a campaign from x86-64 verify
-#   run.sh sandbox   under qemu-system, which has seccomp and Landlock: the escape tests pass, and `evaluate` gives x86-64's score
+#   run.sh build    builds the programs and the escape tests
+#   run.sh proofs   verifies proofs under qemu-user, which must print what x86-64 prints
+#   run.sh system   runs guest.sh under qemu-system, whose kernel has seccomp and Landlock
 #
-# The last two need a build for this machine too; FIELDMARK names its program.
+# The last two compare with a build for this machine, which FIELDMARK names.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 work=${FIELDMARK_AARCH64:-$root/target/aarch64}
 triple=aarch64-unknown-linux-gnu
 built=$work/target/$triple/debug
+packages=(busybox-static libc6 libgcc-s1 libstdc++6 python3-minimal python3.11-minimal libpython3.11-minimal libpython3.11-stdlib
+    libbz2-1.0 libexpat1 libffi8 liblzma5 libssl3 zlib1g)
 
 build() {
     (cd "$root" && cargo build --quiet --package xtask)
@@ -29,10 +31,57 @@ build() {
         --bin fieldmark --bin fieldmark-launcher --bin fieldmark-runner --bin fieldmark-runner-onnx --bin fieldmark-runner-python
 }
 
+proofs() {
+    local proof
+    for proof in "$root"/tests/fixtures/snapshots/*.proof; do
+        "${FIELDMARK:?}" --home "$work/home" verify --json "$proof" >"$work/expected.json"
+        qemu-aarch64 -L /usr/aarch64-linux-gnu "$built/fieldmark" --home "$work/home" verify --json "$proof" | cmp - "$work/expected.json"
+        echo "identical: ${proof##*/}"
+    done
+}
+
+# Writes the guest's files. The programs and their libraries keep the paths that they were built with.
+lay_out() {
+    local to=$1 file model
+    mkdir -p "$work/debs" "$to"/{dev,proc,sys,tmp,test} "$to$built/deps"
+    (cd "$work/debs" && apt-get download -qq "${packages[@]/%/:arm64}")
+    for file in "$work"/debs/*.deb; do dpkg --extract "$file" "$to"; done
+    for file in "$built"/fieldmark{,-launcher,-runner,-runner-onnx,-runner-python} "$built"/deps/escapes-????????????????; do
+        aarch64-linux-gnu-strip -o "$to$file" "$file"
+    done
+    cp --archive --parents "$work"/cache/{onnxruntime,torch}-* "$work/main"/{docs/reference/sandbox.md,node/models/package} "$to"
+    cp "$root/tests/aarch64/guest.sh" "$to/test"
+    tar --extract --no-same-owner --file "$root/tests/fixtures/released/539495ca.tar.gz" --directory "$to/test"
+    for model in boosted pipeline regression; do
+        cp --recursive "$root/tests/fixtures/frameworks/$model" "$to/test"
+        "${FIELDMARK:?}" --home "$work/home" evaluate --json "$to/test/$model/model.onnx" --dataset "$to/test/$model/data.csv" \
+            >"$to/test/$model/expected.json"
+    done
+}
+
+system() {
+    local image=$work/image
+    rm -rf "$image"
+    lay_out "$image/files"
+    # The sandbox calls pivot_root, which the initial file system does not allow.
+    cp "$image/files/bin/busybox" "$image"
+    cat >"$image/init" <<END
+#!/busybox sh
+/busybox mkdir /new && /busybox mount -t tmpfs -o mode=755 none /new && /busybox mv /files/* /new
+exec /busybox switch_root /new /bin/busybox sh /test/guest.sh $built
+END
+    chmod +x "$image/init"
+    (cd "$image" && find . | cpio --create --format newc --quiet) >"$work/initrd"
+    qemu-system-aarch64 -M virt -cpu cortex-a72 -smp 2 -m 8192 -nic none -nographic -no-reboot -initrd "$work/initrd" \
+        -kernel /usr/lib/debian-installer/images/12/arm64/text/debian-installer/arm64/linux -append "console=ttyAMA0 quiet panic=-1" \
+        </dev/null | tee "$work/console"
+    grep --quiet '^== guest passed' "$work/console"
+}
+
 case ${1-} in
-build) "$1" ;;
+build | proofs | system) "$1" ;;
 *)
-    echo "usage: tests/aarch64/run.sh build|results|sandbox" >&2
+    echo "usage: tests/aarch64/run.sh build|proofs|system" >&2
     exit 2
     ;;
 esac

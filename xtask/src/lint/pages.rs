@@ -1,5 +1,5 @@
 //! Markdown pages: their links within the repository lead to files and headings, and the tests that they name exist.
-//! The manual lists every page in its table of contents.
+//! The manual lists every page in its table of contents, no written page is too long, and the pages that the code names exist.
 //!
 //! A test is named as `` `path/of/file.rs`: `its_name`, `another` ``, the path being that from the workspace's root.
 
@@ -10,6 +10,9 @@ use anyhow::{Context, Result, bail};
 
 use super::house;
 use crate::workspace::Workspace;
+
+/// The most words of a page, unless it is generated or specifies the protocol.
+const WORDS_MAX: usize = 5_000;
 
 /// Checks every page and prints every breach.
 ///
@@ -29,17 +32,39 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
         for breach in lost_links(page, &text)
             .into_iter()
             .chain(lost_tests(root, &text))
+            .chain(excess(shown, &text))
             .chain(unlisted.map(|_| "docs/SUMMARY.md does not list it".to_owned()))
         {
             eprintln!("pages: {}: {breach}", shown.display());
             breaches += 1;
         }
     }
+    for source in [house::files(root, "rs")?, house::files(root, "py")?].concat() {
+        let text = fs::read_to_string(&source).with_context(|| format!("cannot read {}", source.display()))?;
+        for breach in lost_pages(root, &text) {
+            eprintln!("pages: {}: {breach}", source.display());
+            breaches += 1;
+        }
+    }
     if breaches > 0 {
-        bail!("{breaches} broken links or test names");
+        bail!("{breaches} broken links, test names or limits");
     }
     println!("pages: {} files", pages.len());
     Ok(())
+}
+
+fn excess(page: &Path, text: &str) -> Option<String> {
+    let words = text.split_whitespace().count();
+    let is_exempt = text.starts_with("<!-- Generated") || page.ends_with("reference/protocol.md");
+    (words > WORDS_MAX && !is_exempt).then(|| format!("it has {words} words; split it into pages of at most {WORDS_MAX}"))
+}
+
+/// Pages and headings of the manual that a source file names, and that do not exist.
+fn lost_pages(root: &Path, source: &str) -> Vec<String> {
+    let is_of_path = |c: char| c.is_ascii_alphanumeric() || "/#._-".contains(c);
+    let words = source.split(|c| !is_of_path(c)).map(|word| word.trim_end_matches('.'));
+    let paths = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
+    lost_links(&root.join("README.md"), &String::from_iter(paths.map(|path| format!("]({path})"))))
 }
 
 /// Links to files or headings that do not exist.
@@ -122,6 +147,9 @@ mod tests {
         let path = root.path().join("page.md");
         fs::write(&path, page).unwrap();
         assert_eq!(lost_links(&path, page), ["there is no #c", "there is no b.rs"]);
+        let source = format!("error(\"see {0}/gone.md.\"); // {0}/examples/", "docs");
+        assert_eq!(lost_pages(root.path(), &source).len(), 1);
+        assert!(excess(&path, &"word ".repeat(WORDS_MAX)).is_none() && excess(&path, &"word ".repeat(WORDS_MAX + 1)).is_some());
         assert_eq!(
             lost_tests(root.path(), page),
             ["there is no test it_breaks", "there is no test nowhere"]

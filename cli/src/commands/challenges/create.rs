@@ -80,7 +80,7 @@ pub(in crate::commands) fn set_defaults(
         spec.target_range = range;
     }
     if spec.plans_by_size.is_none() && found.plans_by_size {
-        out.note("using plans_by_size = true, the default for large models: reports leave sooner, the noise is 5.4% larger, and nodes of 0.4.0 or older cannot take part");
+        out.note("using plans_by_size = true, the default for large models: reports leave sooner, and the noise is 5.4% larger");
         spec.plans_by_size = Some(true);
     }
     Some(found)
@@ -218,9 +218,10 @@ pub(in crate::commands) fn announce(
     if let Some(conditions) = &created.conditions {
         outlook.insert_str(0, &format!("\n\n{}", text::plain(conditions)));
     }
+    let kind = if spec.feedback.is_some() { "series" } else { "challenge" };
     out.result(&value, || {
         format!(
-            "challenge '{}' is {} for {}\nchallenge  {}\ntask       {}{outlook}",
+            "{kind} '{}' is {} for {}\n{kind:<10} {}\ntask       {}{outlook}",
             spec.name,
             match spec.opens_in_seconds {
                 0 => "open".to_owned(),

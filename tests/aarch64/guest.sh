@@ -1,0 +1,52 @@
+# The first process of the aarch64 guest that run.sh starts. Its argument is the directory of the programs.
+/bin/busybox --install -s /bin
+export PATH="$1:/usr/bin:/bin" HOME=/tmp LC_ALL=C.UTF-8
+mount -t proc none /proc
+mount -t sysfs none /sys
+mount -t devtmpfs none /dev
+chmod 1777 /tmp
+ip link set lo up
+cd /test
+
+# Compares a field of two JSON files.
+same() {
+    python3 -c "
+import json, sys
+ours, theirs = ($1 for found in (json.load(open(path)) for path in sys.argv[1:]))
+print(ours, 'on x86-64:', theirs)
+sys.exit(ours != theirs)" "$2" "$3"
+}
+
+scores() {
+    for model in boosted pipeline regression; do
+        fieldmark evaluate --json $model/model.onnx --dataset $model/data.csv >$model/found.json &&
+            same "found['models'][0]['overall']" $model/found.json $model/expected.json || return
+    done
+}
+
+# The fixture's models are cached for a week, so the clock goes back to when it was made.
+campaign() {
+    date -s "@$(($(stat -c %Y 539495ca/expected/board.json) + 3600))"
+    export FIELDMARK_DATA=/test/539495ca/acme/node
+    fieldmark node run --no-mdns --listen /ip4/127.0.0.1/tcp/0 >node.log 2>&1 &
+    until fieldmark status >/dev/null 2>&1; do
+        kill -0 $! || { cat node.log; return 1; }
+        sleep 2
+    done
+    fieldmark campaign verify churn-improved --json >verified.json
+    kill $! && wait $!
+    unset FIELDMARK_DATA
+    same "found['computed']" verified.json 539495ca/expected/campaign-verify.json
+}
+
+escapes() {
+    "$1"/deps/escapes-* --include-ignored --test-threads 1 --nocapture
+}
+
+failed=
+for check in scores campaign escapes; do
+    echo "== $check on $(uname -m)"
+    $check "$1" || failed="$failed $check"
+done
+[ -z "$failed" ] && echo "== guest passed" || echo "== guest failed:$failed"
+reboot -f
