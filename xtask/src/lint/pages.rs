@@ -40,7 +40,8 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
         }
     }
     for source in [house::files(root, "rs")?, house::files(root, "py")?].concat() {
-        let text = fs::read_to_string(&source).with_context(|| format!("cannot read {}", source.display()))?;
+        let text =
+            fs::read_to_string(&source).with_context(|| format!("cannot read {}", source.display()))?;
         for breach in lost_pages(root, &text) {
             eprintln!("pages: {}: {breach}", source.display());
             breaches += 1;
@@ -56,15 +57,21 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
 fn excess(page: &Path, text: &str) -> Option<String> {
     let words = text.split_whitespace().count();
     let is_exempt = text.starts_with("<!-- Generated") || page.ends_with("reference/protocol.md");
-    (words > WORDS_MAX && !is_exempt).then(|| format!("it has {words} words; split it into pages of at most {WORDS_MAX}"))
+    (words > WORDS_MAX && !is_exempt)
+        .then(|| format!("it has {words} words; split it into pages of at most {WORDS_MAX}"))
 }
 
 /// Pages and headings of the manual that a source file names, and that do not exist.
 fn lost_pages(root: &Path, source: &str) -> Vec<String> {
     let is_of_path = |c: char| c.is_ascii_alphanumeric() || "/#._-".contains(c);
-    let words = source.split(|c| !is_of_path(c)).map(|word| word.trim_end_matches('.'));
+    let words = source
+        .split(|c| !is_of_path(c))
+        .map(|word| word.trim_end_matches('.'));
     let paths = words.filter(|word| word.starts_with("docs/") && word.contains(".md"));
-    lost_links(&root.join("README.md"), &String::from_iter(paths.map(|path| format!("]({path})"))))
+    lost_links(
+        &root.join("README.md"),
+        &String::from_iter(paths.map(|path| format!("]({path})"))),
+    )
 }
 
 /// Links to files or headings that do not exist.
@@ -149,7 +156,10 @@ mod tests {
         assert_eq!(lost_links(&path, page), ["there is no #c", "there is no b.rs"]);
         let source = format!("error(\"see {0}/gone.md.\"); // {0}/examples/", "docs");
         assert_eq!(lost_pages(root.path(), &source).len(), 1);
-        assert!(excess(&path, &"word ".repeat(WORDS_MAX)).is_none() && excess(&path, &"word ".repeat(WORDS_MAX + 1)).is_some());
+        assert!(
+            excess(&path, &"word ".repeat(WORDS_MAX)).is_none()
+                && excess(&path, &"word ".repeat(WORDS_MAX + 1)).is_some()
+        );
         assert_eq!(
             lost_tests(root.path(), page),
             ["there is no test it_breaks", "there is no test nowhere"]

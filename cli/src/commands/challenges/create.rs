@@ -218,7 +218,11 @@ pub(in crate::commands) fn announce(
     if let Some(conditions) = &created.conditions {
         outlook.insert_str(0, &format!("\n\n{}", text::plain(conditions)));
     }
-    let kind = if spec.feedback.is_some() { "series" } else { "challenge" };
+    let kind = if spec.feedback.is_some() {
+        "series"
+    } else {
+        "challenge"
+    };
     out.result(&value, || {
         format!(
             "{kind} '{}' is {} for {}\n{kind:<10} {}\ntask       {}{outlook}",

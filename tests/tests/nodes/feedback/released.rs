@@ -76,7 +76,7 @@ impl Member {
                 .flat_map(|peer| peer.ready.multiaddrs.clone())
                 .collect(),
             pages: false,
-        pages_address: None,
+            pages_address: None,
         };
         let (node, ready) = Node::started(&user, folder, &options)?;
         Ok(Self { node, ready, user })
