@@ -40,6 +40,11 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
+      - name: Install a browser, because Ubuntu's own is a snap that cannot read the tests' directories
+        if: runner.arch == 'ARM64'
+        run: |
+          npx --yes playwright@1.64.1 install --with-deps --no-shell chromium
+          sudo ln -sf ~/.cache/ms-playwright/chromium-*/*/chrome /usr/local/bin/chromium
       - uses: mamba-org/setup-micromamba@v3
       - name: Install Rust
         run: |

@@ -18,9 +18,9 @@ sys.exit(ours != theirs)" "$2" "$3"
 }
 
 scores() {
-    for model in boosted pipeline regression; do
-        fieldmark evaluate --json $model/model.onnx --dataset $model/data.csv >$model/found.json &&
-            same "found['models'][0]['overall']" $model/found.json $model/expected.json || return
+    for model in loans rents pipeline; do
+        fieldmark evaluate --json $model.onnx --dataset $model.csv >found.json &&
+            same "found['models'][0]['overall']" found.json $model.json || return
     done
 }
 

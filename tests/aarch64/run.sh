@@ -34,8 +34,8 @@ build() {
 proofs() {
     local proof
     for proof in "$root"/tests/fixtures/snapshots/*.proof; do
-        "${FIELDMARK:?}" --home "$work/home" verify --json "$proof" >"$work/expected.json"
-        qemu-aarch64 -L /usr/aarch64-linux-gnu "$built/fieldmark" --home "$work/home" verify --json "$proof" | cmp - "$work/expected.json"
+        "${FIELDMARK:?}" verify --json "$proof" >"$work/expected.json"
+        qemu-aarch64 -L /usr/aarch64-linux-gnu "$built/fieldmark" verify --json "$proof" | cmp - "$work/expected.json"
         echo "identical: ${proof##*/}"
     done
 }
@@ -49,13 +49,15 @@ lay_out() {
     for file in "$built"/fieldmark{,-launcher,-runner,-runner-onnx,-runner-python} "$built"/deps/escapes-????????????????; do
         aarch64-linux-gnu-strip -o "$to$file" "$file"
     done
-    cp --archive --parents "$work"/cache/{onnxruntime,torch}-* "$work/main"/{docs/reference/sandbox.md,node/models/package} "$to"
+    tar --create --absolute-names "$work"/cache/{onnxruntime,torch}-* "$work/main"/{docs/reference/sandbox.md,node/models/package} |
+        tar --extract --directory "$to" 2>/dev/null
     cp "$root/tests/aarch64/guest.sh" "$to/test"
     tar --extract --no-same-owner --file "$root/tests/fixtures/released/539495ca.tar.gz" --directory "$to/test"
-    for model in boosted pipeline regression; do
-        cp --recursive "$root/tests/fixtures/frameworks/$model" "$to/test"
-        "${FIELDMARK:?}" --home "$work/home" evaluate --json "$to/test/$model/model.onnx" --dataset "$to/test/$model/data.csv" \
-            >"$to/test/$model/expected.json"
+    cp "$root"/tests/fixtures/explain/{loans,rents}.{onnx,csv} "$to/test"
+    cp "$root/tests/fixtures/frameworks/pipeline/model.onnx" "$to/test/pipeline.onnx"
+    cp "$root/tests/fixtures/frameworks/pipeline/data.csv" "$to/test/pipeline.csv"
+    for model in "$to"/test/{loans,rents,pipeline}; do
+        "${FIELDMARK:?}" --home "$work/home" evaluate --json "$model.onnx" --dataset "$model.csv" >"$model.json"
     done
 }
 

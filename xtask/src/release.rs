@@ -155,7 +155,15 @@ fn image(workspace: &Workspace, dist: &Path, labels: &[String]) -> Result<()> {
     };
     let (wheel, context) = (wheel(dist)?, tempfile::tempdir()?);
     fs::copy(&wheel, context.path().join(wheel.file_name().unwrap_or_default()))?;
-    let mut build = docker(&["build", "--file", "docs/examples/Containerfile", "--tag", IMAGE]);
+    // With provenance, Docker makes a list of images, which cannot join the list for both architectures.
+    let mut build = docker(&[
+        "build",
+        "--provenance=false",
+        "--file",
+        "docs/examples/Containerfile",
+        "--tag",
+        IMAGE,
+    ]);
     process::run(
         build
             .args(labels.iter().flat_map(|label| ["--label", label]))

@@ -35,6 +35,9 @@ const THREADS: [&str; 2] = ["NEXTEST_TEST_THREADS", "RUST_TEST_THREADS"];
 const SHARED: &str = "../shared";
 /// The fast tests that need the full build, one name per line.
 const LIBTORCH_TESTS: &str = include_str!("../libtorch-tests.txt");
+/// The tests of what other architectures refuse, as parts of their names.
+const X86_64_TESTS: &str = include_str!("../x86-64-tests.txt");
+const TIME_BOUNDS: &str = "FIELDMARK_TIME_BOUNDS";
 
 /// What `cargo xtask test` is asked for.
 #[derive(Debug, Clone, Default, Args)]
@@ -168,8 +171,8 @@ fn build(workspace: &Workspace, options: &Options) -> Result<Binaries> {
     workspace.for_demo().build(&targets)
 }
 
-fn libtorch_tests() -> impl Iterator<Item = &'static str> {
-    LIBTORCH_TESTS
+fn listed(tests: &'static str) -> impl Iterator<Item = &'static str> {
+    tests
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
@@ -220,7 +223,10 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
     tests.args(options.slow.then_some("--ignored"));
     tests.args(options.all.then_some("--include-ignored"));
     if options.reuses_demo() {
-        tests.args(libtorch_tests().flat_map(|name| ["--skip", name]));
+        tests.args(listed(LIBTORCH_TESTS).flat_map(|name| ["--skip", name]));
+    }
+    if !cfg!(target_arch = "x86_64") {
+        tests.args(listed(X86_64_TESTS).flat_map(|name| ["--skip", name]));
     }
     // Fast tests spend about a third of their time waiting for timers, and slow tests half.
     let cores = thread::available_parallelism().map_or(1, usize::from);
@@ -238,7 +244,9 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
     // The tests' models are in this repository, so they may run at any isolation level.
     tests.env("FIELDMARK_ISOLATION", "best-effort");
     // Their records are not private, so checked graphs are also tested where their time bounds are not measured.
-    tests.env("FIELDMARK_TIME_BOUNDS", "assumed");
+    if env::var_os(TIME_BOUNDS).is_none() {
+        tests.env(TIME_BOUNDS, "assumed");
+    }
     tests
 }
 
@@ -287,7 +295,7 @@ mod tests {
             change(&mut options);
             process::describe(&command(&Workspace::locate().unwrap(), &options))
         };
-        for word in [DEMO_PROFILE, "--exclude", "--skip"] {
+        for word in [DEMO_PROFILE, "--exclude", "--skip a_model_cannot_read_a_file"] {
             assert!(arguments(|_| ()).contains(word));
             assert!(!arguments(|options| options.full_build = true).contains(word));
             assert!(!arguments(|options| options.all = true).contains(word));

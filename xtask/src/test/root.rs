@@ -42,7 +42,9 @@ pub(super) fn has_sudo() -> bool {
 /// Makes a test runner start its tests as root, with the same environment.
 pub(super) fn through_sudo(mut tests: Command) -> Result<Command> {
     // Tests have no terminal on which it could ask.
-    process::run(Command::new("sudo").arg("--validate"))?;
+    if !has_sudo() {
+        process::run(Command::new("sudo").arg("--validate"))?;
+    }
     // sudo replaces `PATH` even if it preserves the environment. Cargo splits a runner at spaces, so the value is passed apart.
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let runner = r"sudo --non-interactive --preserve-env env --split-string=PATH=${FIELDMARK_PATH}";

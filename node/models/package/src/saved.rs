@@ -242,42 +242,42 @@ impl SavedModel {
         job.take("versions.json", &listed).map_err(failed)?;
         let versions = environment::Versions::parse(&files::read_text(&listed)?);
         let versions = versions.ok_or_else(|| self.refused("the file records invalid library versions"))?;
-        let current = Installation::any(&builder.python).ok();
-        if let Some(current) =
-            current.filter(|current| versions.can_convert_with(&current.layout.import_paths))
-        {
+        let convert = async |interpreter: &Interpreter, environment: &Path, packages: Vec<OsString>| {
             builder
                 .progress
                 .say(&format!("converting {}", self.file.display()));
-            let packages = package_options(&current.layout);
-            // After a failure, the converter's own environment decides whether the model or these packages are the cause.
-            if script(job, "convert.py", &current.interpreter, &job.given(), packages)
-                .await
-                .is_ok()
-            {
-                return Ok(());
+            script(job, "convert.py", interpreter, environment, packages).await
+        };
+        let current = Installation::any(&builder.python).ok();
+        let mut first_error = None;
+        if let Some(own) = current.filter(|own| versions.can_convert_with(&own.layout.import_paths)) {
+            // The converter's own environment decides whether the model or the user's packages are the cause of a failure.
+            match convert(&own.interpreter, &job.given(), package_options(&own.layout)).await {
+                Err(error) if !names_option(&error) => first_error = Some(error),
+                converted => return converted.map_err(|error| self.not_converted(error)),
             }
         }
         let installed = Box::pin(versions.environment(interpreter, builder)).await;
-        let installed = installed.map_err(|error| {
-            self.refused(&format!(
+        let installed = installed.map_err(|error| match first_error {
+            Some(first) => self.not_converted(first),
+            None => self.refused(&format!(
                 "cannot install its libraries ({versions}) for Python {}: {error}. The converter needs its own environment, because \
                  the installed packages do not suffice. If a version has no wheel for this Python, select another with --python. If pip \
                  cannot reach an index, download these requirements elsewhere (see docs/guides/converting.md): {}",
                 interpreter.version,
                 versions.quoted_requirements()
-            ))
+            )),
         })?;
-        builder
-            .progress
-            .say(&format!("converting {}", self.file.display()));
-        match script(job, "convert.py", interpreter, &installed, []).await {
-            Ok(()) => Ok(()),
-            // A cause that names an option already has its fix.
-            Err(JobError::Tool { cause, .. }) if !cause.contains(" with --") => Err(self.refused(&format!(
+        let converted = convert(interpreter, &installed, Vec::new()).await;
+        converted.map_err(|error| self.not_converted(error))
+    }
+
+    fn not_converted(&self, error: JobError) -> PackageError {
+        match error {
+            JobError::Tool { ref cause, .. } if !names_option(&error) => self.refused(&format!(
                 "{cause}; to run the model without converting it, use the Python runtime (see docs/guides/python-models.md)"
-            ))),
-            Err(error) => Err(failed(error)),
+            )),
+            error => self.failed(error),
         }
     }
 
@@ -295,6 +295,11 @@ impl SavedModel {
             detail: format!("cannot convert the model to ONNX: {cause}"),
         }
     }
+}
+
+/// Whether the converter's message names the option that fixes it.
+fn names_option(error: &JobError) -> bool {
+    matches!(error, JobError::Tool { cause, .. } if cause.contains(" with --"))
 }
 
 /// The runner's options that let it import the packages of an installation.

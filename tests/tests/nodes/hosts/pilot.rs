@@ -185,7 +185,9 @@ fn install_converter(programs: &Programs, vendor: &Path) -> Result<()> {
     let (environments, scratch) = (user_cache()?.join("environments"), tempfile::tempdir()?);
     fs::create_dir_all(&environments)?;
     symlink(environments, vendor.join("node/environments"))?;
+    symlink(user_cache()?, scratch.path().join("fieldmark"))?;
     let mut import = programs.fieldmark();
+    import.env("XDG_CACHE_HOME", scratch.path());
     import.args(["--home", "node", "import", "--from", "fraud-a.joblib"]);
     let output = import
         .arg(scratch.path().join("package"))

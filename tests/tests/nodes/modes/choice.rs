@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use fieldmark_tests::{Consortium, OPERATOR, until};
+use fieldmark_tests::{COMPANIES, Consortium, OPERATOR, Programs, until};
 use serde_json::json;
 
 use super::relay::joined;
@@ -136,5 +136,37 @@ fn a_trusted_task_has_the_same_sums_on_the_device_as_on_the_cpu() -> Result<()> 
     // The labels are the model's predictions in PyTorch.
     assert_eq!(on_cpu.values[..2], [44, 44]);
     assert_eq!(network.board("reviews")?["contributors"], 2);
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: waits for nodes"]
+fn without_measured_time_bounds_each_record_gets_a_fork_and_the_sums_are_the_same() -> Result<()> {
+    let programs = Programs::beside_this_test()?;
+    let bounds = |name: &str| if name == ACME { "unmeasured" } else { "assumed" };
+    let network = Consortium::mixed(
+        |name| programs.clone().with_env("FIELDMARK_TIME_BOUNDS", bounds(name)),
+        &COMPANIES,
+    )?;
+    for (name, fixture, model) in [("encoder", "texts", ""), ("trees", "boosted", "model.onnx")] {
+        let fixture = Path::new(FIXTURES).join("frameworks").join(fixture);
+        network.publish(name, &fixture.join(model))?;
+        fs::copy(fixture.join("data.csv"), network.path(&format!("{name}.csv")))?;
+        let keys =
+            format!("models = ['{name}']\nrecords_max = 150\nwindow_seconds = 600\ncalibration = false");
+        network.create(name, &keys)?;
+        let line = format!("challenge join {name} --dataset {name}.csv");
+        let reason = |company: &str| -> Result<String> {
+            let preview = network.ask(company, &format!("{line} --dry-run"))?;
+            Ok(preview["run_time"]["models"][0]["fork_reason"].to_string())
+        };
+        for company in [ACME, GLOBEX] {
+            network.ask(company, &format!("pull {name}"))?;
+        }
+        assert!(reason(ACME)?.contains("FIELDMARK_TIME_BOUNDS"));
+        assert_eq!(reason(GLOBEX)?, "null");
+        let [forked, shared] = [ACME, GLOBEX].map(|company| joined(&network, company, &line));
+        assert_eq!(forked?.0, shared?.0);
+    }
     Ok(())
 }
