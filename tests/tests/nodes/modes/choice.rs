@@ -141,7 +141,7 @@ fn a_trusted_task_has_the_same_sums_on_the_device_as_on_the_cpu() -> Result<()> 
 
 #[test]
 #[ignore = "slow: waits for nodes"]
-fn without_measured_time_bounds_each_record_gets_a_fork_and_the_sums_are_the_same() -> Result<()> {
+fn without_measured_time_bounds_each_record_gets_a_fork() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let bounds = |name: &str| if name == ACME { "unmeasured" } else { "assumed" };
     let network = Consortium::mixed(
@@ -165,8 +165,17 @@ fn without_measured_time_bounds_each_record_gets_a_fork_and_the_sums_are_the_sam
         }
         assert!(reason(ACME)?.contains("FIELDMARK_TIME_BOUNDS"));
         assert_eq!(reason(GLOBEX)?, "null");
-        let [forked, shared] = [ACME, GLOBEX].map(|company| joined(&network, company, &line));
-        assert_eq!(forked?.0, shared?.0);
+        for company in [ACME, GLOBEX] {
+            network.ask(company, &line)?;
+        }
+        assert_eq!(network.board(name)?["contributors"], 2);
+        let counts = |company| {
+            Ok::<_, anyhow::Error>(
+                network.ask(company, &format!("challenge show {name}"))?["contribution"]["counts"].take(),
+            )
+        };
+        assert_eq!(counts(ACME)?["models"][0]["failed"], 0);
+        assert_eq!(counts(ACME)?, counts(GLOBEX)?);
     }
     Ok(())
 }

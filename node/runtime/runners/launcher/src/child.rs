@@ -27,7 +27,7 @@ const ENVIRONMENT_KEPT: [&str; 8] = [
 ];
 /// Environment the runner is given: libraries start with one thread, an idle one does not
 /// spin, and freed memory is given back.
-const ENVIRONMENT_SET: [(&str, &str); 6] = [
+const ENVIRONMENT_SET: [(&str, &str); 7] = [
     ("OMP_NUM_THREADS", "1"),
     ("MKL_NUM_THREADS", "1"),
     ("OMP_WAIT_POLICY", "passive"),
@@ -35,6 +35,8 @@ const ENVIRONMENT_SET: [(&str, &str); 6] = [
     // Many runners share a machine: freed memory goes back to it.
     ("MALLOC_ARENA_MAX", "2"),
     ("MALLOC_TRIM_THRESHOLD_", "1048576"),
+    // libtorch for aarch64 uses mimalloc, whose first arena of 1 GiB would count towards `RLIMIT_DATA` before it is used.
+    ("MIMALLOC_ARENA_EAGER_COMMIT", "0"),
 ];
 /// The descriptor on which the runner finds its socket.
 const SOCKET: libc::c_int = 3;

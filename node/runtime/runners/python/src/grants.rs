@@ -109,7 +109,12 @@ pub(crate) fn variables(threads: &str, level: IsolationMode) -> BTreeMap<String,
         variables.insert("USER".to_owned(), "fieldmark".to_owned());
     }
     // Which of its kernels a library takes is the machine's matter; it is found out wrongly on some processors.
-    for name in ["OPENBLAS_CORETYPE", "OPENBLAS_L2_SIZE"] {
+    // The launcher sets the third, for PyTorch's allocator.
+    for name in [
+        "OPENBLAS_CORETYPE",
+        "OPENBLAS_L2_SIZE",
+        "MIMALLOC_ARENA_EAGER_COMMIT",
+    ] {
         variables.extend(std::env::var(name).map(|value| (name.to_owned(), value)));
     }
     variables

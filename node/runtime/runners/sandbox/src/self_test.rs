@@ -166,7 +166,7 @@ fn inherited_descriptors() -> io::Result<c_long> {
 /// Succeeds, as an attempt, if the environment holds anything beyond what the launcher sets and passes on, and
 /// what a runner sets for its framework.
 fn inherited_secrets() -> io::Result<c_long> {
-    const KNOWN: [&str; 18] = [
+    const KNOWN: [&str; 19] = [
         "ORT_DISABLE_TELEMETRY",
         "HIP_VISIBLE_DEVICES",
         "HSA_OVERRIDE_GFX_VERSION",
@@ -176,6 +176,7 @@ fn inherited_secrets() -> io::Result<c_long> {
         "LC_ALL",
         "MALLOC_ARENA_MAX",
         "MALLOC_TRIM_THRESHOLD_",
+        "MIMALLOC_ARENA_EAGER_COMMIT",
         "GLIBC_TUNABLES",
         "LD_LIBRARY_PATH",
         "RUST_BACKTRACE",
