@@ -37,7 +37,7 @@ records_max = 5000               # most records in one report
 window_seconds = 604800          # one week
 min_batch = 2                    # fewest reports for a result
 ";
-const CONDITIONS: &str = "conditions = true                # also find where each model fails; nodes up to version 0.4.0 need false\n";
+const CONDITIONS: &str = "conditions = true                # also find where each model fails\n";
 const INVITED: &str = "eligible = [\"@invited\"]          # whom you invite with `fieldmark invite`, and any names; without this key: anyone\n";
 const CONTRACT: &str = "
 # The data contract. Describe the label, the classes and the columns, so that all companies mean the same by them.
@@ -49,8 +49,7 @@ description = \"\"
 ";
 const SHARES: &str = "
 # `share` is the expected range of a class's fraction of the records: about half to twice its odds in the public rows. Companies and
-# the leaderboard warn of a share outside it. Correct it if those rows were balanced or filtered, or if the sites differ more.
-# Nodes up to version 0.3.0 cannot join a challenge that has `share`.";
+# the leaderboard warn of a share outside it. Correct it if those rows were balanced or filtered, or if the sites differ more.";
 /// Most categories of a column that are listed, because a contract's size is limited.
 const CATEGORIES_MAX: usize = 250;
 

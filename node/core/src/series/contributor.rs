@@ -313,7 +313,7 @@ impl Contribution {
             State::Uploaded { .. } => "the leader received the report",
             State::Refused => "the leader rejected the report",
             State::Counted => "the report was counted",
-            State::Refunded => "the challenge was aborted and the budget was refunded",
+            State::Refunded => "the task was aborted and the budget was refunded",
             State::Failed => "the contribution ended without a report",
             State::Lost => return format!("you already took part in '{challenge}': {}", self.detail),
         };

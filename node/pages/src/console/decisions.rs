@@ -204,7 +204,7 @@ fn send_time(form: &ConsentForm, kind: JoinKind) -> Markup {
         } @else if kind == JoinKind::Challenge && form.preview.mode == Mode::Isolated {
             p.note {
                 strong { "Isolated mode sends the report at a fixed later time, " }
-                "which can be minutes or hours away. It depends on the models and the challenge's limits, not on how many records you have. "
+                "which can be minutes or hours away. It depends on the models and the task's limits, not on how many records you have. "
                 "The node must keep running until then. For an estimate, run "
                 code { "fieldmark challenge join " (form.preview.name) " --dataset NAME --dry-run" }
                 ". If you trust the models, joining with " code { "--trust-models" } " avoids the delay."

@@ -19,7 +19,7 @@ pub(super) fn folds(disclosures: &Disclosures, submitted: &[SubmissionRow], sett
     html! {
         (fold("Eligible companies or their endorsers", eligible))
         (fold("Witnesses", witnesses(&disclosures.witnesses, setting)))
-        (fold("The operator's other challenges", other_challenges(disclosures, setting)))
+        (fold("The operator's other challenges and series", other_challenges(disclosures, setting)))
         (fold("Entries per vendor", authors(disclosures, setting)))
         (fold("Submissions", submissions(submitted, setting)))
     }
@@ -98,7 +98,7 @@ fn authors(disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
         &[
             "Vendor",
             "On this leaderboard",
-            "Including the operator's other challenges",
+            "Including the operator's other challenges and series",
         ],
         &rows.collect::<Vec<_>>(),
     )

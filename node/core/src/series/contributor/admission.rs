@@ -233,7 +233,7 @@ fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Checked<()> {
     if ctx.now + SKEW_MS < view.task.opens_at_ms {
         let wait = super::schedule::span(view.task.opens_at_ms - ctx.now);
         return Ok(no(format!(
-            "the challenge is registered and opens in about {wait}; join it then{clock}"
+            "the task is registered and opens in about {wait}; join it then{clock}"
         )));
     }
     if ctx.now + SKEW_MS >= view.task.closes_at_ms {

@@ -177,7 +177,7 @@ impl Contributor {
         scored: ScoredSums,
     ) -> Checked<()> {
         if (scored.task, &scored.version) != (view.id, &contribution.version) {
-            let message = "the dataset or the challenge's window changed while the records were scored; nothing was charged, so \
+            let message = "the dataset or the task's window changed while the records were scored; nothing was charged, so \
                 join again";
             return Ok(Err(CommandError::new("conflict", message)));
         }

@@ -26,7 +26,7 @@ pub(crate) fn choose(task_version: Option<u32>, extra: &mut Extra) -> Result<(),
         Some(EARLIER_VERSION) => {}
         Some(found) => {
             let message =
-                format!("expected {EARLIER_VERSION} for nodes of 0.5.0, or {LABEL_VERSION}; found {found}");
+                format!("expected {EARLIER_VERSION} for older nodes, or {LABEL_VERSION}; found {found}");
             return invalid("task_version", message);
         }
     }

@@ -50,7 +50,7 @@ fn a_task_on_classes_or_numbers_has_version_13_unless_its_file_declines() {
     assert_eq!(version("task_version = 12").unwrap(), 1);
     assert!(version("metric = 'wer'").unwrap() < LABEL_VERSION);
     let error = version("task_version = 11").unwrap_err().to_string();
-    assert!(error.contains("expected 12 for nodes of 0.5.0"), "{error}");
+    assert!(error.contains("expected 12 for older nodes"), "{error}");
 }
 
 #[test]
