@@ -248,9 +248,11 @@ impl SavedModel {
                 .say(&format!("converting {}", self.file.display()));
             script(job, "convert.py", interpreter, environment, packages).await
         };
-        let current = Installation::any(&builder.python).ok();
+        let current = Installation::such_that(&builder.python, |own| {
+            versions.can_convert_with(&own.import_paths)
+        });
         let mut first_error = None;
-        if let Some(own) = current.filter(|own| versions.can_convert_with(&own.layout.import_paths)) {
+        if let Some(own) = current {
             // The converter's own environment decides whether the model or the user's packages are the cause of a failure.
             match convert(&own.interpreter, &job.given(), package_options(&own.layout)).await {
                 Err(error) if !names_option(&error) => first_error = Some(error),
@@ -258,15 +260,19 @@ impl SavedModel {
             }
         }
         let installed = Box::pin(versions.environment(interpreter, builder)).await;
-        let installed = installed.map_err(|error| match first_error {
-            Some(first) => self.not_converted(first),
-            None => self.refused(&format!(
+        let installed = installed.map_err(|error| {
+            let reason = match first_error {
+                Some(JobError::Tool { cause, .. }) => format!("it failed with the installed packages ({cause})"),
+                Some(first) => format!("it failed with the installed packages ({first})"),
+                None => "the installed packages do not suffice".to_owned(),
+            };
+            self.refused(&format!(
                 "cannot install its libraries ({versions}) for Python {}: {error}. The converter needs its own environment, because \
-                 the installed packages do not suffice. If a version has no wheel for this Python, select another with --python. If pip \
-                 cannot reach an index, download these requirements elsewhere (see docs/guides/converting.md): {}",
+                 {reason}. If a version has no wheel for this Python, select another with --python. If pip cannot reach an index, \
+                 download these requirements elsewhere (see docs/guides/converting.md): {}",
                 interpreter.version,
                 versions.quoted_requirements()
-            )),
+            ))
         })?;
         let converted = convert(interpreter, &installed, Vec::new()).await;
         converted.map_err(|error| self.not_converted(error))

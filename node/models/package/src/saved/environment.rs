@@ -53,7 +53,7 @@ pub(super) async fn exporter(
     let own = environments(&builder.home)?;
     let folder = match own.join(Environments::id_of(&requirements, interpreter)).is_dir() {
         true => own,
-        false => shared_environments(builder)?,
+        false => shared_environments(builder, "")?,
     };
     Environments::in_folder(folder)
         .without_hashes()
@@ -65,14 +65,15 @@ fn environments(home: &Path) -> Result<PathBuf, PackageError> {
     absolute(home.join("environments")).map_err(PackageError::io(home))
 }
 
-/// Where a converter is installed: once for the user, or in the data directory if that is not possible.
-fn shared_environments(builder: &RunnerBuilder) -> Result<PathBuf, PackageError> {
+/// Where a `family` of converters is installed: once for the user, or in the data directory if that is not possible.
+fn shared_environments(builder: &RunnerBuilder, family: &str) -> Result<PathBuf, PackageError> {
     let is_writable =
         |folder: &PathBuf| std::fs::create_dir_all(folder).is_ok() && tempfile::tempfile_in(folder).is_ok();
-    let shared = builder.shared_home.as_deref().map(environments).transpose()?;
+    let within = |home: &Path| environments(home).map(|folder| folder.join(family));
+    let shared = builder.shared_home.as_deref().map(within).transpose()?;
     shared
         .filter(is_writable)
-        .map_or_else(|| environments(&builder.home), Ok)
+        .map_or_else(|| within(&builder.home), Ok)
 }
 
 /// The packages that a model needs, with their versions. An empty version means any.
@@ -113,7 +114,7 @@ impl Versions {
                 return Ok(found);
             }
         }
-        let folder = shared_environments(builder)?.join(family);
+        let folder = shared_environments(builder, &family)?;
         let environments = Environments::in_folder(folder).without_hashes();
         environments
             .install(

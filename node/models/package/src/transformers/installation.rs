@@ -14,9 +14,6 @@ use crate::{PackageError, files};
 /// detection models that they save.
 const VERSION_MIN: (u32, u32) = (5, 1);
 
-/// Returns what an installation lacks.
-type Check = fn(&Layout) -> Result<(), String>;
-
 /// An interpreter that has the packages.
 #[derive(Debug, Clone)]
 pub struct Installation {
@@ -51,21 +48,24 @@ impl Installation {
         })
     }
 
-    /// As [`Self::find`], whatever is installed.
-    pub(crate) fn any(python: &Path) -> Result<Self, PackageError> {
-        Self::first(python, |_| Ok(()))
+    /// As [`Self::find`], for the first environment whose packages are `suitable`.
+    pub(crate) fn such_that(python: &Path, suitable: impl Fn(&Layout) -> bool) -> Option<Self> {
+        Self::first(python, |layout| {
+            suitable(layout).then_some(()).ok_or_else(String::new)
+        })
+        .ok()
     }
 
-    fn first(python: &Path, check: Check) -> Result<Self, PackageError> {
+    fn first(python: &Path, check: impl Fn(&Layout) -> Result<(), String>) -> Result<Self, PackageError> {
         let own = std::env::current_exe()
             .ok()
             .and_then(|program| own_python(&program));
         let own = own.filter(|own| python == Path::new("python3") && own.is_file());
-        own.and_then(|own| Self::of(&own, check).ok())
-            .map_or_else(|| Self::of(python, check), Ok)
+        own.and_then(|own| Self::of(&own, &check).ok())
+            .map_or_else(|| Self::of(python, &check), Ok)
     }
 
-    fn of(python: &Path, check: Check) -> Result<Self, PackageError> {
+    fn of(python: &Path, check: impl Fn(&Layout) -> Result<(), String>) -> Result<Self, PackageError> {
         let interpreter = Interpreter::find(python)?;
         let failed = |problem: String| PackageError::Transformers {
             python: python.to_owned(),
