@@ -114,7 +114,7 @@ pub(crate) enum FeedbackAction {
     /// Forecast a series' precision and print its challenge file, without creating it
     #[command(after_help = "Example:\n  fieldmark feedback plan triage --committee lab,university")]
     Plan(Box<RequestSeries>),
-    /// Create a series that measures models on companies' production traffic
+    /// Create a series that measures models on companies' datasets or traffic
     #[command(
         alias = "request",
         after_help = "Examples:\n  fieldmark feedback create triage\n  \

@@ -26,7 +26,7 @@ fn create(network: &Consortium) -> Result<()> {
         Some(&json!([[0.1, 0.45], [0.55, 0.9]]))
     );
     let file = fs::read_to_string(network.path("fraud.toml"))?.replace("\neligible =", "\n# eligible =");
-    assert!(file.contains("0.3.0 cannot join"), "{file}");
+    assert!(file.contains("warn of a share outside it"), "{file}");
     fs::write(
         network.path("fraud.toml"),
         format!("reports_expected = 2\nper_site = true\n{file}"),
