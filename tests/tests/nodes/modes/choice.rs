@@ -155,13 +155,13 @@ fn without_measured_time_bounds_each_record_gets_a_fork() -> Result<()> {
         let keys =
             format!("models = ['{name}']\nrecords_max = 150\nwindow_seconds = 600\ncalibration = false");
         network.create(name, &keys)?;
-        let line = format!("challenge join {name} --dataset {name}.csv");
+        let line = format!("challenge join {name} --dataset {name}");
         let reason = |company: &str| -> Result<String> {
             let preview = network.ask(company, &format!("{line} --dry-run"))?;
             Ok(preview["run_time"]["models"][0]["fork_reason"].to_string())
         };
         for company in [ACME, GLOBEX] {
-            network.ask(company, &format!("pull {name}"))?;
+            network.ask(company, &format!("data add {name}.csv --name {name}"))?;
         }
         assert!(reason(ACME)?.contains("FIELDMARK_TIME_BOUNDS"));
         assert_eq!(reason(GLOBEX)?, "null");
