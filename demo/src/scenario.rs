@@ -6,10 +6,11 @@
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 
 use crate::Programs;
@@ -59,8 +60,8 @@ pub struct Options {
     #[arg(long)]
     pub training: bool,
     /// Address of the pages, such as 0.0.0.0:8080 in a container [default: a free port on loopback]
-    #[arg(long, value_name = "ADDRESS", conflicts_with = "exit")]
-    pub pages: Option<std::net::SocketAddr>,
+    #[arg(long, value_name = "IP:PORT", conflicts_with = "exit")]
+    pub pages: Option<SocketAddr>,
     /// Random seed for the companies' data
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
@@ -98,6 +99,11 @@ pub fn run(programs: &Path, usual: &Path, options: &Options) -> Result<Ended> {
 }
 
 fn run_in_folder(programs: &Programs, usual: &Path, options: &Options, interrupt: &Interrupt) -> Result<()> {
+    if let Some(address) = options.pages {
+        TcpListener::bind(address).with_context(|| {
+            format!("cannot serve the pages on {address}; choose another address with --pages")
+        })?;
+    }
     let folder = match &options.keep {
         Some(folder) => Folder::new(folder)?,
         None => Folder::fresh(usual)?,

@@ -111,7 +111,7 @@ pub(crate) enum FeedbackAction {
     /// List the series this node reports to, and what became of each window
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
-    /// Forecast a series' precision and print its challenge file, without creating it
+    /// Forecast a series' precision and print its file, without creating it
     #[command(after_help = "Example:\n  fieldmark feedback plan triage --committee lab,university")]
     Plan(Box<RequestSeries>),
     /// Create a series that measures models on companies' datasets or traffic

@@ -133,6 +133,9 @@ pub(crate) struct Publish {
     /// Do not export a Hugging Face model to ONNX; run it with transformers
     #[arg(long)]
     pub(crate) no_onnx: bool,
+    /// Interpreter that converts a model to import: a command on the PATH, or a path [default: python3]
+    #[arg(long, value_name = "COMMAND", hide_short_help = true)]
+    pub(crate) python: Option<PathBuf>,
     /// Write the next version and the parent into the manifest, if the model has changed [default for a model file]
     #[arg(long)]
     pub(crate) next_version: bool,

@@ -149,8 +149,9 @@ fn summary(challenge: &ChallengeDetail) -> String {
     let own = challenge.contribution.as_ref().map(own_text).unwrap_or_default();
     let operator = row.operator_name.as_deref().unwrap_or_default();
     let persons = per_person::later_windows(row.per_person.as_ref(), series.is_some());
+    let is_feedback = task_of(challenge).is_some_and(|task| task.recurrence.is_some());
     text::fields(&[
-        ("challenge", row.name.clone()),
+        (if is_feedback { "series" } else { "challenge" }, row.name.clone()),
         ("id", row.id.to_string()),
         ("task", row.task.to_string()),
         ("operator", format!("{} {operator}", row.operator)),
@@ -283,7 +284,7 @@ fn scored_requests(challenge: &ChallengeDetail) -> Option<String> {
     };
     let requests = match &task.statistics.extra.default_label {
         Some(label) => format!("count a request without a label as '{}'", text::plain(label)),
-        None => "hold for the requests that received feedback".to_owned(),
+        None => "hold for the labelled or rated records".to_owned(),
     };
     task.recurrence.map(|_| format!("{requests}{logs}"))
 }

@@ -1,7 +1,8 @@
 //! Where the demo leaves what it makes.
 
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 
@@ -9,12 +10,15 @@ use anyhow::{Context as _, Result, bail};
 #[derive(Debug, Clone)]
 pub(super) struct Folder {
     root: PathBuf,
+    /// Keeps another demo from replacing the folder.
+    _lock: Arc<File>,
 }
 
 impl Folder {
     /// An empty folder in place of the one of the run before.
     pub(super) fn fresh(root: &Path) -> Result<Self> {
         if root.exists() {
+            let _unused = lock(root)?;
             fs::remove_dir_all(root).with_context(|| format!("cannot remove {}", root.display()))?;
         }
         Self::new(root)
@@ -30,7 +34,11 @@ impl Folder {
                 root.display()
             );
         }
-        let folder = Self { root };
+        fs::create_dir_all(&root).with_context(|| format!("cannot create {}", root.display()))?;
+        let folder = Self {
+            _lock: Arc::new(lock(&root)?),
+            root,
+        };
         for path in [folder.assets(), folder.logs(), folder.nodes(), folder.private()] {
             fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
         }
@@ -90,5 +98,33 @@ impl Folder {
     /// Writes one of its files.
     pub(super) fn write(path: &Path, content: &str) -> Result<()> {
         fs::write(path, content).with_context(|| format!("cannot write {}", path.display()))
+    }
+}
+
+fn lock(root: &Path) -> Result<File> {
+    let folder = File::open(root).with_context(|| format!("cannot open {}", root.display()))?;
+    match folder.try_lock() {
+        Err(TryLockError::WouldBlock) => bail!(
+            "another demo is running in {}; stop it, or pass --keep with a new directory",
+            root.display()
+        ),
+        // A file system without locks does not stop the demo.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(folder),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_running_demo_keeps_its_folder() {
+        let parent = tempfile::tempdir().unwrap();
+        let root = parent.path().join("demo");
+        let running = Folder::fresh(&root).unwrap();
+        fs::write(running.board_json(), "{}").unwrap();
+        let error = Folder::fresh(&root).unwrap_err();
+        assert!(error.to_string().contains("another demo is running"), "{error}");
+        assert!(running.board_json().exists());
     }
 }

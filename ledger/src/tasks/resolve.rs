@@ -72,7 +72,7 @@ pub fn resolve_challenge(store: &dyn Read, text: &str) -> Result<RecordId, Resol
         author: view.author,
         label: format!("{}/{}", view.author.fingerprint(), view.challenge.name),
     };
-    only("challenge", text, found.iter().map(candidate).collect())
+    only("series or challenge", text, found.iter().map(candidate).collect())
 }
 
 /// The name and operator of the challenge that `text` means, if that name is not bound yet and only one operator uses it.

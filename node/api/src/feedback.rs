@@ -364,7 +364,7 @@ impl Forecast {
     pub fn requests(&self) -> &'static str {
         match (self.has_ratings, self.per_person.is_some()) {
             (true, false) => "rated requests",
-            (false, false) => "labelled requests",
+            (false, false) => "labelled records",
             (true, true) => "persons with a rated request",
             (false, true) => "persons with a labelled request",
         }

@@ -21,7 +21,7 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
     let body = html! {
         h1 { (title) }
         p.scenario {
-            "A challenge compares models in one real-world scenario, on the private data of many companies. The models, \
+            "Challenges and feedback series measure models on the private data of many companies. The models, \
                 slices, committee and privacy parameters are fixed before the first report."
         }
         @if page.challenges.is_empty() {

@@ -9,6 +9,14 @@ use fieldmark_tests::Programs;
 use serde_json::Value;
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/snapshots");
+/// The words of a notice, as released and as they are now.
+const REWORDED: [(&str, &str); 2] = [
+    ("hold for the labelled requests", "hold for the labelled records"),
+    (
+        "their share of the traffic can be smaller than their share of the records",
+        "they can be rarer in the companies' data than in the reports",
+    ),
+];
 
 /// The standard output and the standard error of a command.
 fn run(command: &str) -> Result<[String; 2]> {
@@ -50,7 +58,10 @@ fn changes(before: &Value, now: Option<&Value>, place: &str) -> Vec<String> {
 fn results_keep_their_released_numbers() -> Result<()> {
     let mut changed = Vec::new();
     for line in fs::read_to_string(format!("{FIXTURES}/expected.jsonl"))?.lines() {
-        let (command, before): (String, Value) = serde_json::from_str(line)?;
+        let line = REWORDED
+            .iter()
+            .fold(line.to_owned(), |line, (old, new)| line.replace(old, new));
+        let (command, before): (String, Value) = serde_json::from_str(&line)?;
         let [printed, _] = run(&format!("{command} --json"))?;
         changed.extend(changes(
             &before,

@@ -210,7 +210,13 @@ const PARTICIPATION: &str = "The aggregators see who contributed, and everyone s
      together can subtract theirs from a result and learn one company's totals, up to the noise.";
 
 /// Sentences for people inside JSON, as released versions wrote them and as they read now.
-const REWORDED: [(&str, &str); 4] = [
+const REWORDED: [(&str, &str); 5] = [
+    (
+        "The scores hold for the labelled requests, which may be few and may differ from the others. Reports take those first, so \
+         their share of the traffic can be smaller than their share of the records.",
+        "The scores hold for the labelled records, which may be few and may differ from the others. Reports take those first, so \
+         they can be rarer in the companies' data than in the reports.",
+    ),
     (
         "Privacy holds while one aggregator of the committee is honest; correctness needs all of them: one that lies can \
          shift a cell undetectably.",

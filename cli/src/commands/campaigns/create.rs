@@ -37,6 +37,7 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
             license: None,
             labels: Vec::new(),
             no_onnx: false,
+            python: None,
             next_version: false,
             dry_run: false,
             confirm_redistribution: args.confirm_redistribution,

@@ -85,7 +85,7 @@ pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTim
         cost_scope(forecast)
     );
     let is_per_person = forecast.per_person.is_some();
-    let unit = if is_per_person { "person" } else { "request" };
+    let unit = if is_per_person { "person" } else { "record" };
     let unit = format!("ε is per {unit}, and {}.", per_person::intervals(is_per_person));
     let mut lines = vec![precision(forecast), cost, unit];
     lines.extend(per_person::later_windows(forecast.per_person.as_ref(), true));

@@ -345,7 +345,13 @@ fn challenges(open: &[OpenChallenge], most: usize) -> Option<String> {
         ]
     };
     table(
-        &["open challenge", "operator", "closes", "committee trusted", "id"],
+        &[
+            "open for reports",
+            "operator",
+            "closes",
+            "committee trusted",
+            "id",
+        ],
         open,
         most,
         row,

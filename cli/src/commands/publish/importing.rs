@@ -31,18 +31,26 @@ pub(super) struct Located {
     pub(super) warnings: Vec<String>,
 }
 
-/// The package that the argument of `publish` names, which is imported if necessary.
-pub(super) fn package(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<Located> {
-    if is_package(&args.dir) {
-        return existing(args.dir.clone(), args);
-    }
-    let import = Import {
+fn import_of(args: &args::Publish) -> Import {
+    let mut import = Import {
         from: args.dir.clone(),
         license: args.license.clone(),
         labels: args.labels.clone(),
         no_onnx: args.no_onnx,
         ..Import::default()
     };
+    if let Some(python) = &args.python {
+        import.runner.python.clone_from(python);
+    }
+    import
+}
+
+/// The package that the argument of `publish` names, which is imported if necessary.
+pub(super) fn package(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<Located> {
+    if is_package(&args.dir) {
+        return existing(args.dir.clone(), args);
+    }
+    let import = import_of(args);
     let named = packages::locate(&args.dir, out)?;
     let source = match &named {
         Some(model) => format!("{} at {}\n", args.dir.display(), model.commit()),
@@ -92,12 +100,8 @@ fn import_again(
         .prefix(&format!(".{}-", earlier.title()))
         .tempdir_in(".")?;
     let import = Import {
-        from: args.dir.clone(),
         dir: Some(scratch.path().join(&old.name)),
-        license: args.license.clone(),
-        labels: args.labels.clone(),
-        no_onnx: args.no_onnx,
-        ..Import::default()
+        ..import_of(args)
     };
     let mut started = packages::create(global, &import, None, true, out)
         .map_err(|error| import_failure(error, &args.dir))?;

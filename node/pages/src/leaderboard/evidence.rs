@@ -43,7 +43,7 @@ pub(super) fn reproduce(board: &Board, setting: &Setting<'_>) -> Markup {
         dl.facts {
             div.wide { dt { "Checkpoint" } dd { code.hash { (board.checkpoint) } } }
             div.wide { dt { "Trust policy" } dd { code.hash { (board.trust_policy) } } }
-            div.wide { dt { "Challenge record" } dd { code.hash { (board.challenge) } } }
+            div.wide { dt { "Signed terms" } dd { code.hash { (board.challenge) } } }
             div.wide { dt { "Task record" } dd { code.hash { (board.task) } } }
         }
         @if !board.inputs.is_empty() {

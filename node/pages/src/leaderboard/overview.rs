@@ -66,7 +66,7 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
             }
             ". Metric: " (board.metric_label()) "."
             @if board.per_site { " Each company's results are published separately, without its name." }
-            @if board.in_use.is_some() { " Scores hold for the requests that received feedback." }
+            @if board.in_use.is_some() { " Scores hold for the labelled or rated records." }
         }
         dd {
             @if board.eligibility == "open" { "Open to anyone." }

@@ -109,7 +109,7 @@ fn check_auroc(network: &Consortium, truth: f64) -> Result<()> {
         &page,
         &[
             "logged predictions, in trusted mode",
-            "hold for the labelled requests",
+            "hold for the labelled records",
         ],
     )
 }

@@ -52,8 +52,8 @@ pub(super) fn complete(board: &mut Board, task: &Task, sum: &Release) {
              missing or late."
         ),
         None => format!(
-            "The scores hold for the {feedback} requests, which may be few and may differ from the others. Reports take those \
-             first, so their share of the traffic can be smaller than their share of the records."
+            "The scores hold for the {feedback} records, which may be few and may differ from the others. Reports take those \
+             first, so they can be rarer in the companies' data than in the reports."
         ),
     });
     let Some(logged) = sum.logged() else { return };

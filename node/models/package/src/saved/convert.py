@@ -67,6 +67,9 @@ def converted(order: dict[str, Any]) -> bytes:
             return convert(model, run, stated=dict(order["columns"]))
         except (ConversionError, MemoryError):
             raise
+        except ImportError as error:
+            advice = "delete `environments/converter-*` in Fieldmark's cache or data directory to reinstall it"
+            raise ConversionError(f"the converter lacks a package ({error}); {advice}") from error
         except Exception as error:
             raise ConversionError(f"the converter does not support this {type(model).__name__}") from error
 
