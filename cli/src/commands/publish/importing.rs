@@ -48,6 +48,10 @@ fn import_of(args: &args::Publish) -> Import {
 /// The package that the argument of `publish` names, which is imported if necessary.
 pub(super) fn package(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<Located> {
     if is_package(&args.dir) {
+        if args.python.is_some() {
+            let message = "--python applies to a model that is imported; a package runs with the node's interpreter, so omit it";
+            return Err(Failure::usage(message).into());
+        }
         return existing(args.dir.clone(), args);
     }
     let import = import_of(args);
@@ -209,7 +213,7 @@ fn import_failure(error: anyhow::Error, from: &Path) -> anyhow::Error {
     }
     let model = shell_word(from);
     let message = format!(
-        "{model} is not a package, and importing it failed: {}\nTo pass import options other than --license and --labels, run \
+        "{model} is not a package, and importing it failed: {}\nTo pass import options other than --license, --labels and --python, run \
          `fieldmark import --from {model}` with them, and publish the directory that it creates.",
         causes(&error)
     );

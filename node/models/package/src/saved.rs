@@ -191,10 +191,11 @@ impl SavedModel {
         if interpreter.fits(Some("3.9")).is_ok() {
             return Err(self.refused("it needs Python 3.10 or later; specify an interpreter with --python"));
         }
-        let mut job = Job::new(builder).map_err(|error| {
-            self.refused(&format!(
-                "{error}; make that directory writable, or set XDG_CACHE_HOME to one that is"
-            ))
+        let mut job = Job::new(builder).map_err(|error| match &error {
+            JobError::Io { source, .. } => self.refused(&format!(
+                "{error} ({source}); the converter works in the data directory, or without one under XDG_CACHE_HOME, which must be writable"
+            )),
+            _ => failed(error),
         })?;
         job.give(&self.file, "model").map_err(failed)?;
         for (name, text) in SCRIPTS {
