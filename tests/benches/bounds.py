@@ -175,7 +175,9 @@ def main(program: str) -> int:
                 name = f"{case.operator:22} {DATATYPES[case.dtype]:5}"
                 print(f"{name} {fastest:11.1f} {slowest:11.1f} {bound:10.1f} {shares[-1]:12.2f}", flush=True)
     exceeding = sum(share > 1 for share in shares)
-    print(f"{platform.machine()}: {exceeding} of {len(shares)} cases exceed their allowance; the highest uses {max(shares):.2f}")
+    print(
+        f"{platform.machine()}: {exceeding} of {len(shares)} cases exceed their allowance; the highest uses {max(shares):.2f}"
+    )
     return int(exceeding > 0)
 
 

@@ -188,7 +188,9 @@ class Market(unittest.TestCase):
         pandas.DataFrame(rows, columns=["text", "label"]).to_csv("texts.csv", index=False)
         found = self.search("texts.csv", "--yes")
         self.assertEqual(([one["name"] for one in found["left_out"]], found["best"]), (["medium@1.0.0"], "tone"))
-        pandas.DataFrame(rows, columns=["text", "mood"]).replace({"happy": "HAPPY", "sad": "SAD"}).to_csv("mood.csv", index=False)
+        pandas.DataFrame(rows, columns=["text", "mood"]).replace({"happy": "HAPPY", "sad": "SAD"}).to_csv(
+            "mood.csv", index=False
+        )
         self.assertEqual(self.search("mood.csv", "--yes")["best"], "tone")
 
     def test_4_one_label_serves_all_models_and_a_wrong_one_gives_no_advice(self):
@@ -196,7 +198,9 @@ class Market(unittest.TestCase):
         rows.assign(Moved=rows.Churn.to_numpy()[::-1]).to_csv("two.csv", index=False)
         with self.assertRaisesRegex(AssertionError, "ambiguous label column"):
             self.search("two.csv", "--yes")
-        rows.assign(Churn=rows.Churn.map({"Yes": "bleibt", "No": "kündigt"})).to_csv("words.csv", index=False, encoding="cp1252")
+        rows.assign(Churn=rows.Churn.map({"Yes": "bleibt", "No": "kündigt"})).to_csv(
+            "words.csv", index=False, encoding="cp1252"
+        )
         for classes, has_best in [("bleibt=Yes,kündigt=No", True), ("bleibt=No,kündigt=Yes", False)]:
             found = self.search("words.csv", "--encoding=windows-1252", "--label=Churn", f"--label-map={classes}", "--yes")
             self.assertEqual((len(found["evaluation"]["models"]), found["best"] is not None), (3, has_best))
@@ -204,9 +208,14 @@ class Market(unittest.TestCase):
     def test_4_a_restricted_model_is_matched_only_where_it_is_held(self):
         rows = self.rows["bikes"][["temp", "hum", "cnt"]].set_axis(["warmth", "damp", "label"], axis=1)
         rows.to_csv("private.csv", index=False)
-        joblib.dump(lightgbm.LGBMRegressor(n_estimators=5, verbose=-1).fit(rows[["warmth", "damp"]], rows.label), "secret.joblib")
+        joblib.dump(
+            lightgbm.LGBMRegressor(n_estimators=5, verbose=-1).fit(rows[["warmth", "damp"]], rows.label), "secret.joblib"
+        )
         run(LAB, "publish", "secret.joblib", "--license", "mit", "--access", "request")
-        wait("the release", lambda: "The columns of secret@1.0.0 are restricted" in run(ACME, "search", "--dataset", "private.csv"))
+        wait(
+            "the release",
+            lambda: "The columns of secret@1.0.0 are restricted" in run(ACME, "search", "--dataset", "private.csv"),
+        )
         self.assertEqual(json.loads(run(LAB, "search", "--dataset", "private.csv", "--json"))["best"], "secret")
         self.assertEqual(json.loads(run(LAB, "search", "warmth", "--json"))["releases"], [])
 
@@ -287,7 +296,9 @@ class Market(unittest.TestCase):
             [upgrade] = [one["upgrade"] for one in json.loads(run(ACME, "list", "--json"))["releases"] if "upgrade" in one]
             self.assertEqual((upgrade["version"], upgrade["is_better"]), ("1.1.0", False))
             load = f"http://{ready['http']}/v2/repository/models/{old.name}/load"
-            self.assertIn("housing-lightgbm@1.1.0", run(ACME, "search", "--dataset=housing.csv", "--label=median_house_value", "--yes"))
+            self.assertIn(
+                "housing-lightgbm@1.1.0", run(ACME, "search", "--dataset=housing.csv", "--label=median_house_value", "--yes")
+            )
             post(load, "")
             self.assertEqual(json.load(urlopen(url))["versions"], ["1.0.0"])
             run(ACME, *upgrade["command"].split()[1:])

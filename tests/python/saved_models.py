@@ -103,7 +103,10 @@ class SavedModels(unittest.TestCase):
         joblib.dump(pipeline(SVC()).fit(self.rows, self.truth), "once.joblib")
         ask(["import", "--from", "once.joblib", "first"])
         packages = next(CACHE.glob(f"environments/converter-*/*/scikit_learn-{sklearn.__version__}.dist-info")).parent
-        for home, variables in [("second", {}), ("third", {"XDG_CACHE_HOME": os.path.abspath("empty"), "PYTHONPATH": str(packages)})]:
+        for home, variables in [
+            ("second", {}),
+            ("third", {"XDG_CACHE_HOME": os.path.abspath("empty"), "PYTHONPATH": str(packages)}),
+        ]:
             environment = os.environ | {"PIP_NO_INDEX": "1"} | variables
             for words in (["init"], ["import", "--from", "once.joblib", f"{home}-package"]):
                 subprocess.run([program(), "--home", home, *words], env=environment, check=True, capture_output=True)
