@@ -6,8 +6,10 @@ use fieldmark_proto::v1::RunnerFailureCode;
 const MESSAGE_BYTES_MAX: usize = 2 << 10;
 
 /// What frameworks say of a failed allocation, in main memory or on a GPU.
-const EXHAUSTED: [&str; 9] = [
+const EXHAUSTED: [&str; 10] = [
     "can't allocate memory",
+    // PyTorch on aarch64
+    "DefaultCPUAllocator: not enough memory",
     "std::bad_alloc",
     "Cannot allocate memory",
     "Failed to allocate memory",
@@ -133,6 +135,7 @@ mod tests {
     fn a_failed_allocation_is_told_apart() {
         for text in [
             "RuntimeError: DefaultCPUAllocator: can't allocate memory: you tried to allocate 8 bytes.",
+            "RuntimeError: DefaultCPUAllocator: not enough memory: you tried to allocate 8 bytes.",
             "torch.OutOfMemoryError: CUDA out of memory. Tried to allocate 20.00 GiB.",
             "bfc_arena.cc:376 Available memory of 0 is smaller than requested bytes of 1073741824",
             "NVML_SUCCESS == DriverAPI::get()->nvmlInit_v2_() INTERNAL ASSERT FAILED at \"x.cpp\":1, please report",
