@@ -27,7 +27,7 @@ def take_memory():
 
 
 def take_threads():
-    _thread.stack_size(1 << 16)
+    _thread.stack_size(1 << 17)  # the least on aarch64
     try:
         for _ in range(1000):
             _thread.start_new_thread(time.sleep, (1_000_000,))
