@@ -438,6 +438,15 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
         {
             Ok(())
         }
+        // The portable quantile of Student's distribution differs from that of statrs in its last digits.
+        (Value::Number(before), Value::Number(now))
+            if place.starts_with("feedback/")
+                && (place.ends_with("/lo") || place.ends_with("/hi"))
+                && (before.as_f64().zip(now.as_f64()))
+                    .is_some_and(|(old, new)| (old - new).abs() < 1e-12) =>
+        {
+            Ok(())
+        }
         _ if before == now || REWORDED.iter().any(|(old, new)| before == old && now == new) => Ok(()),
         _ => bail!("{place} was {before} and is {now}"),
     }
