@@ -99,7 +99,7 @@ pub(super) fn cost_scope(forecast: &Forecast) -> String {
     if forecast.per_person.is_some() {
         return PERSON_SCOPE.to_owned();
     }
-    text::plural(forecast.windows as usize, "window") + ", charged once, because a request enters only one"
+    text::plural(forecast.windows as usize, "window") + ", charged once, because a record enters only one"
 }
 
 /// A half-width in the unit of a ranking metric. Large and tiny errors have three significant digits, as in a finding.
@@ -218,7 +218,7 @@ pub(super) fn windows(global: &Global, out: &Output) -> anyhow::Result<()> {
     out.result(&answer, || windows_text(&client, &answer))
 }
 
-const LABELLED_FIRST: &str = "Without a default label, reports take the labelled or rated requests first, and scores hold for those. \
+const LABELLED_FIRST: &str = "Without a default label, reports take the labelled or rated records first, and scores hold for those. \
      `fieldmark feedback show` prints their share of your traffic.";
 
 fn windows_text(client: &Client, answer: &Windows) -> String {

@@ -120,6 +120,6 @@ fn cost(task: &Task, (found, choice): (&JoinPreview, &JoinChoice), unit: &str) -
             if follows { "for each new release or " } else { "" },
         ),
         None if found.per_person => format!("{each}, for each window that they enter"),
-        None => format!("{each}, charged once, because a request enters only one window"),
+        None => format!("{each}, charged once, because a record enters only one window"),
     }
 }

@@ -388,7 +388,7 @@ pub(super) fn task(global: &Global, name: &str, query: &str, out: &Output) -> an
         let rows: Vec<Vec<String>> = found.tasks.iter().map(row).collect();
         return out.result(&found, || match rows.is_empty() {
             true => "no release states a task yet".to_owned(),
-            false => text::table(&["task", "releases", "leaderboards", "open challenges"], &rows),
+            false => text::table(&["task", "releases", "leaderboards", "open for reports"], &rows),
         });
     }
     let found = client.get::<TaskOverview>(&format!("tasks/{}{query}", encoded(name)))?;

@@ -213,7 +213,7 @@ fn import_failure(error: anyhow::Error, from: &Path) -> anyhow::Error {
     }
     let model = shell_word(from);
     let message = format!(
-        "{model} is not a package, and importing it failed: {}\nTo pass import options other than --license, --labels and --python, run \
+        "{model} is not a package, and importing it failed: {}\nTo pass import options other than --license, --labels, --no-onnx and --python, run \
          `fieldmark import --from {model}` with them, and publish the directory that it creates.",
         causes(&error)
     );

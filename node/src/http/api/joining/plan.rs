@@ -313,7 +313,7 @@ impl JoinPlan {
         if let Some(Source::Traffic { price, .. }) = self.source() {
             let unit = match price.per_person {
                 true => "each window that a person enters",
-                false => "all windows, because a request enters only one",
+                false => "all windows, because a record enters only one",
             };
             let following = self.offer.task().recurrence.filter(|it| it.follows_releases);
             let later = " Later windows may evaluate newer releases of these models, without a new approval.";
