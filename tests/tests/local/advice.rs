@@ -192,7 +192,7 @@ fn the_request_that_serve_suggests_succeeds() -> Result<()> {
         Ok(printed(&log, "curl ").ok().filter(|_| log.contains("Ctrl-C")))
     })?;
     let response = terminal.run(&request)?.json()?;
-    ensure!(response.pointer("/outputs/0/data").is_some(), "{response}");
+    ensure!(response.pointer("/predictions/0").is_some(), "{response}");
     Ok(())
 }
 

@@ -217,7 +217,8 @@ fn a_head_is_trained_in_both_modes_and_its_result_is_an_ordinary_release() -> Re
     for (company, options) in [(ISOLATED, ""), (TRUSTED, "--trust-models")] {
         let table = csv(&images(company, RECORDS), true)?;
         fs::write(network.path(&format!("{company}.csv")), table)?;
-        join(&network, company, "", options)?;
+        // By default the size would be rounded up to 390, and sampled.
+        join(&network, company, &format!("--rows-max {RECORDS}"), options)?;
     }
     for (company, mode) in [(ISOLATED, "isolated"), (TRUSTED, "trusted")] {
         check_participation(&network, company, mode)?;

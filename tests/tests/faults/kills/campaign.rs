@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_protocol::aggregation::AggregateShare;
+use fieldmark_protocol::aggregation::{AggregateShare, ShareBlob};
 use fieldmark_protocol::machine::{Batch, Column, Read as _, Store as _};
 use fieldmark_protocol::record::{Kind, Record};
 use fieldmark_tests::{Node, NodeOptions, Nodes, Participant, People, audited, descendants, together, until};
@@ -181,17 +181,19 @@ fn check_a_changed_bit(one: &Participant, logs: &Path, hash: &Value) -> Result<(
 
     let mut store = RocksStore::open(&one.data.join("ledger"))?;
     let mut changed = Batch::new();
-    for (key, mut value) in store.scan_all(Column::Records, &[])? {
+    for (_, value) in store.scan_all(Column::Records, &[])? {
         let record = Record::decode_stored(&value)?;
         if record.header().kind != Kind::AggregateShare {
             continue;
         }
         let share = AggregateShare::decode(record.payload())?;
         if *round == share.batch.task.to_string() {
-            let bytes = share.share.inline().context("the share is not in its record")?;
-            let at = value.windows(bytes.len()).position(|part| part == bytes);
-            *value.get_mut(at.context("no share")?).context("no byte")? ^= 1;
-            changed.put(Column::Records, key, value);
+            let blob = share.share.blob().context("the share is not in a blob")?;
+            let mut held = store.scan_all(Column::Downloads, &[])?.into_iter();
+            let found = held.find(|(_, bytes)| ShareBlob::of(bytes) == blob);
+            let (key, mut bytes) = found.context("no share")?;
+            *bytes.first_mut().context("no byte")? ^= 1;
+            changed.put(Column::Downloads, key, bytes);
             break;
         }
     }

@@ -29,7 +29,7 @@ pub(super) async fn any(State(shared): State<Shared>, request: Request) -> Respo
         [] => Err(Failure::not_found(
             "this server has no model that names its columns",
         )),
-        names => Err(Failure::invalid(format_args!(
+        names => Err(Failure::not_found(format!(
             "this server has several table models; use /v2/models/NAME/invocations with one of {}",
             names.join(", ")
         ))),
