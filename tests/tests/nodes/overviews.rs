@@ -150,8 +150,9 @@ fn field_results_need_trust(buyer: &Participant, board: &Value) -> Result<()> {
     let expected = ["Leaderboard tickets", "2 companies", "1 of 1", &shown];
     mentions(&printed(buyer, "show keywords")?, &expected)?;
     mentions(&printed(buyer, "show --task text-classification")?, &expected)?;
+    // One version's card states the task, and the other's is inferred.
     let first =
-        json!({"task": "text-classification", "releases": 1, "leaderboards": 1, "open_challenges": 0});
+        json!({"task": "text-classification", "releases": 2, "leaderboards": 1, "open_challenges": 0});
     assert_eq!(at(&buyer.ask(&["show", "--task"])?, "/tasks/0")?, &first);
     assert_eq!(buyer.run(&["show", "--task", "juggling"])?.code, Some(3));
     Ok(())

@@ -145,10 +145,10 @@ fn defaults_need_consent_and_only_their_founder_moves_them_forwards() -> Result<
     let mut trusted = committee;
     trusted.sort();
     let trust = ask(&ada, "trust list")?;
-    ensure!(
-        trust == json!({ "aggregators": trusted, "endorsers": [lab.identity], "vetted_only": true }),
-        "{trust}"
-    );
+    let expected = json!({
+        "aggregators": trusted, "sets": [trusted], "only_in_sets": trusted, "endorsers": [lab.identity], "vetted_only": true
+    });
+    ensure!(trust == expected, "{trust}");
     ask(&ada, "network forget")?;
     ensure!(ask(&ada, "trust list")? == json!({ "aggregators": [] }));
     Ok(())
