@@ -186,7 +186,10 @@ fn a_node_goes_on_without_any_one_value_and_says_so() {
                             "{place}: {source:?} can spend {now} after {before}"
                         );
                     }
-                    assert!(left(&after).len() >= spent.len(), "{place}: a budget is gone");
+                    // The new dataset may be refused, so only the budgets from before count.
+                    let kept = left(&after);
+                    let are_kept = left(&store).keys().all(|source| kept.contains_key(source));
+                    assert!(are_kept, "{place}: a budget is gone");
                     let notes = recovery::unreadable(&after).unwrap();
                     told.extend(notes.into_iter().map(|note| note.column));
                 }
