@@ -206,8 +206,9 @@ fn check_a_changed_bit(one: &Participant, logs: &Path, hash: &Value) -> Result<(
         Ok(verified) => bail!("verified with a changed share: {verified}"),
         Err(error) => {
             let told = format!("{error:#}");
+            // The damaged share is set aside, and nobody is online to send it again.
             ensure!(
-                told.contains("unreadable value"),
+                told.contains("no reachable node has 1 share"),
                 "refused for another reason: {told}"
             );
         }

@@ -113,6 +113,11 @@ fn a_download_goes_on_when_its_provider_is_back_from_a_power_failure() -> Result
 #[test]
 #[ignore = "slow: several hosts"]
 fn a_long_line_that_loses_packets_is_used() -> Result<()> {
+    // The line is a pair of TAP devices, which some machines let only root create.
+    let can_tap = File::options().write(true).open("/dev/net/tun").is_ok();
+    if !can_tap && fieldmark_tests::lacks_root() {
+        return Ok(());
+    }
     let line = Line {
         milliseconds: 30,
         lost_per_mille: 10,
