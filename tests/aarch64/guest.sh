@@ -5,6 +5,8 @@ mount -t proc none /proc
 mount -t sysfs none /sys
 mount -t devtmpfs none /dev
 chmod 1777 /tmp
+# The escape tests try to read it.
+echo "root:x:0:0::/tmp:/bin/sh" >/etc/passwd
 ip link set lo up
 cd /test
 
