@@ -17,7 +17,7 @@ pub(super) fn caveat(campaign: &CampaignDetail) -> Option<String> {
         |_| ", unless you state a bound on its size with --rows-max or --persons-max",
     );
     Some(format!(
-        "That budget covers up to {most} records or persons. A larger dataset is sampled, which costs ε = {:.1}{thinned}.",
+        "That budget covers a declared size of up to {most} records or persons. A larger dataset is sampled, which costs ε = {:.1}{thinned}.",
         ceiling(sampled)
     ))
 }
@@ -52,10 +52,12 @@ pub(super) fn warning(campaign: &CampaignDetail, dataset: &Dataset, preview: &Jo
         false => "The privacy budget cannot pay for a sample, whatever --budget you pass.".to_owned(),
     });
     Some(format!(
-        "dataset '{}' is above the campaign's limit of {most} {units}, and a sample of it costs ε = {cost:.1} instead of {:.1}. {} The \
+        "dataset '{}' declares {} {units} (by default its count, rounded up to two significant digits). That is above the campaign's \
+         limit of {most}, and a sample of it costs ε = {cost:.1} instead of {:.1}. {} The \
          operator can also create a campaign with a higher `records`. Do not cut the file to size: which rows remain would depend on \
          their count, so one would replace another without being charged.",
         dataset.name,
+        dataset.declaration().units_max,
         ceiling(campaign.summary.epsilon_total),
         ways.join(" ")
     ))
