@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use fieldmark_libp2p::{
-    Command, Event, Handle, Multiaddr, NetConfig, NodeKey, PeerId, RequestFailure, Topic, Verdict, peer_id_of,
+    Command, Event, Handle, Multiaddr, NetConfig, NodeKey, PeerId, PublishFailure, RequestFailure, Topic,
+    Verdict, peer_id_of,
 };
 use futures::StreamExt as _;
 use libp2p::swarm::SwarmEvent;
 use libp2p::{SwarmBuilder, identify};
 use socket2::{Domain, Socket, Type};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 pub(crate) const QUIC: &str = "/ip4/127.0.0.1/udp/0/quic-v1";
 pub(crate) const TCP: &str = "/ip4/127.0.0.1/tcp/0";
@@ -105,20 +106,36 @@ impl Node {
         (data, from)
     }
 
-    /// Publishes until a neighbour follows the topic.
+    /// Publishes as soon as a neighbour has subscribed to the topic, which no event announces.
     pub(crate) async fn publish(&mut self, topic: Topic, data: &[u8]) {
-        for _ in 0..60 {
-            let data = data.to_vec();
-            self.order(Command::Publish { topic, data }).await;
-            let quiet = timeout(Duration::from_millis(500), async {
-                self.wait(|event| matches!(event, Event::PublishFailed { .. }).then_some(()))
-                    .await;
-            });
-            if quiet.await.is_err() {
-                return;
+        let publish = async {
+            while let Some(failure) = self.publish_failure(topic, data.to_vec()).await {
+                assert_eq!(failure, PublishFailure::NoPeers);
+                sleep(Duration::from_millis(10)).await;
             }
-        }
-        panic!("nobody follows the topic");
+        };
+        timeout(PATIENCE, publish).await.expect("a neighbour subscribes");
+    }
+
+    /// Publishes once. Success has no event, so a request that fails at once marks the end of the command's events.
+    async fn publish_failure(&mut self, topic: Topic, data: Vec<u8>) -> Option<PublishFailure> {
+        self.order(Command::Publish { topic, data }).await;
+        self.order(Command::Request {
+            peer: stranger(),
+            request: u64::MAX,
+            data: vec![],
+        })
+        .await;
+        let mut failed = None;
+        self.wait(|event| match event {
+            Event::PublishFailed { failure, .. } => {
+                failed = Some(failure);
+                None
+            }
+            Event::Response { request, .. } if request == u64::MAX => Some(failed),
+            _ => None,
+        })
+        .await
     }
 }
 
