@@ -11,16 +11,16 @@ use fieldmark_api::challenges::JoinStep;
 use fieldmark_api::challenges::{Mistake, ShowWindow};
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
-use fieldmark_ledger::catalogue;
+use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_core::registry::blobs;
 use fieldmark_node_core::series::campaigns::{self, Charged, Request, Trained};
 use fieldmark_node_core::views::board;
 use fieldmark_package::{Weights, WeightsError, head, parameters};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::HEAD_FILE;
-use fieldmark_protocol::release::Release;
 
 use super::approvals::filing::Outcome;
 use super::challenges::now_ms;
@@ -148,13 +148,17 @@ fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Optio
 }
 
 /// The parameters of a part of a release, from its file on this machine. The empty part is its head.
-fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, Mistake> {
+fn trained(node: &NodeHandle, view: &ReleaseView, part: &str) -> Result<Trained, Mistake> {
+    let release = &view.release;
     let file = if part.is_empty() {
         HEAD_FILE
     } else {
         release.entry.as_str()
     };
-    let Some(path) = node.runners.file_of(release, file) else {
+    // A file that was not downloaded for this release may be in the store as another one's restricted file.
+    let is_held = blobs::is_runnable(&node.store, &view.id)
+        .map_err(|error| Mistake::new("model", error.to_string()))?;
+    let Some(path) = node.runners.file_of(release, file).filter(|_| is_held) else {
         let name = format!("{}@{}", release.name, release.version);
         let message = format!("{name} is not on this machine; fetch it with `fieldmark pull {name}`");
         return Err(Mistake {
@@ -228,7 +232,7 @@ pub(crate) async fn create(
     let author = handle.home.identity.public();
     let (public_rows, search) = (spec.public_rows.clone(), options.search(&spec));
     let mut campaign = super::read_with(&handle, move |node, store| {
-        let trained = |release: &Release, part: &str| trained(node, release, part);
+        let trained = |view: &ReleaseView, part: &str| trained(node, view, part);
         let campaign = campaigns::draft(&spec, store, &author, now_ms(), trained)?;
         if let (Some(base), Ok(setup)) = (campaign.base(), fieldmark_fl::table::Setup::of(&campaign)) {
             improve::table::check_base(&node.runners.signed(base)?, &setup.layout)?;

@@ -9,7 +9,6 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_protocol::campaign::{Campaign, CampaignKind, Loss, NO_RELEASE};
 use fieldmark_protocol::challenge::SCENARIO_BYTES_MAX;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
     BATCH_MIN, Extra, PIXELS_RANGE, RECORDS_MAX, REPORTS_MAX, ROUNDS_MAX, SITES_MAX, SLICES_MAX, ScoreKind,
     Statistics, TEXT_BYTES_RANGE, WINDOW_MS_MAX,
@@ -187,7 +186,7 @@ pub fn draft(
     store: &dyn Read,
     author: &PublicKey,
     now_ms: u64,
-    trained: impl FnOnce(&Release, &str) -> Result<Trained, Mistake>,
+    trained: impl FnOnce(&ReleaseView, &str) -> Result<Trained, Mistake>,
 ) -> Result<Campaign, Refused> {
     let mut checks = known(spec, store, author)?;
     if spec.kind().is_table() {
@@ -203,7 +202,7 @@ pub fn draft(
             checks,
         );
     }
-    let model = model(spec, store)?.and_then(|view| Ok((trained(&view.release, &spec.train)?, view)));
+    let model = model(spec, store)?.and_then(|view| Ok((trained(&view, &spec.train)?, view)));
     let Ok((trained, view)) = model.map_err(|mistake| checks.0.push(mistake)) else {
         return Err(Refused::Mistakes(checks.0));
     };

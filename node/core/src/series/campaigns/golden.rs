@@ -1,5 +1,6 @@
 //! Every kind of mistake in a campaign's file, with the words in which its author is told: `golden/mistakes.txt`.
 
+use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::campaign::{Campaign, TaskPosition};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
@@ -41,7 +42,8 @@ fn node() -> Node {
 }
 
 /// The parts of these models.
-fn trained(release: &Release, part: &str) -> Result<Trained, Mistake> {
+fn trained(view: &ReleaseView, part: &str) -> Result<Trained, Mistake> {
+    let release = &view.release;
     let length = match (part, release.name.as_str()) {
         ("", "wide") => return Ok(Trained::head(200, 77)),
         ("", _) => return Ok(Trained::head(96, release.labels.len().max(1))),
