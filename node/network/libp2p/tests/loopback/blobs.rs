@@ -1,5 +1,7 @@
 //! Parts of blobs over the connection that a node opened which nobody can dial.
 
+use std::time::Duration;
+
 use fieldmark_libp2p::{
     BLOB_ANSWER_BYTES_MAX, BLOB_REQUEST_BYTES_MAX, Command, Event, NetConfig, NodeKey, RequestFailure,
 };
@@ -69,7 +71,10 @@ async fn eight_requests_are_under_way_at_once_and_the_others_follow() {
     for received in 1..=20 {
         let (_, inbound, data) = asked(&mut server).await;
         open.push((inbound, data));
-        assert!(open.len() <= 8);
+        if received == 8 {
+            let ninth = timeout(Duration::from_millis(200), asked(&mut server));
+            assert!(ninth.await.is_err(), "a ninth request came before any answer");
+        }
         if open.len() == 8 || received == 20 {
             let answered = if received == 20 { open.len() } else { 1 };
             for (inbound, data) in open.drain(..answered) {

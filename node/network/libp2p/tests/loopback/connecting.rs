@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use fieldmark_libp2p::{Command, Event, Multiaddr};
 use tokio::sync::oneshot;
 
-use crate::node::{Node, QUIC, TCP, bare, config, dead_end, id, stranger};
+use crate::node::{Node, Plain, QUIC, TCP, bare, config, dead_end, id, stranger};
 
 #[tokio::test]
 async fn each_end_knows_who_opened_the_connection() {
@@ -40,17 +40,29 @@ async fn who_leaves_is_missed_at_once() {
 }
 
 #[tokio::test]
-async fn nodes_of_another_network_part_and_do_not_meet_again() {
+async fn nodes_of_another_network_part() {
     let mut a = Node::start(71, QUIC, vec![]).await;
     let mut other = config(72, QUIC, vec![a.addr.clone()]);
     other.network = "other".to_owned();
     let mut b = Node::start_with(other).await;
     a.disconnected_from(b.key()).await;
     b.disconnected_from(a.key()).await;
+}
+
+/// The other end never closes first, so the node always reads its description.
+#[tokio::test]
+async fn a_peer_of_another_network_is_not_dialled_again() {
+    let mut plain = Plain::new();
+    let (key, addr) = (plain.key(), plain.listen().await);
+    tokio::spawn(plain.stay());
+    let mut other = config(73, QUIC, vec![addr.clone()]);
+    other.network = "other".to_owned();
+    let mut node = Node::start_with(other).await;
+    node.disconnected_from(key).await;
     for _ in 0..2 {
-        b.order(Command::Dial { addr: a.addr.clone() }).await;
-        let (peer, _, cause) = b.dial_failed().await;
-        assert_eq!(peer, Some(a.key()));
+        node.order(Command::Dial { addr: addr.clone() }).await;
+        let (peer, _, cause) = node.dial_failed().await;
+        assert_eq!(peer, Some(key));
         assert!(cause.contains("another network"), "{cause}");
     }
 }

@@ -7,7 +7,8 @@ use crate::node::{Node, Plain, QUIC, TCP, bare, config, stranger};
 /// Three nodes: the second has dialled the first, the last knows the second alone.
 async fn line(seed: u8) -> [Node; 3] {
     let first = Node::start(seed, QUIC, vec![]).await;
-    let hub = Node::start(seed + 1, QUIC, vec![first.addr.clone()]).await;
+    let mut hub = Node::start(seed + 1, QUIC, vec![first.addr.clone()]).await;
+    hub.connected_to(first.key()).await;
     let last = Node::start(seed + 2, TCP, vec![hub.addr.clone()]).await;
     [first, hub, last]
 }

@@ -20,6 +20,9 @@ async fn gossip_crosses_a_line_of_three_nodes_only_with_a_verdict() {
     b.order(Command::Dial { addr: c.addr.clone() }).await;
     a.connected_to(b.key()).await;
     c.connected_to(b.key()).await;
+    // C's subscription reaches B before this message, and B passes on only to subscribers.
+    c.publish(Topic::Heads, b"ready").await;
+    assert_eq!(b.gossip(Verdict::Ignore).await, (b"ready".to_vec(), c.key()));
 
     a.publish(Topic::Heads, b"ignored").await;
     assert_eq!(b.gossip(Verdict::Ignore).await, (b"ignored".to_vec(), a.key()));
