@@ -201,7 +201,8 @@ fn may_read(node: &NodeHandle, spec: &ChallengeSpec, view: &ReleaseView) -> bool
 }
 
 fn facts(node: &NodeHandle, spec: &ChallengeSpec, view: &ReleaseView) -> Option<TableFacts> {
-    may_read(node, spec, view).then(|| node.runners.table_facts(&view.release))?
+    let held = may_read(node, spec, view).then(|| node.runners.release(view.id))?;
+    node.runners.table_facts(&held.ok()?)
 }
 
 /// The columns of the data contract, or else those of the inputs.

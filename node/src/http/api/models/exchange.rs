@@ -205,7 +205,7 @@ pub(crate) async fn fetch(handle: &NodeHandle, command: Command) -> Result<Reply
 pub(crate) async fn sample(handle: NodeHandle, Path(reference): Path<String>) -> JsonResult<Inferred> {
     let view = read(&handle, move |store| named(store, &reference)).await?;
     let model = handle.runners.model(view.id).await?;
-    let (runners, release) = (Arc::clone(&handle.runners), view.release.clone());
+    let (runners, release) = (Arc::clone(&handle.runners), handle.runners.release(view.id)?);
     let unfit = |error: CommandError| {
         CommandError::new(
             error.code,
