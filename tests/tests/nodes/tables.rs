@@ -228,6 +228,48 @@ fn refitted_and_averaged(network: &Consortium) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
+fn a_dry_run_warns_when_only_the_declared_size_is_above_the_limit() -> Result<()> {
+    let network = Consortium::start()?;
+    add_data(&network)?;
+    let ((committee, eligible), file) = (network.identities()?, network.path("campaign.toml"));
+    let terms = format!(
+        "committee = {committee:?}\neligible = {eligible:?}\nepsilon = 4.0\ndelta = 1e-6\ncompanies = 2\nrecords = 2950"
+    );
+    fs::write(
+        &file,
+        format!("name = 'census'\nkind = 'statistics'\n{terms}\n{CONTRACT}"),
+    )?;
+    let create = ["campaign", "create", &file.to_string_lossy()];
+    for (who, words) in [(OPERATOR, create), (PLAIN, ["campaign", "show", "census"])] {
+        network
+            .people
+            .named(who)?
+            .ask_until_found(&words, LIMIT, || Ok(()))?;
+    }
+    let rows = fs::read_to_string(network.path(&format!("{PLAIN}.csv")))?;
+    let warnings = |dataset: &str| -> Result<String> {
+        let line = format!("campaign join census --dataset {dataset} --budget 4 --dry-run");
+        Ok(at(&network.ask(PLAIN, &line)?, "/mismatches/warnings")?.to_string())
+    };
+    for (count, is_sampled) in [(2_900, false), (2_910, true)] {
+        fs::write(
+            network.path("new.csv"),
+            Vec::from_iter(rows.lines().take(count + 1)).join("\n"),
+        )?;
+        let found = warnings("new.csv --fill nan")?;
+        ensure!(found.contains("is sampled") == is_sampled, "{count}: {found}");
+    }
+    network.ask(PLAIN, "data add new.csv --name new --fill nan --budget 16")?;
+    let found = warnings("new")?;
+    ensure!(
+        found.contains("declares 3000 records (its count, rounded up"),
+        "{found}"
+    );
+    Ok(())
+}
+
+#[test]
 #[ignore = "slow: waits for windows"]
 fn a_dataset_above_the_limit_is_thinned_at_the_printed_budget_once_it_has_a_bound() -> Result<()> {
     let network = Consortium::start()?;

@@ -2,7 +2,7 @@
 
 use fieldmark_api::campaigns::CampaignDetail;
 use fieldmark_api::challenges::JoinPreview;
-use fieldmark_api::datasets::Dataset;
+use fieldmark_api::datasets::{Dataset, default_bound};
 use fieldmark_fl::privacy::thinning;
 use fieldmark_node_core::series::campaigns::{Cost, epsilon};
 
@@ -14,7 +14,7 @@ pub(super) fn caveat(campaign: &CampaignDetail) -> Option<String> {
     let sampled = epsilon(&signed, Cost::for_contributor(&signed, true).ok()?.total());
     let thinned = thinning::rate(most, u64::from(most) + 1).map_or(
         "",
-        |_| ", unless you state a bound on its size with --rows-max or --persons-max",
+        |_| "; stating a bound on its size with --rows-max or --persons-max may avoid that",
     );
     Some(format!(
         "That budget covers a declared size of up to {most} records or persons. A larger dataset is sampled, which costs ε = {:.1}{thinned}.",
@@ -51,13 +51,18 @@ pub(super) fn warning(campaign: &CampaignDetail, dataset: &Dataset, preview: &Jo
         true => format!("To accept the cost, join with --budget {cost:.1}."),
         false => "The privacy budget cannot pay for a sample, whatever --budget you pass.".to_owned(),
     });
+    let declared = dataset.declaration().units_max;
+    let count = dataset.persons.map_or(dataset.records, |persons| persons.count);
+    let rounded = match dataset.stated_max.is_none() && declared > count && declared == default_bound(count) {
+        true => " (its count, rounded up to two significant digits)",
+        false => "",
+    };
     Some(format!(
-        "dataset '{}' declares {} {units} (by default its count, rounded up to two significant digits). That is above the campaign's \
+        "dataset '{}' declares {declared} {units}{rounded}. That is above the campaign's \
          limit of {most}, and a sample of it costs ε = {cost:.1} instead of {:.1}. {} The \
          operator can also create a campaign with a higher `records`. Do not cut the file to size: which rows remain would depend on \
          their count, so one would replace another without being charged.",
         dataset.name,
-        dataset.declaration().units_max,
         ceiling(campaign.summary.epsilon_total),
         ways.join(" ")
     ))
