@@ -5,7 +5,7 @@ use std::time::Duration;
 use fieldmark_libp2p::{Command, Event, PublishFailure, RequestFailure, Topic};
 use fieldmark_protocol::report::UPLOAD_BYTES_MAX;
 
-use crate::node::{Node, QUIC, TCP, config, stranger};
+use crate::node::{Node, PATIENCE, QUIC, TCP, config, stranger};
 
 #[tokio::test]
 async fn a_request_gets_its_response_over_either_transport() {
@@ -55,8 +55,14 @@ async fn a_request_gets_its_response_over_either_transport() {
 
 #[tokio::test]
 async fn the_largest_report_is_uploaded_while_a_request_is_open() {
-    let mut leader = Node::start(13, QUIC, vec![]).await;
-    let mut company = Node::start(14, QUIC, vec![leader.addr.clone()]).await;
+    // The request stays open for as long as the upload takes.
+    let start = |seed, bootstrap| {
+        let mut config = config(seed, QUIC, bootstrap);
+        config.limits.request_timeout = PATIENCE * 2;
+        Node::start_with(config)
+    };
+    let mut leader = start(13, vec![]).await;
+    let mut company = start(14, vec![leader.addr.clone()]).await;
     let peer = leader.key();
     company.connected_to(peer).await;
     let upload = |request, bytes| Command::Upload {
