@@ -260,6 +260,8 @@ fn a_dry_run_warns_when_only_the_declared_size_is_above_the_limit() -> Result<()
         let found = warnings("new.csv --fill nan")?;
         ensure!(found.contains("is sampled") == is_sampled, "{count}: {found}");
     }
+    let thinned = warnings("new.csv --fill nan --rows-max 3100")?;
+    ensure!(!thinned.contains("is sampled"), "{thinned}");
     network.ask(PLAIN, "data add new.csv --name new --fill nan --budget 16")?;
     let found = warnings("new")?;
     ensure!(

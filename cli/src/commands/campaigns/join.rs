@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::campaigns::{CampaignDetail, JoinCampaign};
 use fieldmark_api::challenges::{JoinPreview, JoinStep, Mode, PerSite};
-use fieldmark_api::datasets::{Dataset, default_bound};
+use fieldmark_api::datasets::Dataset;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::home::{Home, read_policy};
@@ -350,11 +350,11 @@ impl<'a> Joining<'a> {
         }
         let records = found.data.as_ref().map_or(0, |data| data.records);
         let stated = &self.args.registration;
-        let declared = stated
-            .persons_max
-            .or(stated.rows_max)
-            .unwrap_or(default_bound(records));
-        if dataset.is_none() && declared > u64::from(campaign.records_max) {
+        let bound = match stated.reading.person {
+            Some(_) => stated.persons_max,
+            None => stated.rows_max,
+        };
+        if dataset.is_none() && oversize::may_be_sampled(campaign.records_max, records, bound) {
             found.warnings.extend(
                 oversize::caveat(&self.campaign)
                     .map(|it| format!("the cost shown is the campaign's budget. {it}")),

@@ -22,6 +22,12 @@ pub(super) fn caveat(campaign: &CampaignDetail) -> Option<String> {
     ))
 }
 
+/// Whether a file that is not registered yet may be sampled. One with a stated bound is thinned instead, if that is possible.
+pub(super) fn may_be_sampled(limit: u32, records: u64, bound: Option<u64>) -> bool {
+    bound.unwrap_or(default_bound(records)) > u64::from(limit)
+        && bound.and_then(|bound| thinning::rate(limit, bound)).is_none()
+}
+
 /// The cost of sampling and the ways around it, or the rate of thinning; `None` if the dataset fits.
 pub(super) fn warning(campaign: &CampaignDetail, dataset: &Dataset, preview: &JoinPreview) -> Option<String> {
     let most = campaign.summary.records_max;
