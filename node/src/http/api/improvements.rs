@@ -123,7 +123,8 @@ fn improvable(node: &NodeHandle, store: &dyn Read, reference: &str) -> Result<Im
     let mut levels = series.as_ref().map(ModelSeries::levels).unwrap_or_default();
     // A campaign publishes its levels and its range, so a restricted model gets only those of its series.
     let is_public = base.release.restriction.is_none();
-    let facts = node.runners.table_facts(&base.release).unwrap_or_default();
+    let held = node.runners.release(base.id)?;
+    let facts = node.runners.table_facts(&held).unwrap_or_default();
     if levels.is_empty() {
         let known = facts.columns.into_iter().map(ColumnLevels::cleaned);
         levels.extend(known.filter(ColumnLevels::has_levels).take(FAMILIES_MAX));
