@@ -234,18 +234,20 @@ fn a_dry_run_warns_when_only_the_declared_size_is_above_the_limit() -> Result<()
     add_data(&network)?;
     let ((committee, eligible), file) = (network.identities()?, network.path("campaign.toml"));
     let terms = format!(
-        "committee = {committee:?}\neligible = {eligible:?}\nepsilon = 4.0\ndelta = 1e-6\ncompanies = 2\nrecords = 2950"
+        "committee = {committee:?}\neligible = {eligible:?}\nepsilon = 4.0\ndelta = 1e-6\ncompanies = 2"
     );
-    fs::write(
-        &file,
-        format!("name = 'census'\nkind = 'statistics'\n{terms}\n{CONTRACT}"),
-    )?;
-    let create = ["campaign", "create", &file.to_string_lossy()];
-    for (who, words) in [(OPERATOR, create), (PLAIN, ["campaign", "show", "census"])] {
-        network
-            .people
-            .named(who)?
-            .ask_until_found(&words, LIMIT, || Ok(()))?;
+    for (name, records) in [("census", 2_950), ("small", 500)] {
+        fs::write(
+            &file,
+            format!("name = '{name}'\nkind = 'statistics'\n{terms}\nrecords = {records}\n{CONTRACT}"),
+        )?;
+        let create = ["campaign", "create", &file.to_string_lossy()];
+        for (who, words) in [(OPERATOR, create), (PLAIN, ["campaign", "show", name])] {
+            network
+                .people
+                .named(who)?
+                .ask_until_found(&words, LIMIT, || Ok(()))?;
+        }
     }
     let rows = fs::read_to_string(network.path(&format!("{PLAIN}.csv")))?;
     let warnings = |dataset: &str| -> Result<String> {
@@ -268,6 +270,12 @@ fn a_dry_run_warns_when_only_the_declared_size_is_above_the_limit() -> Result<()
         found.contains("declares 3000 records (its count, rounded up"),
         "{found}"
     );
+    // Thinning would leave a report of 500 records less than half full.
+    for (name, is_sampled) in [("census", false), ("small", true)] {
+        let line = format!("campaign join {name} --dataset new --rows-max 100000 --budget 4 --dry-run");
+        let found = at(&network.ask(PLAIN, &line)?, "/mismatches/warnings")?.to_string();
+        ensure!(found.contains("is sampled") == is_sampled, "{name}: {found}");
+    }
     Ok(())
 }
 

@@ -329,9 +329,10 @@ impl<'a> Joining<'a> {
         let outcome = contract::refuse_errors(&found).and_then(|()| self.verdict(named, check, Some(&found)));
         let refused = outcome.as_ref().err().map(crate::output::causes);
         let campaign = &self.campaign.summary;
+        let has_new_bound = dataset.is_some() && named.is_pending(&self.data(check));
         let mut terms = match self.preview(named.name(), JoinStep::default()) {
             // These would be the terms of the dataset without its new bound.
-            _ if dataset.is_some() && named.is_pending(&self.data(check)) => None,
+            _ if has_new_bound => None,
             // The refusal explains why the campaign's guarantee would not hold.
             Err(_) if refused.is_some() => None,
             terms => Some(terms?),
@@ -350,14 +351,21 @@ impl<'a> Joining<'a> {
         }
         let records = found.data.as_ref().map_or(0, |data| data.records);
         let stated = &self.args.registration;
-        let bound = match stated.reading.person {
-            Some(_) => stated.persons_max,
-            None => stated.rows_max,
+        let has_persons = match &dataset {
+            Some(data) => data.persons.is_some(),
+            None => stated.reading.person.is_some(),
         };
-        if dataset.is_none() && oversize::may_be_sampled(campaign.records_max, records, bound) {
+        let bound = if has_persons {
+            stated.persons_max
+        } else {
+            stated.rows_max
+        };
+        if (dataset.is_none() || has_new_bound)
+            && oversize::may_be_sampled(campaign.records_max, records, bound)
+        {
             found.warnings.extend(
                 oversize::caveat(&self.campaign)
-                    .map(|it| format!("the cost shown is the campaign's budget. {it}")),
+                    .map(|it| format!("joining may cost more than the campaign's budget. {it}")),
             );
         }
         let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms, "binding": found.binding.to_json() });
@@ -373,6 +381,11 @@ impl<'a> Joining<'a> {
             let mut parts = Vec::from_iter(preview::own_totals(PerSite::of(task)));
             parts.push(match refused.as_deref() {
                 None if dataset.is_none() => preview::unregistered(&self.args.dataset, named.name()),
+                None if has_new_bound => {
+                    "Nothing was sent or charged. A dry run does not store the new bound, so the join was \
+                     not checked against your budget and your trust policy."
+                        .to_owned()
+                }
                 None if !campaign.runs_model() => text::plain(&format!(
                     "Nothing was sent or charged. Joining '{}' would succeed.",
                     task.name

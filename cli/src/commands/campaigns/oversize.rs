@@ -22,7 +22,7 @@ pub(super) fn caveat(campaign: &CampaignDetail) -> Option<String> {
     ))
 }
 
-/// Whether a file that is not registered yet may be sampled. One with a stated bound is thinned instead, if that is possible.
+/// Whether a file or a bound that is not registered yet may lead to sampling. Data with a stated bound is thinned instead, if that is possible.
 pub(super) fn may_be_sampled(limit: u32, records: u64, bound: Option<u64>) -> bool {
     bound.unwrap_or(default_bound(records)) > u64::from(limit)
         && bound.and_then(|bound| thinning::rate(limit, bound)).is_none()
