@@ -350,23 +350,10 @@ impl<'a> Joining<'a> {
             _ => {}
         }
         let records = found.data.as_ref().map_or(0, |data| data.records);
-        let stated = &self.args.registration;
-        let has_persons = match &dataset {
-            Some(data) => data.persons.is_some(),
-            None => stated.reading.person.is_some(),
-        };
-        let bound = if has_persons {
-            stated.persons_max
-        } else {
-            stated.rows_max
-        };
-        if (dataset.is_none() || has_new_bound)
-            && oversize::may_be_sampled(campaign.records_max, records, bound)
-        {
-            found.warnings.extend(
-                oversize::caveat(&self.campaign)
-                    .map(|it| format!("joining may cost more than the campaign's budget. {it}")),
-            );
+        if dataset.is_none() || has_new_bound {
+            found
+                .warnings
+                .extend(self.sampling_caveat(dataset.as_ref(), records));
         }
         let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms, "binding": found.binding.to_json() });
         self.out.result(&value, || {
@@ -396,6 +383,20 @@ impl<'a> Joining<'a> {
             parts.push(found.lines().join("\n"));
             parts.join("\n\n")
         })
+    }
+
+    /// The warning for a file or a bound that the node does not know yet, if it may lead to sampling.
+    fn sampling_caveat(&self, dataset: Option<&Dataset>, records: u64) -> Option<String> {
+        let stated = &self.args.registration;
+        let has_persons = dataset.map_or(stated.reading.person.is_some(), |data| data.persons.is_some());
+        let bound = if has_persons {
+            stated.persons_max
+        } else {
+            stated.rows_max
+        };
+        oversize::caveat(&self.campaign)
+            .filter(|_| oversize::may_be_sampled(self.campaign.summary.records_max, records, bound))
+            .map(|it| format!("joining may cost more than the campaign's budget. {it}"))
     }
 
     /// Whether the node would join, with the label map that was `found` or else the stated one. It decides only about a registered dataset.
