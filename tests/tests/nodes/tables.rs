@@ -242,7 +242,8 @@ fn a_dry_run_warns_when_only_the_declared_size_is_above_the_limit() -> Result<()
             format!("name = '{name}'\nkind = 'statistics'\n{terms}\nrecords = {records}\n{CONTRACT}"),
         )?;
         let create = ["campaign", "create", &file.to_string_lossy()];
-        for (who, words) in [(OPERATOR, create), (PLAIN, ["campaign", "show", name])] {
+        let show = ["campaign", "show", name];
+        for (who, words) in [(OPERATOR, create), (PLAIN, show), (CODED, show)] {
             network
                 .people
                 .named(who)?
@@ -272,11 +273,25 @@ fn a_dry_run_warns_when_only_the_declared_size_is_above_the_limit() -> Result<()
     );
     // Thinning would leave a report of 500 records less than half full.
     for (name, is_sampled) in [("census", false), ("small", true)] {
-        let line = format!("campaign join {name} --dataset new --rows-max 100000 --budget 4 --dry-run");
-        let found = at(&network.ask(PLAIN, &line)?, "/mismatches/warnings")?.to_string();
-        ensure!(found.contains("is sampled") == is_sampled, "{name}: {found}");
+        for (who, bound) in [(PLAIN, "new --rows-max"), (CODED, "own --persons-max")] {
+            let text = dry_run_text(&network, who, &format!("{name} --dataset {bound} 100000"))?;
+            ensure!(
+                text.contains("is sampled") == is_sampled && text.contains("does not store the new bound"),
+                "{name}, {bound}: {text}"
+            );
+        }
     }
     Ok(())
+}
+
+/// What `campaign join ARGUMENTS --dry-run` prints without `--json`.
+fn dry_run_text(network: &Consortium, who: &str, arguments: &str) -> Result<String> {
+    let person = network.people.named(who)?;
+    let line = format!("campaign join {arguments} --budget 4 --dry-run");
+    let mut command = person.programs().fieldmark();
+    command.arg("--data").arg(&person.data).args(line.split(' '));
+    let output = fieldmark_tests::answer(person.programs(), command, LIMIT)?.success()?;
+    Ok(output.stdout + &output.stderr)
 }
 
 #[test]
