@@ -83,6 +83,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         label: str | None = None,
         text: str | None = None,
         metric: str | None = None,
+        target: str | None = None,
         license: str | Iterable[str] = (),
         top: int = 8,
         download: bool = True,
@@ -90,11 +91,12 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         """Finds the models that fit `data` and ranks them on it, as `fieldmark search --dataset` does.
 
         The data stays on this machine, but peers see that the first `top` models are downloaded. The result is that of
-        `evaluate`. Without labels, or if `download=False` and a model is missing, it is that of `search`.
-        `search` and `license` narrow the candidates, and `label`, `text` and `metric` are as in `evaluate`. A model that
-        fails is reported and left out.
+        `evaluate`, best first. Without labels (`target="none"`), or if `download=False` and a model is missing, it is that of
+        `search`. `search` and `license` narrow the candidates, and `label`, `text` and `metric` are as in `evaluate`. A model
+        that fails is reported and left out.
         """
-        words = [*options(label=label, text=text, metric=metric, top=top), *(f"--license={one}" for one in several(license))]
+        words = [*options(label=label, text=text, metric=metric, target=target, top=top)]
+        words += [f"--license={one}" for one in several(license)]
         with exporting.scratch() as folder:
             words += option("dataset", exporting.table(data, folder))
             found = self._ask("search", *words, *["--yes"] * download, "--", search)
@@ -106,6 +108,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             report("note", note)
         if found["evaluation"] is None:
             return searching.table({"releases": found["candidates"]})
+        order = [model["name"] for model in found["evaluation"]["conclusion"]["models"]]
+        found["evaluation"]["models"].sort(key=lambda model: order.index(model["name"]))
         return _evaluation(found["evaluation"], None)
 
     def pull(self, model: str, *, out: StrPath | None = None) -> str:

@@ -177,7 +177,9 @@ class Market(unittest.TestCase):
                 self.assertAlmostEqual(scores[name], score, places=4, msg=name)
             self.assertAlmostEqual(expected[found["best"].split("@")[0]], max(expected.values()), places=4)
         self.assertAlmostEqual(found["constant_rmse"] / rows[label].std(ddof=0), 1, places=3)
-        self.assertEqual(len(Node(ACME).rank(self.rows["telco"])), 3)
+        for table, label in LABELS.items():
+            scores = [row["overall"] for row in Node(ACME).rank(self.rows[table], label=label)]
+            self.assertEqual((len(scores), scores), (3, sorted(scores, reverse=True)), table)
 
     def test_4_misses_failures_and_missing_labels_are_named(self):
         self.rows["telco"].drop(columns="tenure").to_csv("near.csv", index=False)
@@ -204,6 +206,26 @@ class Market(unittest.TestCase):
         for classes, has_best in [("bleibt=Yes,kündigt=No", True), ("bleibt=No,kündigt=Yes", False)]:
             found = self.search("words.csv", "--encoding=windows-1252", "--label=Churn", f"--label-map={classes}", "--yes")
             self.assertEqual((len(found["evaluation"]["models"]), found["best"] is not None), (3, has_best))
+
+    def test_4_a_file_without_labels_can_say_so(self):
+        rows = self.rows["telco"]
+        rows.drop(columns="Churn").assign(Moved=rows.Partner, Called=rows.Dependents).to_csv("flags.csv", index=False)
+        with self.assertRaisesRegex(AssertionError, "if the data has no labels, pass --target none"):
+            self.search("flags.csv", "--yes")
+        found = self.search("flags.csv", "--target=none")
+        self.assertEqual((len(found["candidates"]), found["evaluation"]), (3, None))
+        self.assertEqual(len(Node(ACME).rank("flags.csv", target="none")), 3)
+        with self.assertRaisesRegex(AssertionError, r"available: .*, …\)"):
+            run(ACME, "evaluate", "telco-sklearn", "--dataset=telco.csv", "--label=churnn")
+
+    def test_4_imbalanced_labels_need_a_metric(self):
+        rows = self.rows["telco"]
+        pandas.concat([rows[rows.Churn == "No"], rows[rows.Churn == "Yes"][:30]]).to_csv("rare.csv", index=False)
+        found = self.search("rare.csv", "--yes")
+        self.assertEqual((len(found["evaluation"]["models"]), found["best"]), (3, None))
+        found = self.search("rare.csv", "--yes", "--metric=auroc")
+        self.assertEqual(found["best"], found["evaluation"]["conclusion"]["models"][0]["name"].split("@")[0])
+        self.assertIn('no more accurate than always predicting "No"', " ".join(found["notes"]))
 
     def test_4_a_restricted_model_is_matched_only_where_it_is_held(self):
         rows = self.rows["bikes"][["temp", "hum", "cnt"]].set_axis(["warmth", "damp", "label"], axis=1)
@@ -321,6 +343,17 @@ class Market(unittest.TestCase):
         with served(*printed[2:], home="newco") as (ready, _):
             found = post(f"http://{ready['http']}/invocations", rows[:50].to_json(orient="records"))
         self.assertEqual(found["predictions"], best.predict(rows[:50]))
+
+    def test_8_a_model_for_another_task_is_named_as_such(self):
+        rows = self.rows["telco"]
+        joblib.dump(Ridge().fit(rows[["tenure", "SeniorCitizen"]], rows.MonthlyCharges), "charges.joblib")
+        run(LAB, "publish", "charges.joblib", "--license", "mit")
+        wait("the release", lambda: len(self.search("telco.csv", "--target=none")["candidates"]) == 4)
+        [regressor] = self.search("telco.csv", "--label=Churn", "--yes")["left_out"]
+        self.assertIn("a model for tabular-regression cannot be compared", regressor["reason"])
+        found = self.search("telco.csv", "--label=MonthlyCharges", "--yes")
+        self.assertEqual((found["best"], found["near_misses"]), ("charges", []))
+        self.assertIn("the label column 'MonthlyCharges' is one of its inputs", " ".join(found["notes"]))
 
 
 if __name__ == "__main__":

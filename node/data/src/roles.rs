@@ -431,12 +431,10 @@ fn chosen(
 }
 
 fn listed(names: &[String]) -> Vec<String> {
-    names
-        .iter()
-        .filter(|name| !name.is_empty())
-        .take(LISTED_MAX)
-        .map(|name| shortened(name))
-        .collect()
+    let mut names = names.iter().filter(|name| !name.is_empty());
+    let mut first = Vec::from_iter(names.by_ref().take(LISTED_MAX).map(|name| shortened(name)));
+    first.extend(names.next().map(|_| "…".to_owned()));
+    first
 }
 
 /// That a column is not there, with those that are.

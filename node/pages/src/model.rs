@@ -17,12 +17,13 @@ use crate::{campaign, evidence, identity, issues, text};
 mod files;
 pub(crate) mod results;
 
-/// Leaderboards that are summarised beside the card.
+/// Leaderboards that are summarised beside the inputs.
 const SUMMARIES_MAX: usize = 3;
-/// The sections after the card, with their anchors.
-const SECTIONS: [(&str, &str); 6] = [
+/// The sections after the inputs, with their anchors.
+const SECTIONS: [(&str, &str); 7] = [
     ("use", "Use it"),
     ("field", "Field results"),
+    ("card", "Model card"),
     ("access", "Access and licence"),
     ("lineage", "Versions"),
     ("issues", "Issues"),
@@ -37,13 +38,12 @@ pub fn model(site: Site, page: &ModelPage) -> Markup {
     let body = html! {
         (head(overview))
         nav.sections aria-label="Sections" { @for (id, title) in SECTIONS { a href={ "#" (id) } { (title) } } }
-        div.split { (card(overview)) (facts(overview)) }
-        (crate::contract::inputs(&overview.release))
-        (download(overview))
+        div.split { (facts(overview)) div { (crate::contract::inputs(&overview.release)) (download(overview)) } }
         (crate::findings::campaigns(overview))
         (crate::findings::of_model(overview))
         (results::section(overview))
         @if page.vetted_only && !site.is_static { (evidence::include_unvetted(&format!("/models/{}", row.id))) }
+        (card(overview))
         (terms(overview))
         (versions(overview))
         (issues::section(&page.issues, &page.identities))

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use fieldmark_api::node::Status;
 use fieldmark_api::releases::{DataOutline, Matches, NearMiss, ReleaseDetail, ReleaseRow};
+use fieldmark_eval::conclusion::{is_unranked, ranked};
 use fieldmark_node_core::kernel::company_policy::Subject;
+use fieldmark_node_data::{TargetKind, alike};
 use fieldmark_pipeline::Request;
 use fieldmark_pipeline::candidates::{self, Ranking};
 use fieldmark_protocol::{RecordId, card};
@@ -29,6 +31,7 @@ const STALLED: Duration = Duration::from_secs(3);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// The restricted models that a note names.
 const NAMED_MAX: usize = 3;
+const UNSCORED_ORDER: &str = "the models are in the order of their vendors' standing and their field results";
 
 /// The result of the command.
 #[derive(Debug, Default, Serialize)]
@@ -63,6 +66,15 @@ impl Found {
             reason,
         });
     }
+
+    /// Replaces the near misses that lack the `label` column, which the data has, with notes.
+    fn note_label_as_input(&mut self, label: &str) {
+        let takes_label = |one: &mut NearMiss| one.missing.iter().any(|column| alike(column, label));
+        for NearMiss { name, .. } in self.near_misses.extract_if(.., takes_label) {
+            let note = format!("{name} does not fit: the label column '{label}' is one of its inputs.");
+            self.notes.push(note);
+        }
+    }
 }
 
 pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output) -> anyhow::Result<()> {
@@ -77,14 +89,19 @@ pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output
     if outline.is_from_records {
         out.warning("JSON has no header, so a key in a single record can decide which models are downloaded, which peers see");
     }
+    let label = outline.label;
     let outline = DataOutline {
         columns: outline.columns,
         texts: outline.has_texts,
         images: outline.has_images,
     };
     let mut found = matching(global, &client, args, &outline)?;
-    let best = Vec::from_iter(found.candidates.iter().take(args.top.into()).cloned());
-    if best.len() < found.candidates.len() {
+    label.iter().for_each(|label| found.note_label_as_input(label));
+    let mut best = Vec::from_iter(found.candidates.iter().take(args.top.into()).cloned());
+    if request.reading.target == TargetKind::None {
+        best.clear();
+        found.notes.push(format!("Without labels, {UNSCORED_ORDER}."));
+    } else if best.len() < found.candidates.len() {
         let count = best.len();
         found.notes.push(format!(
             "Only the first {count} models are scored; raise --top, or narrow the search."
@@ -247,17 +264,18 @@ fn conclude(
         }
     }
     if ranking.lacks_labels {
-        found.notes.push(
-            "No label column was found, so the models are in the order of their vendors' standing and their field results. To \
-             score them on your data, name it with --label."
-                .to_owned(),
-        );
+        found.notes.push(format!(
+            "No label column was found, so {UNSCORED_ORDER}. To score them on your data, name it with --label."
+        ));
     }
     let Some(evaluated) = ranking.found else {
         return Ok(None);
     };
-    let first = fieldmark_eval::conclusion::ranked(&evaluated).first().copied();
-    if first.is_some_and(|model| !beats_constant(model, &evaluated)) {
+    let first = ranked(&evaluated).first().copied();
+    if is_unranked(&evaluated) {
+        let note = "No model is recommended, because the labels are imbalanced. Rank the models with a metric such as --metric auroc.";
+        found.notes.push(note.to_owned());
+    } else if first.is_some_and(|model| !beats_constant(model, &evaluated)) {
         let note = "The first model is not significantly better than a constant prediction on this data. Check the label column, and set it with --label.";
         found.notes.push(note.to_owned());
     } else if let Some(id) = first.and_then(|model| model.release) {
@@ -268,6 +286,15 @@ fn conclude(
             let (name, license) = (&best.reference, &best.row.license);
             found.notes.push(format!(
                 "{name} has the licence '{license}', which is not a standard open licence. Check its terms before you use the model."
+            ));
+        }
+        let accuracy = first.and_then(|model| model.metrics.get("accuracy"));
+        if let Some((accuracy, baseline)) = accuracy.zip(evaluated.baseline.as_ref())
+            && accuracy.value <= baseline.score
+        {
+            found.notes.push(format!(
+                "{} is no more accurate than always predicting \"{}\", but beats that in balanced accuracy or AUROC.",
+                best.reference, baseline.class
             ));
         }
         found.best = Some(best.reference);
@@ -302,7 +329,8 @@ fn describe(found: &Found, evaluated: Option<&Evaluated>) -> String {
             .map(|rmse| format!("Always predicting the mean label has R² 0 and RMSE {rmse:.4}.")),
     );
     match found.candidates.as_slice() {
-        [] => parts.push("No model fits this data.".to_owned()),
+        [] if found.left_out.is_empty() => parts.push("No model fits this data.".to_owned()),
+        [] => parts.push("The company's policy allows none of the models that fit this data.".to_owned()),
         rows => parts.push(format!(
             "Models that fit:\n{}",
             super::ungrouped(rows, &Machine::here()).join("\n\n")

@@ -22,7 +22,9 @@ const TEXT_NAMES: [&str; 8] = [
 /// What the header or the kind of a dataset shows.
 #[derive(Debug, Default)]
 pub struct Outline {
+    /// The columns, without a stated label column.
     pub columns: Vec<String>,
+    pub label: Option<String>,
     pub has_texts: bool,
     pub has_images: bool,
     /// Whether the columns are the keys of JSON records, so that a single record can add one.
@@ -60,6 +62,7 @@ pub fn outline(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Res
         has_images: false,
         is_from_records: fieldmark_node_data::is_json(&path),
         columns,
+        label: options.label,
     })
 }
 
@@ -92,7 +95,8 @@ pub fn rank(host: &Context, request: &Request) -> anyhow::Result<Ranking> {
     let signatures = readable(host, &mut request.models, &mut ranking.failed);
     let signatures = Vec::from_iter(&signatures);
     if request.reading.label.is_none() && !signatures.is_empty() && host.dataset(request.data())?.is_none() {
-        match shared_label((request.data(), &request.reading), &signatures)? {
+        let label = shared_label((request.data(), &request.reading), &signatures);
+        match label.map_err(offer_no_labels)? {
             FileLabel::Guessed(label, note) => {
                 request.reading.label = Some(label);
                 request.sample.notes.extend(note);
@@ -105,8 +109,37 @@ pub fn rank(host: &Context, request: &Request) -> anyhow::Result<Ranking> {
         // Nothing has changed if one model has failed alone.
         let known = (request.models.len() == 1 && ranking.failed.is_empty()).then_some(error);
         leave_out_failures(host, &request, known, &mut ranking);
+        name_other_tasks(&request.models, &signatures, &mut ranking.failed);
     }
     Ok(ranking)
+}
+
+/// Several columns can look like the label in a file that has none.
+fn offer_no_labels(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast::<CommandError>() {
+        Ok(error) if error.code == "usage" => {
+            CommandError::usage(format!("{error}; if the data has no labels, pass --target none")).into()
+        }
+        Ok(error) => error.into(),
+        Err(error) => error,
+    }
+}
+
+/// Gives the task as the reason for a failed model whose task is not that of the scored ones. Its own error would blame the labels.
+fn name_other_tasks(models: &[String], signatures: &[&Signature], failed: &mut [(String, String)]) {
+    let tasks = models.iter().zip(signatures.iter().map(|model| model.task()));
+    let has_failed = |name: &String| failed.iter().any(|(other, _)| other == name);
+    let Some((_, Some(scored))) = tasks.clone().find(|(name, _)| !has_failed(name)) else {
+        return;
+    };
+    for (name, reason) in failed {
+        if let Some((_, Some(task))) = tasks
+            .clone()
+            .find(|(other, task)| *other == name && *task != Some(scored))
+        {
+            *reason = format!("a model for {task} cannot be compared with those for {scored}");
+        }
+    }
 }
 
 /// The signatures of the models whose packages can be read; the others are moved to `failed`. Those with the most common task come
