@@ -93,7 +93,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         The data stays on this machine, but peers see that the first `top` models are downloaded. The result is that of
         `evaluate`, best first. Without labels (`target="none"`), or if `download=False` and a model is missing, it is that of
         `search`. `search` and `license` narrow the candidates, and `label`, `text` and `metric` are as in `evaluate`. A model
-        that fails is reported and left out.
+        that fails is reported and left out. On imbalanced labels, the models are not ranked unless `metric` is given.
         """
         words = [*options(label=label, text=text, metric=metric, target=target, top=top)]
         words += [f"--license={one}" for one in several(license)]

@@ -350,7 +350,7 @@ class Market(unittest.TestCase):
         run(LAB, "publish", "charges.joblib", "--license", "mit")
         wait("the release", lambda: len(self.search("telco.csv", "--target=none")["candidates"]) == 4)
         [regressor] = self.search("telco.csv", "--label=Churn", "--yes")["left_out"]
-        self.assertIn("a model for tabular-regression cannot be compared", regressor["reason"])
+        self.assertIn("a regressor cannot be compared with classifiers", regressor["reason"])
         found = self.search("telco.csv", "--label=MonthlyCharges", "--yes")
         self.assertEqual((found["best"], found["near_misses"]), ("charges", []))
         self.assertIn("the label column 'MonthlyCharges' is one of its inputs", " ".join(found["notes"]))

@@ -42,7 +42,7 @@ pub(super) fn upgrades(held: &Held) -> String {
             false => "is newer, but not known to be better,",
         };
         Some(format!(
-            "\n\n{}@{} {what} than {}. After one of these, send the server SIGHUP; if its command names a version, restart it with the other:\n  upgrade    {}\n  roll back  {}",
+            "\n\n{}@{} {what} than {}. A server changes when you send it SIGHUP after one of these, unless it was started with NAME@VERSION:\n  upgrade    {}\n  roll back  {}",
             release.name, upgrade.version, release.version, upgrade.command, upgrade.rollback
         ))
     };

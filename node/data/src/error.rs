@@ -192,7 +192,7 @@ pub enum DataError {
         /// `column` or `array`.
         what: &'static str,
         name: &'static str,
-        /// Those found, at most twelve.
+        /// The first of those found, and `…` if there are more.
         found: Vec<String>,
         /// What to do.
         fix: &'static str,
@@ -415,7 +415,8 @@ impl DataError {
     /// The error with what the file also has where a column is missing.
     pub(crate) fn beside(mut self, left_out: &[String]) -> Self {
         if let Self::Missing { found, .. } = &mut self {
-            found.extend(left_out.iter().cloned());
+            let more = found.pop_if(|last| last == "…");
+            found.extend(left_out.iter().cloned().chain(more));
         }
         self
     }

@@ -67,9 +67,9 @@ impl Found {
         });
     }
 
-    /// Replaces the near misses that lack the `label` column, which the data has, with notes.
+    /// Replaces the near misses that lack only the `label` column, which the data has, with notes.
     fn note_label_as_input(&mut self, label: &str) {
-        let takes_label = |one: &mut NearMiss| one.missing.iter().any(|column| alike(column, label));
+        let takes_label = |one: &mut NearMiss| matches!(&*one.missing, [column] if alike(column, label));
         for NearMiss { name, .. } in self.near_misses.extract_if(.., takes_label) {
             let note = format!("{name} does not fit: the label column '{label}' is one of its inputs.");
             self.notes.push(note);
@@ -98,7 +98,7 @@ pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output
     let mut found = matching(global, &client, args, &outline)?;
     label.iter().for_each(|label| found.note_label_as_input(label));
     let mut best = Vec::from_iter(found.candidates.iter().take(args.top.into()).cloned());
-    if request.reading.target == TargetKind::None {
+    if request.reading.target == TargetKind::None && !best.is_empty() {
         best.clear();
         found.notes.push(format!("Without labels, {UNSCORED_ORDER}."));
     } else if best.len() < found.candidates.len() {
@@ -330,7 +330,7 @@ fn describe(found: &Found, evaluated: Option<&Evaluated>) -> String {
     );
     match found.candidates.as_slice() {
         [] if found.left_out.is_empty() => parts.push("No model fits this data.".to_owned()),
-        [] => parts.push("The company's policy allows none of the models that fit this data.".to_owned()),
+        [] => parts.push("The company's policy allows none of the models that were found.".to_owned()),
         rows => parts.push(format!(
             "Models that fit:\n{}",
             super::ungrouped(rows, &Machine::here()).join("\n\n")

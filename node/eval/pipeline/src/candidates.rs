@@ -24,6 +24,7 @@ const TEXT_NAMES: [&str; 8] = [
 pub struct Outline {
     /// The columns, without a stated label column.
     pub columns: Vec<String>,
+    /// The stated label column, if the header has it.
     pub label: Option<String>,
     pub has_texts: bool,
     pub has_images: bool,
@@ -55,14 +56,15 @@ pub fn outline(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Res
         let cause = cause.unwrap_or_else(|| format!("{name} has neither named columns nor image files"));
         return Err(CommandError::new("invalid", cause).into());
     }
-    columns.retain(|column| options.label.as_ref().is_none_or(|label| !alike(column, label)));
+    let is_label = |column: &mut String| options.label.as_ref().is_some_and(|label| alike(column, label));
+    let label = columns.extract_if(.., is_label).last();
     let is_text = |column: &String| TEXT_NAMES.iter().any(|name| alike(column, name));
     Ok(Outline {
         has_texts: options.text.is_some() || columns.iter().any(is_text),
         has_images: false,
         is_from_records: fieldmark_node_data::is_json(&path),
         columns,
-        label: options.label,
+        label,
     })
 }
 
@@ -109,7 +111,7 @@ pub fn rank(host: &Context, request: &Request) -> anyhow::Result<Ranking> {
         // Nothing has changed if one model has failed alone.
         let known = (request.models.len() == 1 && ranking.failed.is_empty()).then_some(error);
         leave_out_failures(host, &request, known, &mut ranking);
-        name_other_tasks(&request.models, &signatures, &mut ranking.failed);
+        explain_regressors(&request.models, &signatures, &mut ranking.failed);
     }
     Ok(ranking)
 }
@@ -125,20 +127,22 @@ fn offer_no_labels(error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-/// Gives the task as the reason for a failed model whose task is not that of the scored ones. Its own error would blame the labels.
-fn name_other_tasks(models: &[String], signatures: &[&Signature], failed: &mut [(String, String)]) {
-    let tasks = models.iter().zip(signatures.iter().map(|model| model.task()));
-    let has_failed = |name: &String| failed.iter().any(|(other, _)| other == name);
-    let Some((_, Some(scored))) = tasks.clone().find(|(name, _)| !has_failed(name)) else {
-        return;
+/// Replaces the reason of each regressor that was left out beside scored classifiers. Its own error would blame the labels.
+fn explain_regressors(models: &[String], signatures: &[&Signature], failed: &mut [(String, String)]) {
+    let of_task = |task| {
+        let all = models.iter().zip(signatures);
+        Vec::from_iter(
+            all.filter(|(_, model)| model.task() == Some(task))
+                .map(|(name, _)| name),
+        )
     };
-    for (name, reason) in failed {
-        if let Some((_, Some(task))) = tasks
-            .clone()
-            .find(|(other, task)| *other == name && *task != Some(scored))
-        {
-            *reason = format!("a model for {task} cannot be compared with those for {scored}");
-        }
+    let is_scored = |name: &&String| failed.iter().all(|(other, _)| other != *name);
+    if !of_task("tabular-classification").iter().any(is_scored) {
+        return;
+    }
+    let regressors = of_task("tabular-regression");
+    for (_, reason) in failed.iter_mut().filter(|(name, _)| regressors.contains(&name)) {
+        "a regressor cannot be compared with classifiers".clone_into(reason);
     }
 }
 
