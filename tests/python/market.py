@@ -215,8 +215,11 @@ class Market(unittest.TestCase):
         found = self.search("flags.csv", "--target=none")
         self.assertEqual((len(found["candidates"]), found["evaluation"]), (3, None))
         self.assertEqual(len(Node(ACME).rank("flags.csv", target="none")), 3)
+
+    def test_4_a_shortened_list_of_columns_says_so(self):
+        self.rows["telco"].assign(**{f"extra{at}": at for at in range(20)}).to_csv("wide.csv", index=False)
         with self.assertRaisesRegex(AssertionError, r"available: .*, …\)"):
-            run(ACME, "evaluate", "telco-sklearn", "--dataset=telco.csv", "--label=churnn")
+            run(ACME, "evaluate", "telco-sklearn", "--dataset=wide.csv", "--label=churnn")
 
     def test_4_imbalanced_labels_need_a_metric(self):
         rows = self.rows["telco"]
