@@ -68,6 +68,7 @@ fn head(overview: &ModelOverview) -> Markup {
         p.eyebrow { @if row.task.is_empty() { "Model" } @else { (task_link(&row.task)) } " " (access_badge(row.access)) }
         h1 { (row.name) wbr; span.version { "@" (row.version) } }
         (crate::contract::purpose(release))
+        (summary(row))
         p.meta { "Published by " (identity::byline(&overview.publisher)) }
         @if row.withdrawn {
             p.banner.bad.typed {
@@ -100,7 +101,6 @@ fn card(overview: &ModelOverview) -> Markup {
             @match release.card_text.as_deref().filter(|text| !text.trim().is_empty()) {
                 Some(text) => (fieldmark_card::markdown(text)),
                 None => {
-                    (summary(&release.row))
                     p.note {
                         @match overview.card_status.explanation() {
                             Some(explanation) => (by_host(explanation, "The model card is not available.")),
