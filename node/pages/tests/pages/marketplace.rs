@@ -186,15 +186,15 @@ fn identities_of_the_same_name_are_distinguished() {
 }
 
 #[test]
-fn a_models_page_starts_with_its_card_and_ends_with_its_hashes() {
+fn a_models_page_has_its_use_and_results_before_its_card_and_ends_with_its_hashes() {
     let page = pages::model(SITE, &sample::model()).into_string();
     let order = [
-        "A two-layer network",
         "fieldmark pull ",
         "clean lab baseline0.960 [0.930, 0.990]",
         "blur worst slice0.790 [0.760, 0.820]",
         "Field score over time",
         "significant decrease",
+        "A two-layer network",
         "For evaluation only.",
         "2.0.0 this page latest",
         "Blurred eights",
