@@ -87,7 +87,7 @@ __all__ = [
     "verify_campaign",
     "withdraw",
 ]
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 _here = Node()
 add_dataset = _here.add_dataset

@@ -49,7 +49,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: node
-          image: registry.example.org/fieldmark:0.6.0 # EDIT
+          image: registry.example.org/fieldmark:0.7.0 # EDIT
           command:
             - sh
             - -ec
