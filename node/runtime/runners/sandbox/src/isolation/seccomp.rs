@@ -26,6 +26,10 @@ use std::collections::BTreeMap;
 const LAYER: &str = "seccomp";
 /// The descriptor of the socket to the supervisor.
 const SUPERVISOR: u64 = 3;
+/// The options of `prctl` that read the vector length on ARM. oneDNN takes a failure for the longest one, and then computes wrong
+/// numbers. Other architectures answer `EINVAL`, and have the rule so that their tests cover it.
+const PR_SVE_GET_VL: libc::c_int = 51;
+const PR_SME_GET_VL: libc::c_int = 64;
 
 /// What the C library passes to `clone` for a thread; a process shares less.
 const THREAD_FLAGS: libc::c_int = libc::CLONE_VM
@@ -189,6 +193,8 @@ fn allowed(calls: Calls, forks: bool, drivers: &[Driver]) -> Result<Rules, secco
     let mut options = vec![
         when(&[option(libc::PR_SET_NAME)])?,
         when(&[option(libc::PR_GET_NAME)])?,
+        when(&[option(PR_SVE_GET_VL)])?,
+        when(&[option(PR_SME_GET_VL)])?,
     ];
     if matches!(calls, Calls::Interpreter | Calls::Install) {
         // Closing itself to debuggers: executing the interpreter has undone it.

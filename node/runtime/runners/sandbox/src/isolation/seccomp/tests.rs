@@ -228,6 +228,19 @@ fn no_socket_is_asked_about_the_network_and_no_debugger_let_in() {
 }
 
 #[test]
+fn the_vector_length_can_be_read_but_not_set() {
+    for calls in [Calls::Compute, Calls::Interpreter, Calls::Server, Calls::Install] {
+        for forks in [false, true] {
+            let rules = allowed(calls, forks, &[]).unwrap();
+            let program = compile(rules, denied(), SeccompAction::Allow).unwrap();
+            // `PR_SVE_GET_VL`, `PR_SME_GET_VL`, `PR_SVE_SET_VL` and `PR_SME_SET_VL`.
+            let passed = [51, 64, 50, 63].map(|option| passes(&program, libc::SYS_prctl, &[option]));
+            assert_eq!(passed, [true, true, false, false], "{calls:?}");
+        }
+    }
+}
+
+#[test]
 fn a_drivers_commands_pass_only_with_its_node() {
     let commands = [
         ("/dev/nvidiactl", 0xc020_462a),
