@@ -66,6 +66,37 @@ pub fn predicted(probabilities: &[f64], threshold: Option<(usize, f64)>) -> Opti
     likeliest.map(|(class, _)| class)
 }
 
+/// The classes that a company's labels do not distinguish. A prediction counts as one of its group, and a group's probability is the sum
+/// over its classes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Groups(Vec<usize>);
+
+impl Groups {
+    /// From the class that stands for the group of each class.
+    #[must_use]
+    pub const fn new(by_class: Vec<usize>) -> Self {
+        Self(by_class)
+    }
+
+    /// The class that stands for the group of this one.
+    #[must_use]
+    pub fn of(&self, class: usize) -> usize {
+        self.0.get(class).copied().unwrap_or(class)
+    }
+
+    /// The classes in the group of this one, including itself.
+    pub fn members(&self, class: usize) -> impl Iterator<Item = usize> + Clone {
+        let listed = (0..self.0.len()).filter(move |other| self.of(*other) == self.of(class));
+        listed.chain((class >= self.0.len()).then_some(class))
+    }
+
+    /// Whether the class that is [`predicted`] is in the group of `class`.
+    #[must_use]
+    pub fn is_correct(&self, class: usize, probabilities: &[f64], threshold: Option<(usize, f64)>) -> bool {
+        predicted(probabilities, threshold).is_some_and(|own| self.of(own) == self.of(class))
+    }
+}
+
 /// One held-out record. A model's outputs are the logits of all classes, or one value in the target's unit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
@@ -95,6 +126,8 @@ pub struct Selector {
     class_weights: Vec<f64>,
     /// A class, and the probability from which the model predicts it. Only reports depend on it.
     pub threshold: Option<(usize, f64)>,
+    /// The groups of the reporting company's label map. Only reports depend on them.
+    pub groups: Groups,
     /// Whether it is of task version 13 or later. Reports then count the records that have no class, or a clipped error, and labels
     /// and predictions are not clamped.
     pub counts_omissions: bool,
@@ -140,6 +173,7 @@ impl Selector {
         Self {
             class_weights: Vec::new(),
             threshold: None,
+            groups: Groups::default(),
             counts_omissions: false,
             findings: 0,
             prefers_whole: false,
@@ -340,10 +374,14 @@ impl Selector {
                     .map(|output| libm::exp((output - largest).max(-80.0)));
                 let total: f64 = odds.clone().sum();
                 let probabilities = Vec::from_iter(odds.map(|odds| odds / total));
-                let loss = libm::log(total) + (largest - outputs.get(class)?);
+                let members = self.groups.members(class);
+                let members = members.filter_map(|member| outputs.get(member).copied());
+                let best = members.clone().reduce(f64::max)?;
+                let own: f64 = members.map(|output| libm::exp((output - best).max(-80.0))).sum();
+                let loss = libm::log(total) + (largest - best) - libm::log(own);
                 Some(Scored {
                     loss: loss * self.class_weights.get(class).unwrap_or(&1.0),
-                    headline: f64::from(predicted(&probabilities, self.threshold) == Some(class)),
+                    headline: f64::from(self.groups.is_correct(class, &probabilities, self.threshold)),
                 })
             }
             _ => None,

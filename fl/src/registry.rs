@@ -202,6 +202,11 @@ impl Definition {
         matches!(self.formula, Formula::Means([_], _)) && self.better == Better::Lower
     }
 
+    /// Whether it follows from each record's true class and whether the prediction is correct, whichever class that is.
+    pub fn needs_only_correctness(&self) -> bool {
+        [&ACCURACY, &BALANCED_ACCURACY, &RECALL].contains(&self)
+    }
+
     /// Whether it is a function of means over all records, in which no class has a denominator of its own.
     pub fn is_mean(&self) -> bool {
         matches!(self.formula, Formula::Means(..) | Formula::Calibration)

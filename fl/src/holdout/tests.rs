@@ -222,3 +222,44 @@ fn a_selection_counts_unmatched_labels_and_clipped_errors() {
         "{values:?}"
     );
 }
+
+#[test]
+fn moving_probability_within_a_group_gains_nothing() {
+    let outcome = Outcome {
+        label: Some(Label::Class(0)),
+        parent: [0.1_f32, 0.6, 0.3].map(libm::logf).into(),
+        corrected: [0.6_f32, 0.1, 0.3].map(libm::logf).into(),
+        findings: 0,
+    };
+    let mut selector = current(3, 0);
+    let scores = |selector: &Selector| {
+        [0.0, 1.0].map(|fraction| {
+            let scored = selector.score(&outcome, &selector.outputs(&outcome, fraction));
+            scored.map(|own| (own.headline, (100.0 * libm::exp(-own.loss)).round()))
+        })
+    };
+    assert_eq!(scores(&selector), [Some((0.0, 10.0)), Some((1.0, 60.0))]);
+    selector.groups = Groups::new(vec![0, 0, 2]);
+    assert_eq!(scores(&selector), [Some((1.0, 70.0)); 2]);
+}
+
+#[test]
+fn a_record_with_grouped_classes_stays_within_the_sensitivity() {
+    let (mut selector, mut draws) = (current(4, 2), Draws::seeded(0));
+    selector.groups = Groups::new(vec![1, 1, 2, 1]);
+    for at in 0..500 {
+        let scale = [1.0, 30.0, 1e30][at % 3];
+        let mut outputs = || Vec::from_iter((0..4).map(|_| narrow(scale * draws.normal())));
+        let outcome = Outcome {
+            label: Some(Label::Class(at % 4)),
+            parent: outputs(),
+            corrected: outputs(),
+            findings: 3,
+        };
+        // The bound must hold before the report clips anything.
+        let mut vector = vec![0.0; current_length(4, 2) as usize];
+        selector.measure(&outcome, &mut vector).unwrap();
+        let square: f32 = vector.iter().map(|entry| entry * entry).sum();
+        assert!(square <= 1.000_01, "{outcome:?}: {square}");
+    }
+}

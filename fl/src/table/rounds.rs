@@ -15,7 +15,7 @@ use super::correction::class_weights;
 use super::{Cells, Correction, Histograms, Layout, Model, Rows, TableError, UNITS, softmax, units};
 use crate::gradient::{self, GradientSum, Shape};
 use crate::head::Label;
-use crate::holdout::{Outcome, Selector};
+use crate::holdout::{Groups, Outcome, Selector};
 use crate::training::{MOMENTUM, Recipe, Training, narrow};
 
 /// How far a constant gradient moves the weights in all rounds, per unit of noise. Stopping there regularises the model.
@@ -116,6 +116,7 @@ impl Setup {
 pub struct TableTraining {
     setup: Setup,
     threshold: Option<(usize, f64)>,
+    groups: Groups,
     /// `None` until the histograms are released.
     pub(super) descent: Option<Descent>,
 }
@@ -127,6 +128,7 @@ impl TableTraining {
         let mut training = Self {
             setup: setup.clone(),
             threshold: None,
+            groups: Groups::default(),
             descent: None,
         };
         released.iter().for_each(|released| training.step(released));
@@ -178,6 +180,12 @@ impl TableTraining {
         Self { threshold, ..self }
     }
 
+    /// The same for a company with [`Selector::groups`].
+    #[must_use]
+    pub fn with_groups(self, groups: Groups) -> Self {
+        Self { groups, ..self }
+    }
+
     /// The units of the selection, which follow the size of the correction. `None` until all training rounds are released.
     #[must_use]
     pub fn selection_units(&self) -> Option<SelectionUnits> {
@@ -205,6 +213,7 @@ impl TableTraining {
             .with_units(self.selection_units()?)
             .with_class_weights(parent.class_weights.clone());
         selector.threshold = self.threshold;
+        selector.groups.clone_from(&self.groups);
         selector.counts_omissions = layout.is_unbounded();
         selector.findings = layout.finding_count();
         Some(selector)

@@ -32,6 +32,9 @@ pub struct Sample {
     /// Whether those scores had no names, and were matched to the classes by position.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub scores_by_position: bool,
+    /// Whether the label map gives labels overlapping groups of classes, so that only accuracy and recall are defined.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub overlapping_groups: bool,
     /// When the snapshot of a registered dataset was taken, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot_ms: Option<u64>,
@@ -71,6 +74,7 @@ impl Sample {
             self.score_classes = other.score_classes;
         }
         self.scores_by_position |= other.scores_by_position;
+        self.overlapping_groups |= other.overlapping_groups;
         self.snapshot_ms = self.snapshot_ms.or(other.snapshot_ms);
         for note in other.notes {
             if !self.notes.contains(&note) {
