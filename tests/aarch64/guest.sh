@@ -41,12 +41,17 @@ campaign() {
     same "found['computed']" verified.json 539495ca/expected/campaign-verify.json
 }
 
+# An escape test compares this length with what prctl returns in the sandbox, which shows little on a CPU without SVE.
+sve() {
+    [ "$(cat /proc/sys/abi/sve_default_vector_length)" = 16 ]
+}
+
 escapes() {
     "$1"/deps/escapes-* --include-ignored --test-threads 1 --nocapture
 }
 
 failed=
-for check in scores campaign escapes; do
+for check in scores campaign sve escapes; do
     echo "== $check on $(uname -m)"
     $check "$1" || failed="$failed $check"
 done

@@ -11,6 +11,8 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 work=${FIELDMARK_AARCH64:-$root/target/aarch64}
 triple=aarch64-unknown-linux-gnu
 built=$work/target/$triple/debug
+# It has SVE with vectors of 128 bits. The architected pointer authentication is very slow to emulate.
+cpu=max,sve128=on,pauth-impdef=on
 packages=(busybox-static libc6 libgcc-s1 libstdc++6 python3-minimal python3.11-minimal libpython3.11-minimal libpython3.11-stdlib
     libbz2-1.0 libexpat1 libffi8 liblzma5 libssl3 zlib1g)
 
@@ -35,7 +37,7 @@ proofs() {
     local proof
     for proof in "$root"/tests/fixtures/snapshots/*.proof; do
         "${FIELDMARK:?}" verify --json "$proof" >"$work/expected.json"
-        qemu-aarch64 -L /usr/aarch64-linux-gnu "$built/fieldmark" verify --json "$proof" | cmp - "$work/expected.json"
+        qemu-aarch64 -cpu $cpu -L /usr/aarch64-linux-gnu "$built/fieldmark" verify --json "$proof" | cmp - "$work/expected.json"
         echo "identical: ${proof##*/}"
     done
 }
@@ -74,7 +76,7 @@ exec /busybox switch_root /new /bin/busybox sh /test/guest.sh $built
 END
     chmod +x "$image/init"
     (cd "$image" && find . | cpio --create --format newc --quiet) >"$work/initrd"
-    qemu-system-aarch64 -M virt -cpu cortex-a72 -smp 2 -m 8192 -nic none -nographic -no-reboot -initrd "$work/initrd" \
+    qemu-system-aarch64 -M virt -cpu $cpu -smp 2 -m 8192 -nic none -nographic -no-reboot -initrd "$work/initrd" \
         -kernel /usr/lib/debian-installer/images/12/arm64/text/debian-installer/arm64/linux -append "console=ttyAMA0 quiet panic=-1" \
         </dev/null | tee "$work/console"
     grep --quiet '^== guest passed' "$work/console"

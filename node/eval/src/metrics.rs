@@ -123,7 +123,7 @@ impl Metrics {
             metrics.push(info);
             results.measured.push(measured);
         }
-        if margins.identifies(AUROC.name) {
+        if margins.identifies(AUROC.name) && !self.plan.has_overlaps() {
             results.curves = (0..self.plan.models.len())
                 .map(|model| self.curves(model))
                 .collect();

@@ -15,6 +15,7 @@ const POSITIVE_NAMES: [&str; 5] = ["1", "true", "yes", "positive", "pos"];
 /// Most classes for which metrics are computed, and that an error lists.
 const CLASSES_MAX: usize = 4096;
 const LISTED_MAX: usize = 10;
+const OVERLAPS: &str = "a class of the model is correct for several labels";
 
 /// The ground truth of a dataset.
 #[derive(Debug, Clone, Default)]
@@ -52,6 +53,7 @@ pub struct MetricPlan {
     /// Its `metrics` are still empty.
     pub summary: MetricSummary,
     pub(crate) models: Vec<Capability>,
+    has_overlaps: bool,
 }
 
 /// The metric that the options name.
@@ -118,6 +120,7 @@ impl MetricPlan {
                 metrics: Vec::new(),
             },
             models,
+            has_overlaps: false,
         };
         plan.check(targets)?;
         let is_stated = options.threshold.is_some() || matches!(source, Some(Source::Flag | Source::Release));
@@ -137,6 +140,32 @@ impl MetricPlan {
             })
             .collect();
         Ok(Some(plan))
+    }
+
+    /// The plan for labels whose groups of classes may overlap. A prediction then has no single label, and only accuracy and recall remain.
+    ///
+    /// # Errors
+    /// `usage` for another metric, or a threshold.
+    pub fn with_overlaps(mut self, has_overlaps: bool) -> Result<Self, CommandError> {
+        self.has_overlaps = has_overlaps;
+        if !has_overlaps {
+            return Ok(self);
+        }
+        let metric = self.ranking.filter(|metric| !metric.needs_only_correctness());
+        let option = metric.map(|metric| format!("--metric {}", metric.name));
+        if let Some(option) = option.or_else(|| self.summary.threshold.map(|_| "--threshold".to_owned())) {
+            return Err(CommandError::usage(format!(
+                "{option} is not defined, because {OVERLAPS}; remove the option, or give each class to one label in --label-map"
+            )));
+        }
+        self.shown.retain(|metric| metric.needs_only_correctness());
+        Ok(self)
+    }
+
+    /// Whether the labels' groups of classes overlap.
+    #[must_use]
+    pub const fn has_overlaps(&self) -> bool {
+        self.has_overlaps
     }
 
     fn check(&self, targets: &Targets) -> Result<(), CommandError> {
@@ -189,6 +218,7 @@ impl MetricPlan {
     pub fn metrics(&self) -> impl Iterator<Item = &'static Definition> {
         registry::ALL.iter().copied().filter(|metric| {
             metric.check(&self.setting).is_ok()
+                && (!self.has_overlaps || metric.needs_only_correctness())
                 && self.models.iter().any(|model| model.provides >= metric.needs)
         })
     }
@@ -230,7 +260,9 @@ impl MetricPlan {
             let missing = Vec::from_iter(missing.map(|metric| metric.title)).join(" or ");
             (!missing.is_empty()).then(|| format!("{} has no {missing}: {}", model.name, model.limitation))
         };
-        self.models.iter().filter_map(note).collect()
+        let overlaps =
+            (self.has_overlaps).then(|| format!("only accuracy and recall are defined, because {OVERLAPS}"));
+        self.models.iter().filter_map(note).chain(overlaps).collect()
     }
 }
 

@@ -187,7 +187,7 @@ fn check_labels(
     fit: &Fit,
     (name, labels): (&str, &[String]),
 ) -> Result<(), CommandError> {
-    let (model, classes) = (&fit.name, fit.decoder.classes());
+    let (model, classes) = (&fit.name, fit.decoder.ungrouped_classes());
     let is_unknown = |label: &String| {
         question.extra.contract.is_none() && question.rules().class(label, classes).is_none()
     };

@@ -13,7 +13,7 @@ use fieldmark_node_data::{DatasetFile, TargetKind};
 use fieldmark_pipeline::binding::{
     Classes, Facts, Purpose, Records, bind, complete_map, inherited_map, listed,
 };
-use fieldmark_prediction::{Decoder, LabelRules, Signature};
+use fieldmark_prediction::{ClassGroups, Decoder, LabelRules, Signature};
 use fieldmark_protocol::task::Task;
 
 use super::conformance::{Findings, question};
@@ -71,6 +71,32 @@ impl Terms<'_> {
         data.label_map
             .retain(|label, class| stored.get(label) != Some(class));
         complete_map(self.models, &crate::datasets::reading(&data), self.purpose())
+    }
+
+    /// The refusal of a label map whose groups of classes overlap, if the task measures more than accuracy and recall. It follows
+    /// from the map, the task and the models.
+    pub(super) fn overlap_refusal(&self, data: &Dataset) -> Option<String> {
+        let question = question(self.task);
+        let needed = match self.task.training {
+            Some(_) => "a campaign's loss",
+            None => question.needs_distinct_groups()?,
+        };
+        let reading = crate::datasets::reading(data);
+        let rules = LabelRules::of(&reading).under(question.extra);
+        let own = self.classes().into_iter().filter(|own| own.sets.is_none());
+        let is_multi_label = question.extra.ranking.as_ref().is_some_and(|own| own.multi_label);
+        let stated = (self.models.is_empty() && !is_multi_label).then(|| question.extra.classes.clone());
+        let mut all = own.map(|own| own.names).chain(stated);
+        let classes = all.find_map(|classes| {
+            let groups = ClassGroups::stated(&rules, &classes);
+            let classes = Vec::from_iter(classes.into_iter().filter(|class| groups.overlaps(class)));
+            (!classes.is_empty()).then_some(classes)
+        })?;
+        Some(format!(
+            "the label map has overlapping groups among the classes {}, so only accuracy and recall are defined, and not {needed}; \
+             give each class to one label in --label-map",
+            listed(&classes)
+        ))
     }
 
     /// Binds a dataset, given the number of records with each label.
@@ -190,11 +216,14 @@ pub(crate) fn join_map(
     let mut data = fieldmark_node_core::privacy::datasets::dataset(&node.store, dataset)
         .map_err(storage)?
         .unwrap_or_default();
-    Ok(with_terms(node, task, |terms| {
+    with_terms(node, task, |terms| {
         data.label_map = terms.earlier_map(&consents, dataset);
         data.label_map.extend(stated.clone());
-        terms.complete_map(&data)
-    }))
+        match terms.overlap_refusal(&data) {
+            Some(refusal) => Err(invalid(refusal)),
+            None => Ok(terms.complete_map(&data)),
+        }
+    })
 }
 
 fn with_terms<T>(node: &NodeHandle, task: &Task, work: impl FnOnce(Terms<'_>) -> T) -> T {

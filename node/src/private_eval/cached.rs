@@ -22,7 +22,7 @@ use fieldmark_node_core::io::{CommandError, Dataset, WorkPlan, Workload};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_core::series::contributor::{self, Sample};
-use fieldmark_prediction::Decoder;
+use fieldmark_prediction::{ClassGroups, Decoder, LabelRules};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::Campaign;
@@ -124,13 +124,16 @@ impl Step {
         let (records, workload) = self.records(node).await?;
         let (base, lesson) = (Arc::clone(&self.base), lesson.clone());
         let cache = self.cache(node)?;
-        let dataset = self.data.name.clone();
+        let data = self.data.clone();
         blocking(move || {
+            let reading = crate::datasets::reading(&data);
+            let rules = LabelRules::of(&reading).under(&base.statistics.extra);
             let round = reports::Round {
                 base: &base,
                 lesson: &lesson,
                 shape,
-                dataset: &dataset,
+                dataset: &data.name,
+                groups: &ClassGroups::stated(&rules, &base.labels),
                 threshold: threshold.map(|(class, threshold)| (class.into(), threshold.cutoff())),
             };
             let (report, gains) = round.report(records).ok_or_else(unsupported)?;
@@ -155,8 +158,10 @@ impl Step {
         }
         let (records, _) = self.records(node).await?;
         let (base, task, node) = (Arc::clone(&self.base), self.task.clone(), node.clone());
+        let data = self.data.clone();
         blocking(move || {
-            let (mut comparison, statistics) = (Comparison::new(&node, &task)?, &base.statistics);
+            let mut comparison = Comparison::new(&node, &task, &data, &base.labels)?;
+            let statistics = &base.statistics;
             let held_out = records.iter().filter(|record| record.held_out);
             for record in held_out.take(task.statistics.records_max as usize) {
                 let views = statistics.slices.iter().zip(&record.views);

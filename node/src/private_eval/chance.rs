@@ -308,11 +308,10 @@ async fn servable(node: &NodeHandle, id: Option<RecordId>) -> Result<Servable, C
 
 /// The index of a record's label among a classifier's classes.
 fn class_of(question: &Question<'_>, decoder: &Decoder, source: &Source) -> Option<usize> {
-    let own = decoder.classes();
-    let class = question
-        .rules()
-        .class(source.target.class()?, question.label_classes(own))?;
-    own.iter().position(|name| name == class)
+    let class = question.class_of(decoder, source.target.class()?)?;
+    // No single class is correct for such a label.
+    let class = Some(class).filter(|class| !decoder.groups().overlaps(class))?;
+    decoder.classes().iter().position(|name| name == class)
 }
 
 /// Labelled records with a view in `slice`. A person has at most one in each class, because their rows are not independent.

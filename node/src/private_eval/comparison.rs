@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_fl::head::Label;
-use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::campaigns::{self, Finished};
 use fieldmark_node_data::{SliceName, Source, Target, View};
 use fieldmark_pipeline::Output;
@@ -51,12 +51,17 @@ pub(super) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub(super) fn new(node: &NodeHandle, task: &'a Task) -> Result<Self, CommandError> {
+    /// The labels of `data` are already among the campaign's `classes`, so its label map only groups those.
+    pub(super) fn new(
+        node: &NodeHandle,
+        task: &'a Task,
+        data: &Dataset,
+        classes: &[String],
+    ) -> Result<Self, CommandError> {
         let statistics = &task.statistics;
-        let (question, mut models) = (
-            Question::new(&statistics.slices, &statistics.extra, task.version),
-            Vec::new(),
-        );
+        let question = Question::new(&statistics.slices, &statistics.extra, task.version)
+            .grouping(&crate::datasets::reading(data), classes);
+        let mut models = Vec::new();
         for id in &statistics.releases {
             let signature = node.runners.signature(*id)?;
             let decoder = question

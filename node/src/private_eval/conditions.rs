@@ -101,7 +101,7 @@ impl Question<'_> {
     }
 
     /// The levels of a record of which only the label is known. `class` is the task's class for it, if the task lists any.
-    pub(super) fn class_levels(&self, label: Option<&str>, class: Option<&String>) -> Vec<LevelSet> {
+    pub(super) fn class_levels(&self, label: Option<&str>, class: Option<&str>) -> Vec<LevelSet> {
         self.extra.conditions.levels(|family| match family {
             ConditionFamily::TrueClass(groups) if self.extra.classes.is_empty() => self
                 .rules()
@@ -111,7 +111,9 @@ impl Question<'_> {
             ConditionFamily::Classes(classes) if self.extra.classes.is_empty() => {
                 self.rules().class(label?, classes).cloned().map(Feature::Class)
             }
-            ConditionFamily::TrueClass(_) | ConditionFamily::Classes(_) => class.cloned().map(Feature::Class),
+            ConditionFamily::TrueClass(_) | ConditionFamily::Classes(_) => {
+                class.map(str::to_owned).map(Feature::Class)
+            }
             _ => None,
         })
     }

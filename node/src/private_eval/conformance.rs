@@ -70,6 +70,7 @@ impl Findings {
             .lacks_labels
             .then(|| "no record has a label that is a class".to_owned());
         found.check_columns(terms, &data);
+        found.errors.extend(terms.overlap_refusal(&data));
         let again = || {
             opened
                 .and_then(DatasetFile::again)
@@ -96,6 +97,7 @@ impl Findings {
         let data = data.clone().with_label_map(&terms.complete_map(data));
         let mut found = terms.bind(&data, Some(&self.label_counts), Records::Unread);
         found.check_columns(terms, &data);
+        found.errors.extend(terms.overlap_refusal(&data));
         let unlabelled = found
             .lacks_labels
             .then(|| "no record has a label that is a class".to_owned());

@@ -14,7 +14,8 @@ use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Preference, Source, Target, whole_number};
 use fieldmark_pipeline::{Bins, Fit, Output};
 use fieldmark_prediction::{
-    Classification, DatasetSchema, Decoder, Index, LabelRules, Named, Prediction, Regressor, Signature, Unfit,
+    ClassGroups, Classification, DatasetSchema, Decoder, Index, LabelRules, Named, Prediction, Regressor,
+    Signature, Unfit,
 };
 use fieldmark_protocol::task::{
     ExternalModel, Extra, LABEL_VERSION, METRIC_VERSION, SCORER_VERSION, ScoreKind,
@@ -23,12 +24,13 @@ use fieldmark_scorers::{ACCURACY, EXACT_MATCH, EXACT_MATCH_V1, Scorer};
 
 use crate::inference::drift::InputBins;
 
+mod groups;
 mod labels;
 mod ranking;
 mod structured;
 
 /// What a task asks of a dataset and its models.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Question<'a> {
     /// Slices, in the order of the task.
     pub(super) slices: &'a [String],
@@ -38,6 +40,8 @@ pub(super) struct Question<'a> {
     pub(super) version: u32,
     /// How the dataset's labels are matched with classes.
     rules: LabelRules<'a>,
+    /// The groups among the task's classes. If it lists none, each decoder has its own.
+    groups: Arc<ClassGroups>,
     /// One model's embeddings of a corpus that is declared public.
     index: Option<&'a Arc<Index>>,
 }
@@ -50,6 +54,7 @@ impl<'a> Question<'a> {
             extra,
             version,
             rules: LabelRules::default().under(extra),
+            groups: Arc::default(),
             index: None,
         }
     }
@@ -169,17 +174,16 @@ impl<'a> Question<'a> {
         if let Some(model) = decoder.structured() {
             return self.structured_outcome(model, target, Some(said));
         }
-        let credited = target.class().and_then(|label| self.rules.credited(label, said));
-        let said = credited.as_ref().unwrap_or(said);
         let view = self.scored(decoder, target, said)?;
         let has_claim = matches!(decoder, Decoder::Class(_)) && decoder.provides() == Needs::Probabilities;
-        Ok(ViewOutcome {
+        let view = ViewOutcome {
             observation: self.observe(decoder, target, Some(said)),
             is_unmatched: self.is_unmatched(decoder, target),
             claim: view.claim.filter(|_| has_claim),
             answer_level: self.answer_level(said),
             ..view
-        })
+        };
+        Ok(self.with_alternatives(decoder, (target, said), view))
     }
 
     fn scored(&self, decoder: &Decoder, target: &Target, said: &Prediction) -> Result<ViewOutcome, String> {
@@ -214,12 +218,10 @@ impl<'a> Question<'a> {
                 (spelled(set), Some(spelled(text.into_owned())))
             }
             Decoder::Word(_) => {
-                let class = self
-                    .extra
-                    .contract
-                    .as_ref()
-                    .and_then(|_| self.rules.class(label, &self.extra.classes));
-                let label = class.map_or(stated.unwrap_or(label), String::as_str);
+                let has_classes = self.extra.contract.is_some() || self.rules.is_list(label);
+                let class = has_classes.then(|| self.rules.class(label, &self.extra.classes));
+                let label = class.flatten().map_or(stated.unwrap_or(label), String::as_str);
+                let label = decoder.groups().name(label);
                 let is_same_number = label
                     .parse::<f64>()
                     .is_ok_and(|number| text.parse() == Ok(number));
@@ -227,13 +229,8 @@ impl<'a> Question<'a> {
                 (label.to_owned(), Some(text.to_string()))
             }
             _ => {
-                let class = self.rules.class(label, self.label_classes(decoder.classes()));
-                (
-                    class
-                        .map_or(stated.map_or(label, |_| ""), String::as_str)
-                        .to_owned(),
-                    None,
-                )
+                let class = self.class_of(decoder, label);
+                (class.unwrap_or(stated.map_or(label, |_| "")).to_owned(), None)
             }
         };
         let view = self.view(
@@ -335,13 +332,12 @@ impl<'a> Question<'a> {
             return None;
         }
         let extra = self.extra;
-        let truth = source.target.class();
-        let truth = truth.and_then(|label| self.rules.class(label, &extra.classes));
+        let truth = source.target.class().and_then(|label| self.task_class(label));
         let of = |names: &[String], name: Option<&str>| {
             let at = names.iter().position(|n| Some(n.as_str()) == name);
             at.and_then(|at| u16::try_from(at).ok())
         };
-        let class = of(&extra.classes, truth.map(String::as_str));
+        let class = of(&extra.classes, truth);
         let target = extra.target_range.and_then(|range| {
             let (low, high) = range.ends();
             Some(((source.target.value()? - low) / (high - low)).clamp(0.0, 1.0))
@@ -453,5 +449,7 @@ fn plain<'v>(by_model: impl Iterator<Item = &'v [Option<ViewOutcome>]> + Clone) 
 
 #[cfg(test)]
 mod agreement;
+#[cfg(test)]
+mod permuted;
 #[cfg(test)]
 mod tests;

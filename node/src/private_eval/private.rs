@@ -310,9 +310,11 @@ pub(super) async fn add_dataset(
         Question::new(&scored.statistics.slices, &statistics.extra, task.version).reading(&options);
     let models = fitted(node, (task, prepared), (&data.name, &given), &question)?;
     let requests = task.recurrence.map(|_| Requests {
-        question: reported,
+        question: reported.clone(),
         reading: &options,
-        classes: models.first().map_or(&[], |first| first.fit.decoder.classes()),
+        classes: models
+            .first()
+            .map_or(&[], |first| first.fit.decoder.ungrouped_classes()),
     });
     let columns: Vec<String> = models
         .iter()

@@ -204,9 +204,8 @@ pub(super) async fn window(
         label_map: LabelMap::new(label_map),
         ..ReadOptions::default()
     };
-    let mut scorer = Scorer::new(node, task, models, prepared)?;
-    let question = scorer.question.reading(&reading);
-    scorer.question = question;
+    let scorer = Scorer::new(node, (task, &reading), models, prepared)?;
+    let question = scorer.question.clone();
     let (mut sums, mut known) = (empty_sums(node, task)?, Models::default());
     let (mut scored, mut logged, mut unscored) = (0, 0, 0);
     for chunk in members.records.chunks(scorer.chunk()) {
@@ -294,13 +293,13 @@ struct Scored {
 impl<'a> Scorer<'a> {
     fn new(
         node: &NodeHandle,
-        task: &'a Task,
+        (task, reading): (&'a Task, &'a ReadOptions),
         models: &'a [Model],
         prepared: Option<&'a Prepared>,
     ) -> Result<Self, CommandError> {
         let is_trusted = prepared.is_none();
         let statistics = &task.statistics;
-        let question = Question::new(&statistics.slices, &statistics.extra, task.version);
+        let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(reading);
         let mut challengers = Vec::new();
         for (id, model) in statistics.releases.iter().zip(models) {
             let (release, signature) = (node.runners.release(*id)?, node.runners.signature(*id)?);
@@ -380,7 +379,10 @@ impl<'a> Scorer<'a> {
             && !question.is_unlabelled(&source.target)
         {
             let own = member.served.as_ref().map_or(&[][..], |model| &model.labels);
-            let first = self.challengers.first().map(|first| first.decoder.classes());
+            let first = self
+                .challengers
+                .first()
+                .map(|first| first.decoder.ungrouped_classes());
             count_labelled(question, (view, source), first.unwrap_or(own), sums);
         }
     }

@@ -209,7 +209,7 @@ impl Step {
                 Model::constant(layout),
                 TableTraining::new(&self.setup, &finished.lesson.released).result(),
             ];
-            let mut comparison = Comparison::new(&node, &self.task)?;
+            let mut comparison = Comparison::new(&node, &self.task, &self.data, layout.classes())?;
             for (cells, label) in parts
                 .held_out
                 .iter()

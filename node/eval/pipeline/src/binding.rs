@@ -215,7 +215,7 @@ impl<'a> Facts<'a> {
 pub struct LabelMapping {
     /// The model or contract.
     pub owner: String,
-    /// The classes of each label that has any. The first is the ground truth, and a prediction of any is correct.
+    /// The classes of each label that has any. A prediction of any is correct.
     pub classes: BTreeMap<String, Vec<String>>,
     /// The labels that were matched by position.
     pub guessed: BTreeSet<String>,

@@ -37,6 +37,7 @@ mod evaluate;
 pub mod explain;
 mod facts;
 mod findings;
+mod groups;
 mod guarded;
 mod host;
 mod language;

@@ -7,7 +7,7 @@ use fieldmark_eval::{Capability, MetricPlan, Probabilities, Targets};
 use fieldmark_fl::registry::{Kind, Needs, Observation};
 use fieldmark_node_data::{DatasetFile, Source, alike, boolean};
 use fieldmark_prediction::{
-    Classification, Classifier, Decoder, LabelRules, Prediction, Signature, class_of_column,
+    CLASS_SEPARATOR, Classification, Classifier, Decoder, LabelRules, Prediction, Signature, class_of_column,
 };
 use fieldmark_results::{CommandError, MetricOptions};
 use rustc_hash::FxHashMap;
@@ -91,12 +91,14 @@ impl Observer {
             provides: fit.decoder.provides(),
             limitation: fit.decoder.limitation(),
             classes: shared(fit),
-            positive: signature.rules.decision.positive.clone(),
+            positive: (signature.rules.decision.positive.as_deref())
+                .map(|class| fit.decoder.groups().name(class).to_owned()),
         };
         let models = fits.iter().zip(signatures).map(capability).collect();
         let Some(plan) = MetricPlan::new(options, targets.as_ref(), models)? else {
             return Ok((fits, None));
         };
+        let plan = plan.with_overlaps(fits.iter().any(Fit::has_overlaps))?;
         let (mut spellings, mut indices) = (Vec::new(), Vec::new());
         for (fit, signature) in fits.iter_mut().zip(signatures) {
             let (classes, decision) = (shared(fit), &signature.rules.decision);
@@ -152,6 +154,16 @@ impl Observer {
             return observed;
         }
         match (self.spellings.get(model), fit.target(source)) {
+            (Some((classes, _)), _) if fit.has_overlaps() => {
+                let class = source.target.class().map(|label| fit.class(label));
+                let truth = classes.iter().position(|own| Some(own.as_str()) == class);
+                let is_correct = fit.score(source, prediction).is_ok_and(|score| score == 1.0);
+                let truth = truth.and_then(|at| u16::try_from(at).ok());
+                truth.map_or(Observation::Unlabelled, |truth| {
+                    let positive = self.plan.setting.positive;
+                    Observation::without_scores(classes.len(), truth, is_correct.then_some(truth), positive)
+                })
+            }
             (Some((classes, _)), Some(target)) => {
                 fit.decoder
                     .observe(Some(prediction), target, classes, self.plan.setting.positive)
@@ -224,7 +236,7 @@ impl ClassIndices {
             return None;
         };
         // Blocks of columns, which need these indices, know one class for each label, and one label for each class.
-        if fit.has_alternatives() || fit.has_merged_labels() {
+        if fit.has_overlaps() || fit.has_merged_labels() {
             return None;
         }
         let index = |classes: &[String], class: &str| {
@@ -301,7 +313,22 @@ fn positive_label(name: &str, fits: &[Fit], file: &DatasetFile) -> Result<String
         .labels
         .iter()
         .find(|label| is_flag && boolean(label) == Some(true));
-    Ok(Fit::shared_name(fits, label.map_or(name, String::as_str)).to_owned())
+    let name = label.map_or_else(|| group_label(name, fits, file), String::as_str);
+    Ok(Fit::shared_name(fits, name).to_owned())
+}
+
+/// A group of classes is also named by its label in the file, which the reader has replaced, and by any of its classes.
+fn group_label<'n>(name: &'n str, fits: &'n [Fit], file: &'n DatasetFile) -> &'n str {
+    let listed = file.reading().mapping.label(name);
+    let listed = listed.filter(|names| names.contains(CLASS_SEPARATOR));
+    let of_class = |fit: &'n Fit| {
+        let group = fit.decoder.groups().name(name);
+        (group != name).then(|| fit.label(group))
+    };
+    match file.summary().labels.iter().any(|label| label == name) {
+        true => name,
+        false => listed.or_else(|| fits.iter().find_map(of_class)).unwrap_or(name),
+    }
 }
 
 /// The spellings of a [`Fit`] are of whole sets for a multi-label model, so its labels are matched by name.

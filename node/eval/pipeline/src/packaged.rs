@@ -8,7 +8,7 @@ use fieldmark_eval::{LabelMargins, RunInfo, Scored, WorstRecord};
 use fieldmark_fl::drift::Reference;
 use fieldmark_node_data::{DataKind, DatasetFile, Summary, open_with};
 use fieldmark_package::inspect::TableFacts;
-use fieldmark_prediction::Signature;
+use fieldmark_prediction::{Decoder, LabelRules, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Topics;
 use fieldmark_results::{CommandError, Evaluated, MetricOptions, Sample};
@@ -16,10 +16,11 @@ use fieldmark_serving::Model;
 use indicatif::ProgressBar;
 use tokio::task::spawn_blocking;
 
-use crate::binding::{Binding, Classes, Facts, Purpose, bind};
+use crate::binding::{Binding, Classes, Facts, LabelMapping, Purpose, bind};
 use crate::blocks::Blocks;
 use crate::checkpoints::Checkpoints;
 use crate::evaluate::CHECKPOINTS;
+use crate::groups::GroupedLabels;
 use crate::reading::{Predicted, Reading, Selection, interrupted};
 use crate::runner::{Candidate, Fit};
 use crate::scoring::Scoring;
@@ -109,7 +110,13 @@ impl Run {
             facts.classes.push(Classes::new("the language models", &[]));
         }
         let binding = bind(&facts);
+        let rules = LabelRules::of(file.reading());
+        let overlaps = |(model, mapping): (&&Signature, &LabelMapping)| {
+            let labels = GroupedLabels::new(&Decoder::of(model), &rules, mapping.clone());
+            labels.groups.has_overlaps()
+        };
         self.sample.merge(Sample {
+            overlapping_groups: models.iter().zip(&binding.labels).any(overlaps),
             notes: binding.notes.clone(),
             warnings: binding.warnings.clone(),
             ..Sample::default()

@@ -8,7 +8,7 @@ use fieldmark_fl::registry::Kind;
 use fieldmark_node_data::{DatasetFile, Source, TargetKind};
 use fieldmark_prediction::{
     DatasetSchema, Decoder, LabelRules, Prediction, Preparation, Record, RecordError, Regressor, Request,
-    Settings, Signature, Unfit, as_class,
+    Settings, Signature, Unfit,
 };
 use fieldmark_results::CommandError;
 use fieldmark_scorers::Target;
@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use crate::binding::{Binding, Facts, LabelMapping, bind};
 use crate::categories::Unknown;
 use crate::checkpoints::Checkpoints;
+use crate::groups::GroupedLabels;
 use crate::guarded::Guard;
 use crate::host::invalid;
 
@@ -70,7 +71,7 @@ pub struct Fit {
     spellings: BTreeMap<String, String>,
     /// The name under which results show each class that several labels spell.
     merged: BTreeMap<String, String>,
-    /// The classes of each label that has several.
+    /// The classes of each label whose group overlaps with another. The decoder merges all other groups.
     alternatives: BTreeMap<String, Vec<String>>,
     /// The labels whose records are not scored.
     left_out: BTreeSet<String>,
@@ -112,12 +113,19 @@ impl Fit {
             return Self::structured(signature, (dataset, file), kind, Settings::default());
         }
         let mapping = binding.labels.get(model).cloned().unwrap_or_default();
+        let rules = LabelRules::of(file.reading());
+        let GroupedLabels {
+            groups,
+            mapping,
+            alternatives,
+        } = GroupedLabels::new(&Decoder::of(signature), &rules, mapping);
         let (decoder, mut spellings) = match for_targets(signature, file, &mapping) {
             Ok((decoder, spellings)) => (Ok(decoder), spellings),
             Err(error) => (Err(error), BTreeMap::new()),
         };
         let mut fit = Self::new(signature, decoder, None, (dataset, &DatasetSchema::of(file)))?;
         binding.check(dataset)?;
+        fit.decoder.group(groups);
         if matches!(fit.decoder, Decoder::Labels(_)) && fit.decoder.classes() != signature.labels {
             fit.notes.push(format!(
                 "{} has no label names: its outputs are matched with the label columns in this order, which must be that of \
@@ -127,18 +135,14 @@ impl Fit {
             ));
         }
         let merged = match fit.decoder {
-            Decoder::Class(_) => mapping.merged_names(&LabelRules::of(file.reading())),
+            Decoder::Class(_) => mapping.merged_names(&rules),
             _ => BTreeMap::new(),
         };
         spellings.extend(merged.iter().map(|(class, name)| (name.clone(), class.clone())));
-        let alternatives = mapping
-            .classes
-            .into_iter()
-            .filter(|(_, classes)| classes.len() > 1);
         Ok(Self {
             spellings,
             merged,
-            alternatives: alternatives.collect(),
+            alternatives,
             left_out: binding.left_out.clone(),
             ..fit
         })
@@ -156,27 +160,14 @@ impl Fit {
         !self.left_out.contains(label)
     }
 
-    /// Whether a label has several classes.
-    pub(crate) fn has_alternatives(&self) -> bool {
-        !self.alternatives.is_empty()
+    /// Whether the groups of some labels share a class.
+    pub(crate) fn has_overlaps(&self) -> bool {
+        self.decoder.groups().has_overlaps()
     }
 
     /// Whether a class has several labels.
     pub(crate) fn has_merged_labels(&self) -> bool {
         !self.merged.is_empty()
-    }
-
-    /// Makes a prediction of another class of the record's label one of the first, which is its ground truth.
-    fn credit(&self, source: &Source, prediction: &mut Prediction) {
-        let credited = || {
-            let (first, others) = self.alternatives.get(source.target.class()?)?.split_first()?;
-            let predicted = prediction.text()?;
-            others.iter().find(|class| **class == predicted)?;
-            as_class(prediction, first)
-        };
-        if let Some(credited) = credited() {
-            *prediction = credited;
-        }
     }
 
     /// A model of a structured kind. Unless `settings` has types, those that the dataset declares count.
@@ -199,11 +190,14 @@ impl Fit {
         Self::new(signature, Ok(decoder), None, (dataset, &DatasetSchema::of(file)))
     }
 
-    /// The ground truth of a record, in the model's spelling; `None` for a preference.
+    /// The ground truth of a record, in the model's spelling; `None` for a preference. Of overlapping classes, it is the first.
     #[must_use]
     pub fn target<'s>(&'s self, source: &'s Source) -> Option<Target<'s>> {
         match source.target.class() {
-            Some(label) => Some(Target::Text(self.class(label))),
+            Some(label) => {
+                let first = self.alternatives.get(label).and_then(|classes| classes.first());
+                Some(Target::Text(first.map_or(self.class(label), String::as_str)))
+            }
             None => source.target.value().map(Target::Value),
         }
     }
@@ -241,6 +235,14 @@ impl Fit {
                     format!("{name}: malformed prediction for record '{id}': {error}"),
                 )
             });
+        }
+        if let Some(classes) = source
+            .target
+            .class()
+            .and_then(|label| self.alternatives.get(label))
+            && let Some(predicted) = prediction.text().filter(|_| !prediction.is_invalid())
+        {
+            return Ok(f64::from(classes.iter().any(|class| *class == predicted)));
         }
         let target = self.target(source).filter(|_| !prediction.is_invalid());
         let score = target.map(|target| self.decoder.score(target, prediction));
@@ -337,6 +339,10 @@ fn for_targets(
     if let (Decoder::Labels(independent), Some(columns)) = (&mut decoder, &file.reading().label) {
         independent.name_after(columns);
     }
+    let first = |(label, classes): (&String, &Vec<String>)| Some((label.clone(), classes.first()?.clone()));
+    let mut spellings = BTreeMap::from_iter(mapping.classes.iter().filter_map(first));
+    let classes = Vec::from_iter(spellings.values().cloned());
+    spellings.retain(|label, class| label != class);
     match (file.summary().target, &decoder) {
         (TargetKind::Value, _) => Ok((Decoder::Value(Regressor::new(signature)?), BTreeMap::new())),
         (TargetKind::Preference, _) => Err(Unfit::Answer(
@@ -346,7 +352,8 @@ fn for_targets(
             "data with --target text or none has no classes to compare predictions with; use --target class"
                 .to_owned(),
         )),
-        (TargetKind::Class, Decoder::Text | Decoder::Word(_)) => Ok((decoder, BTreeMap::new())),
+        (TargetKind::Class, Decoder::Word(_)) => Ok((decoder, spellings)),
+        (TargetKind::Class, Decoder::Text) => Ok((decoder, BTreeMap::new())),
         (TargetKind::Class, Decoder::Labels(independent)) => {
             let sets = labels
                 .iter()
@@ -355,11 +362,7 @@ fn for_targets(
             Ok((decoder, sets))
         }
         (TargetKind::Class, _) => {
-            let first =
-                |(label, classes): (&String, &Vec<String>)| Some((label.clone(), classes.first()?.clone()));
-            let mut spellings = BTreeMap::from_iter(mapping.classes.iter().filter_map(first));
-            let decoder = Decoder::classes_for(signature, &Vec::from_iter(spellings.values().cloned()))?;
-            spellings.retain(|label, class| label != class);
+            let decoder = Decoder::classes_for(signature, &classes)?;
             Ok((decoder, spellings))
         }
     }
@@ -419,12 +422,6 @@ impl Candidate {
         let interrupted = |_| CommandError::new("storage", "preparing the inputs was interrupted");
         let prepared = preparing.await.map_err(interrupted)?;
         prepared.map_err(|(record, error)| invalid(format!("{name}, record '{record}': {error}")))?;
-        if self.fit.has_alternatives() {
-            let sources = chunk.iter().filter(|source| source.views.contains_key(slice));
-            for (source, output) in sources.zip(&mut all) {
-                self.fit.credit(source, &mut output.prediction);
-            }
-        }
         Ok(all)
     }
 

@@ -59,6 +59,7 @@ impl SampleObserver {
         let Some(plan) = MetricPlan::new(&options, targets.as_ref(), capabilities)? else {
             return Ok(None);
         };
+        let plan = plan.with_overlaps(samples.sample.overlapping_groups)?;
         if let Some(threshold) = options.threshold {
             for model in &mut models {
                 model
@@ -96,7 +97,13 @@ impl SampleObserver {
                     .observe(prediction.as_ref(), Target::Value(number(truth)), &[], None);
             }
         };
-        let prediction = model.prediction(stored, values(answer));
+        // The probabilities of overlapping groups are those of the model's classes, which are not the labels.
+        let probabilities = if self.plan.has_overlaps() {
+            &[]
+        } else {
+            values(answer)
+        };
+        let prediction = model.prediction(stored, probabilities);
         model.decoder.observe(
             prediction.as_ref(),
             Target::Text(truth),
@@ -209,7 +216,7 @@ pub(crate) fn targets(samples: &Samples) -> Option<Targets> {
     let is_usable = match is_multi_label {
         true => stated.iter().filter(|model| model.is_multi_label).count() == samples.models.len(),
         false => {
-            (are_named || counts.len() == 2)
+            (are_named || counts.len() == 2 || samples.sample.overlapping_groups)
                 && (!stated.is_empty() || counts.len() * 2 <= samples.records.len())
         }
     };

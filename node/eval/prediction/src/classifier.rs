@@ -1,13 +1,16 @@
 //! Outputs as classes.
 
+use std::sync::Arc;
+
 use fieldmark_fl::registry::{Needs, Observation};
 use fieldmark_protocol::manifest::{Output, Role};
 use fieldmark_protocol::release::Threshold;
 use fieldmark_tensors::{Datatype, Tensor};
 
 use crate::kinds::index;
+use crate::labels::Merger;
 use crate::outputs::{Share, broken, found, listed, width};
-use crate::{Classification, Independent, Named, OutputRules, RecordError, Signature, Unfit};
+use crate::{ClassGroups, Classification, Independent, Named, OutputRules, RecordError, Signature, Unfit};
 
 /// How far from 1 the sum of scores may be that are probabilities.
 const SUM_TOLERANCE: f64 = 1e-3;
@@ -15,7 +18,7 @@ const SUM_TOLERANCE: f64 = 1e-3;
 /// How outputs are read as classes.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Classifier {
-    /// The classes, in the order of an answer's logits.
+    /// The classes, in the order of an answer's logits. A group of classes counts as one.
     pub classes: Vec<String>,
     /// Whether the model states none, so that they were taken for numbers from 0 on.
     pub assumed: bool,
@@ -24,6 +27,16 @@ pub struct Classifier {
     pub(crate) name: Option<Name>,
     /// The index of a class, and the probability from which it is predicted.
     pub threshold: Option<(u16, Threshold)>,
+    pub(crate) grouping: Option<Arc<Grouping>>,
+}
+
+/// How a classifier with groups of classes gets its answers.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Grouping {
+    /// It has the model's own classes, and its own threshold.
+    pub(crate) ungrouped: Classifier,
+    pub(crate) groups: ClassGroups,
+    merger: Merger,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -113,6 +126,7 @@ impl Classifier {
             scores,
             name,
             threshold: None,
+            grouping: None,
         }
         .with_rules(&signature.rules)
     }
@@ -147,6 +161,28 @@ impl Classifier {
         let unknown = || Unfit::Answer("a threshold needs a positive class that the model knows".to_owned());
         self.threshold = Some((class.ok_or_else(unknown)?, threshold));
         Ok(())
+    }
+
+    /// Makes each group one class. A threshold that is set afterwards applies to a group's probability.
+    pub(crate) fn group(&mut self, groups: ClassGroups) {
+        let ungrouped = self.clone();
+        let (merger, classes) = Merger::new(&groups, &self.classes, self.provides() == Needs::Scores);
+        self.classes = classes;
+        self.threshold = None;
+        self.grouping = Some(Arc::new(Grouping {
+            ungrouped,
+            groups,
+            merger,
+        }));
+    }
+
+    /// The answer for scores of the model's own classes, with groups and thresholds applied.
+    pub(crate) fn finish(&self, mut answer: Classification) -> Classification {
+        if let Some(grouping) = &self.grouping {
+            answer = grouping.merger.merge(&grouping.ungrouped.finish(answer));
+        }
+        self.decide(&mut answer);
+        answer
     }
 
     /// What its outputs give to metrics.
@@ -203,6 +239,10 @@ impl Classifier {
     /// # Errors
     /// [`RecordError::Answer`] for outputs that are not what was declared.
     pub fn read(&self, outputs: &[Tensor]) -> Result<Vec<Classification>, RecordError> {
+        if let Some(grouping) = &self.grouping {
+            let answers = grouping.ungrouped.read(outputs)?.into_iter();
+            return Ok(answers.map(|answer| self.finish(answer)).collect());
+        }
         let scored = self.scores.as_ref();
         let scored = scored
             .map(|scores| scores.read(found(outputs, &scores.output)?))

@@ -10,7 +10,8 @@ use fieldmark_protocol::release::Threshold;
 use crate::kinds::{self, Generator};
 use crate::outputs::Share;
 use crate::{
-    Classifier, Embedding, Independent, ModelKind, Regressor, Settings, Signature, Structured, Unfit, Word,
+    ClassGroups, Classifier, Embedding, Independent, ModelKind, Regressor, Settings, Signature, Structured,
+    Unfit, Word,
 };
 
 /// How the outputs of a model are read. It dereferences to the model's [`ModelKind`].
@@ -22,7 +23,7 @@ pub enum Decoder {
     Labels(Independent),
     /// As a number.
     Value(Regressor),
-    /// The output of this name holds the class, and the model does not declare its classes.
+    /// An output holds the class, and the model does not declare its classes.
     Word(Word),
     /// As generated text.
     Text,
@@ -99,7 +100,10 @@ impl Decoder {
         }
         match (Classifier::new(signature, &[]), Regressor::new(signature)) {
             (Ok(classifier), _) => match &classifier.name {
-                Some(name) if classifier.classes.is_empty() => Self::Word(Word(name.output.clone())),
+                Some(name) if classifier.classes.is_empty() => Self::Word(Word {
+                    output: name.output.clone(),
+                    groups: ClassGroups::NONE,
+                }),
                 _ => Self::Class(classifier),
             },
             (_, Ok(regressor)) => Self::Value(regressor),
@@ -150,6 +154,39 @@ impl Decoder {
         match self {
             Self::Structured(model) => Some(&**model),
             _ => None,
+        }
+    }
+
+    /// Predicts groups instead of their classes. It changes only a model that predicts one class.
+    pub fn group(&mut self, groups: ClassGroups) {
+        match self {
+            _ if groups.is_empty() => {}
+            Self::Class(classifier) => classifier.group(groups),
+            Self::Word(word) => word.groups = groups,
+            _ => {}
+        }
+    }
+
+    /// The groups that it was given.
+    #[must_use]
+    pub fn groups(&self) -> &ClassGroups {
+        static NONE: ClassGroups = ClassGroups::NONE;
+        match self {
+            Self::Class(classifier) => classifier.grouping.as_ref().map_or(&NONE, |own| &own.groups),
+            Self::Word(word) => &word.groups,
+            _ => &NONE,
+        }
+    }
+
+    /// The model's own classes, with which labels are matched.
+    #[must_use]
+    pub fn ungrouped_classes(&self) -> &[String] {
+        match self {
+            Self::Class(Classifier {
+                grouping: Some(grouping),
+                ..
+            }) => &grouping.ungrouped.classes,
+            _ => self.classes(),
         }
     }
 

@@ -16,13 +16,16 @@ use fieldmark_node_data::{
 };
 use fieldmark_protocol::task::Extra;
 
-use crate::{Classification, Named, Prediction, Signature};
+use crate::Signature;
 
+mod groups;
 mod released;
 mod similar;
 #[cfg(test)]
 mod tests;
 
+pub use groups::ClassGroups;
+pub(crate) use groups::Merger;
 pub use similar::similar_classes;
 
 /// Separates the classes of one label in a label map.
@@ -92,7 +95,7 @@ impl<'a> LabelRules<'a> {
         self
     }
 
-    /// The class that counts as the ground truth of a label: the first of its classes.
+    /// The first class of a label. [`ClassGroups`] has the others.
     #[must_use]
     pub fn class<'c>(&self, label: &str, classes: &'c [String]) -> Option<&'c String> {
         if self.is_released {
@@ -120,24 +123,11 @@ impl<'a> LabelRules<'a> {
         let Some(first) = self.class(label, classes) else {
             return Vec::new();
         };
-        let others = classes
+        let listed = if self.is_list(label) { classes } else { &[] };
+        let others = listed
             .iter()
             .filter(|class| *class != first && self.lists(label, class));
         std::iter::once(first).chain(others).collect()
-    }
-
-    /// A prediction of another of a label's classes, as one of [`Self::class`]; `None` for any other prediction.
-    #[must_use]
-    pub fn credited(&self, label: &str, prediction: &Prediction) -> Option<Prediction> {
-        let Prediction::Class(classes, scores) = prediction else {
-            return None;
-        };
-        self.stated(label)
-            .filter(|names| names.contains(CLASS_SEPARATOR))?;
-        classes
-            .get(scores.class()?)
-            .filter(|class| self.lists(label, class))?;
-        as_class(prediction, self.class(label, classes)?)
     }
 
     /// The class at the position that a code or a declared name has. It is a guess, which no task from version 13 uses.
@@ -166,8 +156,24 @@ impl<'a> LabelRules<'a> {
         reading.label_map.get(label).or_else(by_index).or_else(listed)
     }
 
+    /// The labels that a label map has entries for, as records have them. A map that the reader applies leaves its values as labels.
+    pub fn stated_labels(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        let reading = self.reading.filter(|_| !self.is_released).into_iter();
+        let labels =
+            reading.flat_map(|own| own.label_map.entries().keys().chain(own.mapping.labels.values()));
+        labels.map(String::as_str).filter(|label| !label.is_empty())
+    }
+
+    /// Whether a label map gives a label several classes.
+    #[must_use]
+    pub fn is_list(&self, label: &str) -> bool {
+        self.stated(label)
+            .is_some_and(|names| names.contains(CLASS_SEPARATOR))
+    }
+
     /// Whether a label map lists this class among several for a label.
-    fn lists(&self, label: &str, class: &String) -> bool {
+    #[must_use]
+    pub fn lists(&self, label: &str, class: &String) -> bool {
         let names = self.stated(label).filter(|names| names.contains(CLASS_SEPARATOR));
         let mut names = names.into_iter().flat_map(|names| names.split(CLASS_SEPARATOR));
         names.any(|name| by_name(name.trim(), std::slice::from_ref(class)).is_some())
@@ -258,21 +264,6 @@ pub fn own_codes(
     let is_open = |code: &str| rules.stated(code).is_none() && rules.class(code, classes).is_none();
     let entries = codes.into_iter().zip(classes.iter().cloned());
     entries.filter(|(code, _)| is_open(code)).collect()
-}
-
-/// A classifier's prediction with the score of its predicted class moved to `class`, which is then predicted.
-#[must_use]
-pub fn as_class(prediction: &Prediction, class: &str) -> Option<Prediction> {
-    let Prediction::Class(classes, scores) = prediction else {
-        return None;
-    };
-    let (from, to) = (scores.class()?, classes.iter().position(|own| own == class)?);
-    let mut logits = scores.logits.clone();
-    (from.max(to) < logits.len()).then(|| {
-        logits.swap(from, to);
-        let named = Some(Named::Class(to));
-        Prediction::Class(classes.clone(), Classification { logits, named })
-    })
 }
 
 /// The class that a column is named after: `is_fraud`, `has_fraud` or `fraud_flag`, and with two classes also `fraud`.

@@ -44,7 +44,7 @@ pub use kinds::{
     Settings, Side, Structured, TrialRecord, Word,
 };
 pub use labels::{
-    CLASS_SEPARATOR, LabelRules, as_class, binary_names, class_of_column, own_codes, similar_classes,
+    CLASS_SEPARATOR, ClassGroups, LabelRules, binary_names, class_of_column, own_codes, similar_classes,
 };
 pub use prediction::{output_tensors, predictions, written};
 pub use preparation::{BlockInputs, Preparation, Request};

@@ -53,12 +53,15 @@ impl Recorded {
             }
             Decoder::Class(classifier) => {
                 let class = classes.iter().position(|class| Some(class.as_str()) == stored);
-                let mut scores = Classification {
+                let scores = Classification {
                     logits: probabilities.iter().map(|probability| probability.ln()).collect(),
                     named: Some(class.map_or(Named::Other, Named::Class)),
                 };
-                classifier.decide(&mut scores);
-                Some(Prediction::Class(classes, scores))
+                let classes = match classifier.grouping {
+                    Some(_) => classifier.classes.as_slice().into(),
+                    None => classes,
+                };
+                Some(Prediction::Class(classes, classifier.finish(scores)))
             }
             Decoder::Labels(model) => {
                 let values = match stored {

@@ -192,6 +192,7 @@ impl Company {
             lesson,
             shape: lesson.shape().unwrap(),
             dataset: "d",
+            groups: &ClassGroups::NONE,
             threshold: None,
         };
         round.report(records.to_vec()).unwrap().0

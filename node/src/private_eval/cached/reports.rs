@@ -2,10 +2,11 @@
 
 use fieldmark_fl::gradient::Shape;
 use fieldmark_fl::head::last_layer::{LayerTraining, Row};
-use fieldmark_fl::head::{Example, Head, HeadTraining};
-use fieldmark_fl::holdout::{FRACTIONS, Outcome, Selector};
+use fieldmark_fl::head::{Example, Head, HeadTraining, Label, Linear};
+use fieldmark_fl::holdout::{FRACTIONS, Groups, Outcome, Selector};
 use fieldmark_fl::table::{Setup, TableTraining};
 use fieldmark_node_core::series::campaigns::{Lesson, Trainer};
+use fieldmark_prediction::ClassGroups;
 
 use crate::training::features::{self, Base, OwnGain, Record, Scores, Trainable};
 
@@ -15,6 +16,8 @@ pub(super) struct Round<'a> {
     pub(super) lesson: &'a Lesson,
     pub(super) shape: Shape,
     pub(super) dataset: &'a str,
+    /// The groups of the join's label map.
+    pub(super) groups: &'a ClassGroups,
     /// See [`Selector::threshold`].
     pub(super) threshold: Option<(usize, f64)>,
 }
@@ -27,6 +30,12 @@ impl Round<'_> {
     pub(super) fn report(&self, mut records: Vec<Record>) -> Option<Report> {
         records.retain(|record| record.held_out == self.lesson.is_selection);
         records.sort_by_key(|record| record.person);
+        if !self.groups.is_empty() {
+            let groups = self.indices();
+            for record in &mut records {
+                record.label = self.grouped_label(&groups, record);
+            }
+        }
         let start = match &self.lesson.trainer {
             Trainer::Correction(setup, _) => return Some(self.correct(setup, &records)),
             Trainer::Head(start) | Trainer::HeadImprovement(start) => *start,
@@ -52,6 +61,47 @@ impl Round<'_> {
         Some((training.report_of_persons(self.shape, persons), Vec::new()))
     }
 
+    fn indices(&self) -> Groups {
+        Groups::new(self.groups.indices(&self.base.labels))
+    }
+
+    /// A record's label, given that it has the first class of its group. An improvement trains on the class of that group that the
+    /// parent finds likeliest, so that it does not unlearn the others. Overlapping groups have no loss, and count as unmatched.
+    fn grouped_label(&self, groups: &Groups, record: &Record) -> Option<Label> {
+        let Some(Label::Class(class)) = record.label else {
+            return record.label;
+        };
+        if self.groups.overlaps(self.base.labels.get(class)?) {
+            return None;
+        }
+        let follows_parent = self.base.improvement.is_some() && !self.lesson.is_selection;
+        let features = record.features().filter(|_| follows_parent);
+        let scored = |member| Some((member, self.parent_score(features?, member)?));
+        let members = groups.members(class).filter_map(scored);
+        let likeliest = members.min_by(|one, other| other.1.total_cmp(&one.1));
+        Some(Label::Class(
+            likeliest.map_or(groups.of(class), |(member, _)| member),
+        ))
+    }
+
+    /// The parent's probability or logit of a class.
+    fn parent_score(&self, features: &[f32], class: usize) -> Option<f32> {
+        let logit = |layer: &Linear| {
+            let row = layer.weights().chunks_exact(layer.dimension()).nth(class)?;
+            let product: f32 = row
+                .iter()
+                .zip(features)
+                .map(|(weight, value)| weight * value)
+                .sum();
+            Some(product + layer.bias().get(class)?)
+        };
+        match &self.base.trainable {
+            Trainable::Correction(setup) => features.get(setup.layout.columns().len() + class).copied(),
+            Trainable::Head(head) => logit(&head.linear),
+            Trainable::LastLayer(_, parent) => logit(parent),
+        }
+    }
+
     /// The records of each person. More than the campaign counts were not declared.
     fn persons<'r>(&self, records: &'r [Record]) -> impl Iterator<Item = &'r [Record]> {
         let persons = records.chunk_by(|one, other| one.person.is_some() && one.person == other.person);
@@ -59,7 +109,9 @@ impl Round<'_> {
     }
 
     fn correct(&self, setup: &Setup, records: &[Record]) -> Report {
-        let training = TableTraining::new(setup, &self.lesson.released).with_threshold(self.threshold);
+        let training = TableTraining::new(setup, &self.lesson.released)
+            .with_threshold(self.threshold)
+            .with_groups(self.indices());
         let rows = features::rows(&setup.layout, records);
         if !self.lesson.is_selection {
             return (training.report(self.shape, &rows), Vec::new());
@@ -115,6 +167,7 @@ impl Round<'_> {
     #[expect(clippy::cast_possible_truncation, reason = "a layer has single precision")]
     fn score(&self, mut selector: Selector, persons: Vec<Vec<Outcome>>) -> Report {
         selector.threshold = self.threshold;
+        selector.groups = self.indices();
         let gains = self.gains(|fraction, scores| {
             for outcome in persons.iter().flatten() {
                 let outputs = selector.outputs(outcome, fraction);
@@ -133,12 +186,121 @@ impl Round<'_> {
     /// `score` adds all records, as predicted with a fraction of the correction.
     fn gains(&self, score: impl Fn(f64, &mut Scores)) -> Vec<OwnGain> {
         let scores = |fraction| {
-            let mut scores = Scores::new(self.threshold);
+            let mut scores = Scores::new(self.threshold, self.indices());
             score(fraction, &mut scores);
             scores
         };
         let parent = scores(0.0);
         let gain = |fraction| scores(fraction).gain(&parent, self.dataset, fraction);
         FRACTIONS.into_iter().filter_map(gain).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_fl::holdout;
+    use fieldmark_fl::table::Layout;
+    use fieldmark_fl::training::Recipe;
+    use fieldmark_node_data::{LabelMap, ReadOptions};
+    use fieldmark_prediction::LabelRules;
+    use fieldmark_protocol::RecordId;
+    use fieldmark_protocol::campaign::{Improvement, Loss};
+    use fieldmark_protocol::task::{ColumnLevels, GRID_STEPS, Task};
+
+    use super::*;
+
+    const RECORDS: u32 = 120;
+
+    /// The reports of the histograms, a gradient round and the selection, and the company's own gains.
+    fn campaign(groups: &ClassGroups, labels: [usize; 3]) -> Vec<Report> {
+        let improvement = Improvement {
+            columns: vec![ColumnLevels {
+                name: "x".to_owned(),
+                categories: Vec::new(),
+                edges_micro: vec![0],
+            }],
+            classes: ["a", "b", "c"].map(str::to_owned).into(),
+            ..Improvement::default()
+        };
+        let setup = Setup {
+            layout: Layout::of_levels(&improvement.columns, &improvement.classes, None).unwrap(),
+            rounds: 2,
+            steps: GRID_STEPS,
+            records_max: RECORDS,
+            learning_rate: 0.5,
+            noise: [1.0; 2],
+        };
+        let base = Base {
+            trainable: Trainable::Correction(setup.clone()),
+            labels: improvement.classes.clone(),
+            improvement: Some(improvement.clone()),
+            statistics: Task::example().statistics,
+        };
+        // The parent predicts each class in turn, and its records have the label at that place.
+        let record = |at: usize| {
+            let probabilities = (0..3).map(|class| if class == at % 3 { 0.8 } else { 0.1 });
+            Record {
+                views: vec![Some([1.0].into_iter().chain(probabilities).collect())],
+                label: Some(Label::Class(labels[at % 3])),
+                group: None,
+                held_out: at.is_multiple_of(2),
+                truncated: false,
+                person: None,
+            }
+        };
+        let mut released = Vec::new();
+        let report = |is_selection| {
+            let lesson = Lesson {
+                campaign: RecordId::new([7; 32]),
+                base: RecordId::new([8; 32]),
+                parameters: Vec::new(),
+                loss: Loss::CrossEntropy,
+                recipe: Recipe {
+                    clip: 1.0,
+                    learning_rate: 0.5,
+                    records: RECORDS,
+                    rounds: 2,
+                    steps: GRID_STEPS,
+                },
+                length: match is_selection {
+                    true => holdout::current_length(3, 0),
+                    false => setup.layout.length(2).unwrap(),
+                },
+                norm_max: RECORDS * GRID_STEPS,
+                released: released.clone(),
+                trainer: Trainer::Correction(setup.clone(), improvement.clone()),
+                is_selection,
+            };
+            let round = Round {
+                base: &base,
+                lesson: &lesson,
+                shape: lesson.shape().unwrap(),
+                dataset: "d",
+                groups,
+                threshold: None,
+            };
+            let report = round.report((0..RECORDS as usize).map(record).collect()).unwrap();
+            released.push(Vec::from_iter(report.0.iter().copied().map(i128::from)));
+            report
+        };
+        [false, false, true].map(report).into()
+    }
+
+    #[test]
+    fn an_improvement_keeps_the_classes_of_a_group_and_scores_any_of_them() {
+        let reading = ReadOptions {
+            label_map: LabelMap::new([("low".to_owned(), "a|b".to_owned())].into()),
+            ..ReadOptions::default()
+        };
+        let groups = ClassGroups::stated(&LabelRules::of(&reading), &["a", "b", "c"].map(str::to_owned));
+        let grouped = campaign(&groups, [0, 0, 2]);
+        let exact = campaign(&ClassGroups::NONE, [0, 1, 2]);
+        assert_eq!([&grouped[0].0, &grouped[1].0], [&exact[0].0, &exact[1].0]);
+        let parent = Vec::from_iter(grouped[2].1[0].metrics.iter().map(|metric| metric.parent));
+        let loss = -(2.0 * 0.9_f64.ln() + 0.8_f64.ln()) / 3.0;
+        assert!((parent[0] - loss).abs() < 1e-4 && parent[1] == 1.0, "{parent:?}");
+        // The second block starts with the parent's correct and incorrect predictions.
+        let selection = &grouped[2].0;
+        assert!(selection[6] > 0 && selection[7] == 0, "{selection:?}");
     }
 }

@@ -9,10 +9,8 @@ use super::Question;
 impl<'a> Question<'a> {
     /// The same task, for a file that is read with these options.
     pub(in crate::private_eval) fn reading(self, options: &'a ReadOptions) -> Self {
-        Self {
-            rules: LabelRules::of(options).under(self.extra),
-            ..self
-        }
+        let (rules, classes) = (LabelRules::of(options).under(self.extra), &self.extra.classes);
+        Self { rules, ..self }.grouping(options, classes)
     }
 
     pub(in crate::private_eval) fn rules(&self) -> LabelRules<'a> {
@@ -53,10 +51,8 @@ impl<'a> Question<'a> {
         self.extra.counts_omissions
             && match (decoder, label) {
                 (_, Some(label)) if self.rules.stated(label) == Some("") => true,
-                (Decoder::Class(_), Some(label)) => {
-                    let classes = self.label_classes(decoder.classes());
-                    self.rules.class(label, classes).is_none()
-                }
+                (_, Some(label)) if self.is_undefined(decoder, label) => true,
+                (Decoder::Class(_), Some(label)) => self.class_of(decoder, label).is_none(),
                 (Decoder::Labels(independent), Some(labels)) => independent
                     .canonical(self.rules.stated(labels).unwrap_or(labels))
                     .is_err(),

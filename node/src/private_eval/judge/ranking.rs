@@ -11,9 +11,10 @@ use fieldmark_scorers::Target as Scored;
 use super::Question;
 
 impl Question<'_> {
-    /// Applies the task's threshold, and refuses a model that lacks what the metric needs.
+    /// Applies the groups of classes and the task's threshold, and refuses a model that lacks what the metric needs.
     pub(in crate::private_eval) fn for_metric(&self, mut decoder: Decoder) -> Result<Decoder, Unfit> {
         let extra = self.extra;
+        decoder.group(self.groups_for(&decoder));
         let lacks = |metric: &str, what: &str| {
             Unfit::Answer(format!("{metric} needs {what}, but {}", decoder.limitation()))
         };
@@ -78,7 +79,7 @@ impl Question<'_> {
             Decoder::Labels(_) => {
                 label().map(|label| Scored::Text(self.rules.stated(label).unwrap_or(label)))
             }
-            _ => label().and_then(|label| Some(Scored::Text(self.rules.class(label, &extra.classes)?))),
+            _ => label().and_then(|label| self.task_class(label).map(Scored::Text)),
         };
         target.map_or(Observation::Unlabelled, |target| {
             decoder.observe(prediction, target, &extra.classes, extra.positive)
@@ -88,7 +89,7 @@ impl Question<'_> {
     /// Whether a target is the task's positive class; `None` if it is none of its classes.
     pub(in crate::private_eval) fn is_positive(&self, target: &Target) -> Option<bool> {
         let (label, classes) = (target.class()?, &self.extra.classes);
-        let class = self.rules.class(whole_number(label).unwrap_or(label), classes)?;
+        let class = self.task_class(label)?;
         Some(class == classes.get(usize::from(self.extra.positive?))?)
     }
 

@@ -17,8 +17,11 @@ impl<'a> Question<'a> {
     }
 
     /// The same task, for a model with these embeddings of the corpus. Checks of a model need none.
-    pub(in crate::private_eval) fn searching(self, index: Option<&'a Arc<Index>>) -> Self {
-        Self { index, ..self }
+    pub(in crate::private_eval) fn searching(&self, index: Option<&'a Arc<Index>>) -> Self {
+        Self {
+            index,
+            ..self.clone()
+        }
     }
 
     /// The decoder of a release; `None` unless the task's kind is structured.

@@ -31,7 +31,8 @@ pub(in crate::private_eval) fn count_labelled(
     );
     let classes = question.label_classes(own);
     let class = (source.target.class()).and_then(|label| question.rules().class(label, classes));
-    let index = classes.iter().position(|other| Some(other) == class);
+    let class = class.map(|class| question.group_of(class));
+    let index = classes.iter().position(|other| Some(other.as_str()) == class);
     if let Some(index) = index.and_then(|index| u16::try_from(index).ok()) {
         sums.add_label(group(extra, index));
     }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use fieldmark_fl::head::Label;
-use fieldmark_fl::holdout;
+use fieldmark_fl::holdout::Groups;
 use fieldmark_fl::table::PROBABILITY_MIN;
 use fieldmark_protocol::RecordId;
 use serde::{Deserialize, Serialize};
@@ -50,10 +50,11 @@ pub(super) fn suffix(campaign: RecordId) -> String {
 }
 
 /// The sums of one model's metrics.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Scores {
     /// The index of a class, and the probability from which it is predicted.
     threshold: Option<(usize, f64)>,
+    groups: Groups,
     records: u32,
     loss: f64,
     /// `None` for regression.
@@ -61,9 +62,10 @@ pub(crate) struct Scores {
 }
 
 impl Scores {
-    pub(crate) fn new(threshold: Option<(usize, f64)>) -> Self {
+    pub(crate) fn new(threshold: Option<(usize, f64)>, groups: Groups) -> Self {
         Self {
             threshold,
+            groups,
             ..Self::default()
         }
     }
@@ -75,9 +77,10 @@ impl Scores {
             Some(Label::Value(value)) => self.loss += (at(0) - value).powi(2),
             Some(Label::Class(class)) => {
                 let probabilities = Vec::from_iter(prediction.iter().copied().map(f64::from));
-                let predicted = holdout::predicted(&probabilities, self.threshold);
-                *self.correct.get_or_insert(0) += u32::from(predicted == Some(class));
-                self.loss -= at(class).max(PROBABILITY_MIN.into()).ln();
+                let is_correct = self.groups.is_correct(class, &probabilities, self.threshold);
+                *self.correct.get_or_insert(0) += u32::from(is_correct);
+                let probability: f64 = self.groups.members(class).map(at).sum();
+                self.loss -= probability.max(PROBABILITY_MIN.into()).ln();
             }
             None => return,
         }

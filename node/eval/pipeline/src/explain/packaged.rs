@@ -113,11 +113,9 @@ fn fitted(
     notes.append(&mut model.notes);
     let mut seen = std::collections::BTreeSet::new();
     notes.retain(|note| seen.insert(note.clone()));
-    notes.extend(
-        model
-            .has_alternatives()
-            .then(|| "only the first class of each label counts as correct here".to_owned()),
-    );
+    notes.extend(model.has_overlaps().then(|| {
+        "where groups of classes overlap, only a label's first class counts as correct here".to_owned()
+    }));
     let classes = match &model.decoder {
         Decoder::Vector(_) => {
             return Err(invalid(format!(

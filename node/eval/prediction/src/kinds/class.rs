@@ -8,11 +8,14 @@ use fieldmark_tensors::Tensor;
 
 use super::{ModelKind, are_close, index};
 use crate::outputs::found;
-use crate::{Classification, Classifier, Prediction, RecordError, written};
+use crate::{ClassGroups, Classification, Classifier, Prediction, RecordError, written};
 
-/// A model that does not declare its classes, and names one in this output.
+/// A model that does not declare its classes, and names one in an output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Word(pub String);
+pub struct Word {
+    pub(crate) output: String,
+    pub(crate) groups: ClassGroups,
+}
 
 impl ModelKind for Word {
     fn kind(&self) -> Option<Kind> {
@@ -20,8 +23,9 @@ impl ModelKind for Word {
     }
 
     fn decode(&self, outputs: &[Tensor], _: usize) -> Result<Vec<Prediction>, RecordError> {
-        let words = written(std::slice::from_ref(found(outputs, &self.0)?));
-        Ok(words.into_iter().map(Prediction::Text).collect())
+        let words = written(std::slice::from_ref(found(outputs, &self.output)?));
+        let group = |word: &String| Prediction::Text(self.groups.name(word).to_owned());
+        Ok(words.iter().map(group).collect())
     }
 
     fn score_name(&self) -> &'static str {

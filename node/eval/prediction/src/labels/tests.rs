@@ -118,23 +118,70 @@ fn a_map_overrides_every_rule_and_can_drop_a_label() {
 }
 
 #[test]
-fn any_class_of_a_label_is_correct_and_the_first_is_its_ground_truth() {
+fn a_label_has_every_class_that_its_entry_lists() {
     let (reading, classes) = (mapped(&[("pc", "tablet | laptop|notebook")]), names(IMAGENET));
     let rules = LabelRules::of(&reading);
     assert_eq!(rules.classes("pc", &classes), [&classes[1], &classes[2]]);
-    let credited = |label: &str, predicted: usize| {
-        let logits = (0..classes.len()).map(|at| f32::from(at == predicted)).collect();
-        let prediction = Prediction::Class(classes.as_slice().into(), Classification { logits, named: None });
-        Some(rules.credited(label, &prediction)?.text()?.into_owned())
-    };
-    assert_eq!(credited("pc", 2).as_ref(), Some(&classes[1]));
     assert_eq!(
-        [
-            credited("pc", 0),
-            credited("laptop", 2),
-            credited("laptop|notebook", 2)
-        ],
-        [None, None, None]
+        ClassGroups::stated(&rules, &classes).indices(&classes),
+        [0, 1, 1, 3, 4, 5]
+    );
+}
+
+#[test]
+fn groups_are_merged_unless_they_share_a_class() {
+    let classes = names("a;b;c;d;e");
+    for (entries, indices, overlapping) in [
+        (&[("x", "b|a"), ("y", "c|d")][..], [1, 1, 2, 2, 4], ""),
+        (&[("x", "a|b"), ("y", "b|a")], [0, 0, 2, 3, 4], ""),
+        (
+            &[("x", "a|b"), ("y", "b|c"), ("z", "d|e")],
+            [0, 1, 2, 3, 3],
+            "abc",
+        ),
+        (&[("x", "a|b"), ("y", "b")], [0, 1, 2, 3, 4], "ab"),
+        (&[("1", "a|b"), ("2", "b")], [0, 1, 2, 3, 4], "ab"),
+        // The model's own codes, which a join adds.
+        (&[("x", "a|b"), ("0", "a"), ("1", "b")], [0, 0, 2, 3, 4], ""),
+    ] {
+        let reading = mapped(entries);
+        let groups = ClassGroups::stated(&LabelRules::of(&reading), &classes);
+        assert_eq!(groups.indices(&classes), indices, "{entries:?}");
+        let found = classes.iter().filter(|class| groups.overlaps(class));
+        assert_eq!(found.cloned().collect::<String>(), overlapping, "{entries:?}");
+    }
+    let reading = mapped(&[("x", "a|b")]);
+    let rules = LabelRules::of(&reading);
+    let groups = ClassGroups::stated(&rules, &classes).named_after(classes.get(1));
+    assert_eq!(groups.indices(&classes), [1, 1, 2, 3, 4]);
+    assert!(ClassGroups::with_labels(&rules, &classes, [&names("b")]).has_overlaps());
+    let words = ClassGroups::of_words(&rules, []);
+    assert_eq!(["a", "b", "c"].map(|word| words.name(word)), ["a|b", "a|b", "c"]);
+}
+
+#[test]
+fn a_group_has_the_sum_of_its_probabilities_and_the_highest_decision_value() {
+    use crate::{Classification, Named};
+    let (reading, classes) = (mapped(&[("x", "a|b")]), names("a;b;c"));
+    let groups = ClassGroups::stated(&LabelRules::of(&reading), &classes);
+    let merged = |logits: [f32; 3], takes_highest| {
+        let scores = Classification {
+            logits: logits.as_slice().into(),
+            named: None,
+        };
+        Merger::new(&groups, &classes, takes_highest).0.merge(&scores)
+    };
+    let summed = merged([0.3_f32, 0.3, 0.4].map(f32::ln), false);
+    assert!((summed.probabilities().unwrap()[0] - 0.6).abs() < 1e-6);
+    assert_eq!(summed.named, Some(Named::Class(1)), "the model predicts c");
+    assert_eq!(*merged([1.0, 2.0, 0.0], true).logits, [2.0, 0.0]);
+    let never = f32::NEG_INFINITY;
+    assert_eq!(*merged([never, never, 0.0], false).logits, [never, 0.0]);
+    assert!(
+        merged([0.0, f32::NAN, 0.0], false)
+            .logits
+            .iter()
+            .all(|logit| logit.is_nan())
     );
 }
 

@@ -437,6 +437,31 @@ async fn suite(fixture: Fixture) -> Vec<Row> {
         .collect()
 }
 
+/// oneDNN takes a denied call for the longest vectors, and computes wrong numbers. A CPU without SVE or SME answers `EINVAL`.
+#[tokio::test]
+async fn a_python_model_reads_the_vector_length_as_outside_the_sandbox() {
+    let code = "
+import ctypes
+def predict(model, inputs):
+    prctl = ctypes.CDLL(None, use_errno=True).prctl
+    def length(option):
+        result = prctl(option, 0, 0, 0, 0)
+        return float(result & 0xffff if result >= 0 else -ctypes.get_errno())
+    return [length(51), length(64)]
+";
+    let Some(fixture) = Fixture::start(builder(Path::new("")).config.sandbox.available).await else {
+        return;
+    };
+    let folder = package("python", "predict.py", code.as_bytes(), "FP32");
+    let lengths = fixture.ask(folder.path(), x(&[0.0; 2])).await.unwrap()[0].numbers();
+    let unsupported = -f64::from(rustix::io::Errno::INVAL.raw_os_error());
+    for (extension, length) in ["sve", "sme"].into_iter().zip(lengths) {
+        let default = std::fs::read_to_string(format!("/proc/sys/abi/{extension}_default_vector_length"));
+        let bytes = default.map_or(unsupported, |text| text.trim().parse().unwrap());
+        assert_eq!(length, bytes, "{extension}");
+    }
+}
+
 /// PyTorch cannot be imported without this device.
 #[tokio::test]
 async fn a_python_model_reads_random_bytes_and_cannot_write_them() {
