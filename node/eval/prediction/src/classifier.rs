@@ -92,6 +92,13 @@ impl Classifier {
         };
         if scores.is_none() && name.is_none() {
             let classes = match signature.labels.len() {
+                0 if count == Some(1) => {
+                    return Err(Unfit::Answer(format!(
+                        "the model returns one number and declares no classes: {}; if that is the probability or logit of the \
+                         second of two classes, import the model with --labels NEGATIVE,POSITIVE",
+                        listed(outputs)
+                    )));
+                }
                 0 => "several classes".to_owned(),
                 stated => format!("each of the model's {stated} classes"),
             };

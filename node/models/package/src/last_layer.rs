@@ -99,7 +99,8 @@ impl StoredLayer {
         }
         if release.runtime != Runtime::Onnx {
             return Err(unsupported(format!(
-                "it runs with {}, and only the last layer of an ONNX graph can be trained; export it to ONNX",
+                "it runs with {}, and only the last layer of an ONNX graph can be trained. `import` exports a model to ONNX if it \
+                 can, and otherwise prints why; choose a model that it exports",
                 release.runtime
             )));
         }
@@ -174,7 +175,7 @@ impl StoredLayer {
                 _ => {
                     return Err(unsupported(format!(
                         "{path} does not hold its last layer and bias once, in FP32, so other libraries would load the old weights; \
-                         publish the model in FP32 only"
+                         load the model with dtype=torch.float32, save it to an empty directory, and import and publish that"
                     )));
                 }
             }
