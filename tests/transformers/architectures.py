@@ -17,6 +17,7 @@ TIMM: dict[str, dict[str, Any]] = {
     "swin_tiny_patch4_window7_224": {"embed_dim": 12, "depths": (2, 2, 2, 2), "num_heads": (1, 1, 2, 2)},
     "mobilenetv3_small_050": {},
     "resnet10t": {},
+    "test_resnet": {"in_chans": 1},
     "densenet121": {"block_config": (1, 1, 1, 1), "growth_rate": 8},
 }
 SMALL = {"hidden_size": 32, "num_hidden_layers": 2, "num_attention_heads": 2, "id2label": dict(enumerate("abc"))}
@@ -54,4 +55,4 @@ with tempfile.TemporaryDirectory() as temporary:
     tf.BitImageProcessor(**sizes).save_pretrained(home / "dinov2")
     notes = {own.name: str(fieldmark("import", "--from", own, f"{own}-package")) for own in sorted(home.iterdir())}
     failed = {name: note.partition("not exported")[2][:300] for name, note in notes.items() if "same outputs" not in note}
-    assert len(notes) == 8 and not failed, failed
+    assert len(notes) == 9 and not failed, failed

@@ -118,7 +118,7 @@ def text_requests(tokenizer: Any, names: list[str]) -> list[dict[str, list[str]]
 
 def export_image(task: Any, order: dict[str, Any]) -> list[Any]:
     def preprocess(images: Any) -> Any:
-        return task.processor(images=adapter._images(images), return_tensors="pt")["pixel_values"].numpy()
+        return task.preprocess(adapter._images(images))["pixel_values"].numpy()
 
     graph = Graph(task, ["pixel_values"])
     black, white = preprocess(numpy.array([numpy.full((64, 64, 3), value) for value in (0, 255)], numpy.uint8))

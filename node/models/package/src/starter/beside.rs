@@ -139,7 +139,11 @@ impl Beside {
             config.get("problem_type").and_then(Value::as_str) != Some("multi_label_classification");
         self.channels = config.get("num_channels").and_then(Value::as_i64).unwrap_or(3);
         if let Some(timm) = config.get("pretrained_cfg") {
-            let read = picture::from_timm(timm);
+            let stated = config
+                .pointer("/model_args/in_chans")
+                .or(timm.pointer("/input_size/0"));
+            self.channels = stated.and_then(Value::as_i64).unwrap_or(self.channels);
+            let read = picture::from_timm(timm, self.channels);
             self.picture = self.describe("config.json", read);
         }
         self.length_max = length(config, "max_position_embeddings").filter(|length| *length < 512);

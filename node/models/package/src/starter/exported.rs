@@ -69,10 +69,11 @@ impl Draft {
         }
         let mut inputs = self.inputs.clone();
         if let (Task::ImageClassification, [image]) = (task, inputs.as_mut_slice()) {
-            image.picture = Beside::read(folders)?.picture;
+            let beside = Beside::read(folders)?;
+            image.picture = beside.picture;
             let [height, width] = image.picture.as_ref().map_or([-1; 2], describe::size);
             "FP32".clone_into(&mut image.datatype);
-            image.shape = vec![-1, 3, height, width];
+            image.shape = vec![-1, beside.channels, height, width];
         }
         let encoder = Encoder {
             folder: &download.folder,

@@ -81,7 +81,7 @@ fn from_torchvision(preset: &Value) -> Result<Picture, String> {
 }
 
 /// From `pretrained_cfg` of a model of timm, whose pictures torchvision prepares.
-pub(super) fn from_timm(config: &Value) -> Result<Picture, String> {
+pub(super) fn from_timm(config: &Value, channel_count: i64) -> Result<Picture, String> {
     let usual = json!({ "input_size": [3, 224, 224], "crop_pct": 0.875, "interpolation": "bicubic",
         "mean": [0.485, 0.456, 0.406], "std": [0.229, 0.224, 0.225] });
     let config = &completed(config, usual);
@@ -103,13 +103,18 @@ pub(super) fn from_timm(config: &Value) -> Result<Picture, String> {
         _ if height == width => Resize::ShorterSide(shrunk(height, part)),
         _ => return Err("it crops to a non-square input, which manifests do not support".to_owned()),
     };
+    // A model with one channel may keep the statistics of three, which timm's loader then averages.
+    let statistics = |key| match channels(config, key) {
+        all if channel_count == 1 && all.len() > 1 => vec![all.iter().sum::<f64>() / all.len() as f64],
+        all => all,
+    };
     Ok(Picture {
         resize: Some(resize),
         crop: Some([height, width]),
         crop_rounding: Rounding::Nearest,
         filter: filter(config.get("interpolation"))?,
-        mean: channels(config, "mean"),
-        deviation: channels(config, "std"),
+        mean: statistics("mean"),
+        deviation: statistics("std"),
         ..Picture::default()
     })
 }
@@ -377,7 +382,9 @@ mod tests {
         let torchvision = json!({ "resize_size": [256], "crop_size": [224, 224], "mean": [0.5], "std": 0.25, "interpolation": "InterpolationMode.BILINEAR" });
         let timm =
             json!({ "input_size": [3, 224, 224], "interpolation": "bilinear", "mean": [0.5], "std": [0.25] });
-        let found = [from_file(&convnext), from_file(&torchvision), from_timm(&timm)].map(Result::unwrap);
+        let grey = from_timm(&json!({ "mean": [0.25, 0.5, 0.75], "std": [0.5] }), 1).unwrap();
+        assert_eq!((grey.mean, grey.deviation), (vec![0.5], vec![0.5]));
+        let found = [from_file(&convnext), from_file(&torchvision), from_timm(&timm, 3)].map(Result::unwrap);
         for picture in &found {
             assert_eq!(
                 (picture.resize, picture.crop),

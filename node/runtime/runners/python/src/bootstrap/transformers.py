@@ -379,9 +379,18 @@ class ImageTask(Task):
     def load_model(self, auto_class, unused=()):
         super().load_model(auto_class, unused)
         self.processor = transformers.AutoImageProcessor.from_pretrained(self.folder, **OFFLINE)
+        first = next((module for module in self.model.modules() if isinstance(module, torch.nn.Conv2d)), None)
+        self.is_grey = first is not None and first.in_channels == 1
+        # A timm model with one channel may keep the statistics of three, which timm's loader then averages.
+        for step in getattr(getattr(self.processor, "val_transforms", None), "transforms", []):
+            if self.is_grey and hasattr(step, "std"):
+                step.mean, step.std = (torch.as_tensor(values).mean().reshape(1) for values in (step.mean, step.std))
+
+    def preprocess(self, images: list):
+        return self.processor(images=[image.convert("L") for image in images] if self.is_grey else images, return_tensors="pt")
 
     def forward(self, images: list):
-        pixels = self.processor(images=images, return_tensors="pt").to(self.model.dtype).to(self.device)
+        pixels = self.preprocess(images).to(self.model.dtype).to(self.device)
         return self.model(**pixels, return_dict=True)
 
     def rows(self, inputs: dict, select):
