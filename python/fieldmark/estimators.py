@@ -5,19 +5,29 @@ the sandbox (`node/models/package/src/saved.rs`), so they import nothing else fr
 """
 
 import json
-import sys
 import warnings
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeAlias
 
 import numpy
 import onnx
 
-from fieldmark import multilabel, parity, targets, trees, vectorizers
-from fieldmark.graphs import OPSETS, Column, ConversionError, Feature, Graph, MissingSchemaError, group_inputs, spelled
-from fieldmark.preprocessing import NESTED, delegate, mark_inputs, transform
+from fieldmark import dtypes, multilabel, parity, predictors, targets, trees, vectorizers
+from fieldmark.graphs import (
+    Column,
+    ConversionError,
+    Feature,
+    Graph,
+    MissingSchemaError,
+    converting,
+    group_inputs,
+    spelled,
+    summary,
+)
+from fieldmark.predictors import Classifier, class_names
+from fieldmark.preprocessing import TRANSFORMERS, delegate, transform
 
 # Runs a serialised graph on tensors, and returns its outputs in order.
 Runner: TypeAlias = Callable[[bytes, dict[str, Any]], list[Any]]
@@ -31,50 +41,56 @@ STORES_ROWS = "the model stores rows of its training data, which anyone who has 
 
 
 @dataclass
-class _Classifier:
-    """The tensors of a converted classifier."""
+class _Converted:
+    """A graph that has not been compared with its original yet."""
 
-    # Probabilities or decision values, with one column for each class.
-    scores: str | None
-    is_probability: bool = True
-    # The predicted label, unless it follows from the scores.
-    label: str | None = None
-    # The index of the positive class, and the score from which it is predicted.
-    threshold: tuple[int, float] | None = None
+    graph: Graph
+    features: list[Feature]
+    outputs: dict[str, Any]
+    description: dict[str, Any]
+    classifier: Classifier | None = None
+    is_multi_label: bool = False
+    # Returns the original's probabilities or decision values.
+    scores: Callable[[Any], Any] | None = None
 
 
-def convert(model: Any, run: Runner, sample: Any = None, stated: dict[str, list[Any]] | None = None) -> bytes:
+def convert(
+    model: Any, run: Runner, sample: Any = None, stated: dict[str, list[Any]] | None = None, types: dict[str, str] | None = None
+) -> bytes:
     """Returns an ONNX model that predicts as `model` does, on generated rows and on those of `sample`.
 
-    `stated` has the names and categories of the columns, for a model that does not record them.
+    `stated` has the names and categories of the columns, for a model that does not record them, and `types` the types of some.
     """
     model = _adapted(model)
-    if type(targets.last_estimator(model)).__module__.partition(".")[0] in targets.SURVIVAL_LIBRARIES:
-        raise ConversionError(targets.SURVIVAL)
-    if not hasattr(model, "predict") and not hasattr(model, "transform"):
-        raise ConversionError(f"an object of type {type(model).__name__} has neither `predict` nor `transform`")
+    _check_convertible(model, types or {})
     if sample is not None:
         sample = getattr(sample, "iloc", sample)[:: -(-len(sample) // _SAMPLE_ROWS_MAX)]
     if hasattr(sample, "columns"):
         stated = {str(name): list(getattr(sample[name].dtype, "categories", [])) for name in sample.columns}
-    _register_trees()
     errors: list[Exception] = []
+    steps: list[Any] = []
     # Only real rows can show that single precision is enough.
     for precision in ("double", "mixed", "single") if sample is None else ("single", "double", "mixed"):
         try:
             with warnings.catch_warnings():
                 warnings.simplefilter("ignore")
-                return _attempt(model, Graph(precision), _features(model, stated or {}), run, sample)
+                converted = _typed(model, precision, partial(_features, model, stated or {}, types or {}, sample))
+                steps = converted.graph.delegated
+                return _compared(model, converted, run, sample)
         except (MissingSchemaError, MemoryError, ImportError):
             raise
-        except Exception as error:  # skl2onnx and ONNX Runtime have many types of their own.
+        except Exception as error:  # ONNX Runtime has many types of its own.
             errors.append(error)
-    if cause := next((error for error in errors if isinstance(error, ConversionError)), None):
-        raise ConversionError(str(cause).strip().partition("\n")[0]) from cause
-    final = targets.last_estimator(model)
-    if not any(name.endswith("_") or name == "_Booster" for name in getattr(final, "__dict__", ["_"])):
-        raise ConversionError(f"its {type(final).__name__} has not been fitted") from errors[0]
-    raise ConversionError(f"the converter does not support this {type(final).__name__}, or a step before it") from errors[0]
+    raise _refusal(model, errors, steps, run) from errors[0]
+
+
+def registry() -> set[str]:
+    """Returns the names of the classes that have a converter, here or in skl2onnx. Subclasses and selectors work too."""
+    from skl2onnx._supported_operators import sklearn_operator_name_map
+
+    delegated = {kind.__name__ for kind in sklearn_operator_name_map if kind and kind.__module__.startswith("sklearn.")}
+    tables = (TRANSFORMERS, trees.ENSEMBLES, predictors.WRAPPERS, predictors.CLASSIFIERS, predictors.REGRESSORS)
+    return delegated.union(*tables, multilabel.WRAPPERS)
 
 
 def column_names(model: Any) -> list[str] | None:
@@ -102,7 +118,38 @@ def _adapted(model: Any) -> Any:
     return trees.Booster(model) if is_native else getattr(model, "best_estimator_", model)
 
 
-def _features(model: Any, stated: dict[str, list[Any]]) -> list[Feature]:
+def _check_convertible(model: Any, types: dict[str, str]) -> None:
+    final = targets.last_estimator(model)
+    if type(final).__module__.partition(".")[0] in targets.SURVIVAL_LIBRARIES:
+        raise ConversionError(targets.SURVIVAL)
+    if not hasattr(model, "predict") and not hasattr(model, "transform"):
+        raise ConversionError(f"an object of type {type(model).__name__} has neither `predict` nor `transform`")
+    attributes = getattr(final, "__dict__", ["_"])
+    if hasattr(final, "predict") and not any(name.endswith("_") or name == "_Booster" for name in attributes):
+        raise ConversionError(f"its {type(final).__name__} has not been fitted")
+    for name, dtype in types.items():
+        if not dtypes.is_known(dtype):
+            known = "float32, float64, int64, bool, date or datetime64[UNIT]"
+            raise MissingSchemaError(f"the type '{dtype}' of column '{name}' is unknown, and must be {known}")
+
+
+def _refusal(model: Any, errors: list[Exception], steps: list[Any], run: Runner) -> ConversionError:
+    """Returns the error that names the step that failed. `steps` are those that skl2onnx has converted."""
+    cause = next((error for error in errors if isinstance(error, ConversionError)), errors[0])
+    if isinstance(cause, ConversionError) and not isinstance(cause, parity.DifferenceError):
+        return ConversionError(str(cause).strip().partition("\n")[0])
+    for step in {type(step): step for step in steps if type(step) is not type(model)}.values():
+        try:
+            convert(step, run)
+        except ConversionError as error:
+            return error
+    name = type(targets.last_estimator(model)).__name__
+    if isinstance(cause, parity.DifferenceError):
+        return ConversionError(f"after converting its {name}, {cause}")
+    return ConversionError(f"the converter does not support this {name} ({summary(cause)})")
+
+
+def _features(model: Any, stated: dict[str, list[Any]], types: dict[str, str], sample: Any) -> list[Feature]:
     # Vectorizers, which take one text, do not count their inputs.
     count = getattr(model, "n_features_in_", 1)
     names: list[Any] = column_names(model) or list(stated) or [None] * count
@@ -111,192 +158,115 @@ def _features(model: Any, stated: dict[str, list[Any]]) -> list[Feature]:
     # LightGBM replaces the spaces in names.
     spellings = {name.replace(" ", "_"): name for name in stated if hasattr(model, "booster_")}
     names = [name if name in stated or getattr(model, "is_xgboost", False) else spellings.get(name, name) for name in names]
-    return [Feature(name, stated.get(name, []), is_coded=not hasattr(model, "steps")) for name in names]
-
-
-def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sample: Any) -> bytes:
-    """Converts a model in one precision, and compares the result with it."""
-    columns = [Column(feature) for feature in features]
-    if sample is not None:
-        dtypes = sample.dtypes if hasattr(sample, "columns") else [sample.dtype] * len(features)
-        for feature, dtype in zip(features, dtypes, strict=True):
-            feature.dtype = "float32" if dtype == "float32" else "float64"
-    classifier, scores, final = None, None, targets.last_estimator(model)
-    if label_count := multilabel.label_count(final):
-        tensor, is_probability = multilabel.convert(graph, *_final_step(graph, model, columns), partial(_binary_member, graph))
-        outputs, description = _multi_label_outputs(graph, tensor, label_count)
-        scores = partial(multilabel.probabilities, model, final) if is_probability else None
-    elif _is_classifier(model):
-        classifier = _classifier(graph, model, columns)
-        outputs, description = _class_outputs(graph, classifier, _classes(model.classes_))
-        if classifier.scores is not None:
-            scores = model.predict_proba if classifier.is_probability else model.decision_function
+    # Other steps or members may read the strings of the same column.
+    is_coded = not hasattr(model, "steps") and not hasattr(model, "named_estimators_")
+    features = [Feature(name, stated.get(name, []), is_coded=is_coded) for name in names]
+    if sample is None:
+        dtypes.state(features, [types.get(name) for name in names])
     else:
-        outputs, description = _other_outputs(graph, model, columns)
+        dtypes.state(
+            features, [str(dtype) for dtype in (sample.dtypes if hasattr(sample, "columns") else [sample.dtype] * count)]
+        )
+    return features
+
+
+def _typed(model: Any, precision: str, new_features: Callable[[], list[Feature]]) -> _Converted:
+    """Converts a model, and does so again if that shows that it was fitted on float32 columns."""
+    converted = _build(model, Graph(precision), new_features())
+    if indices := dtypes.fitted_in_single(converted.features):
+        features = new_features()
+        for index in indices:
+            features[index].dtype = "float32"
+        converted = _build(model, Graph(precision), features)
+    features, notes = converted.features, converted.graph.notes
+    dtypes.find_dates(features)
+    if precision == "single" and any(feature.date_unit for feature in features):
+        raise parity.DifferenceError("single precision cannot hold its dates")
+    if single := [feature for feature in features if feature.dtype == "float32" and feature.is_string is False and indices]:
+        notes.append(f"float32, as in training: {_listed([feature.name or 'all columns' for feature in single])}")
+    if dates := [f"{feature.name} (datetime64[{feature.date_unit}])" for feature in features if feature.date_unit]:
+        notes.append(f"dates: {_listed(dates)}")
+    return converted
+
+
+def _listed(names: list[str]) -> str:
+    names = list(dict.fromkeys(names))
+    return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
+
+
+def _build(model: Any, graph: Graph, features: list[Feature]) -> _Converted:
+    columns, final = [Column(feature) for feature in features], targets.last_estimator(model)
+    if count := multilabel.label_count(final):
+        tensor, is_probability = multilabel.convert(graph, *predictors.final_step(graph, model, columns))
+        scores = partial(multilabel.probabilities, model, final) if is_probability else None
+        return _Converted(graph, features, *_multi_label_outputs(graph, tensor, count), is_multi_label=True, scores=scores)
+    if not predictors.is_classifier(model):
+        return _Converted(graph, features, *_other_outputs(graph, model, columns))
+    classifier = predictors.classifier(graph, model, columns)
+    converted = _Converted(graph, features, *_class_outputs(graph, classifier, predictors.classes_of(model)), classifier)
+    if classifier.scores is not None:
+        converted.scores = model.predict_proba if classifier.is_probability else model.decision_function
+    return converted
+
+
+def _compared(model: Any, converted: _Converted, run: Runner, sample: Any) -> bytes:
+    """Finishes a graph, and compares it with the original."""
+    graph, features, outputs, description = converted.graph, converted.features, converted.outputs, converted.description
     for vectorizer in graph.vectorizers:
         vectorizers.check(vectorizer, run)
     parts = model.get_params().values() if hasattr(model, "get_params") else []
     inputs = group_inputs(features, any(type(part).__name__ == "ColumnTransformer" for part in [model, *parts]), set(outputs))
-    generated = parity.generate(model, features, scores)
+    generated = parity.generate(model, features, converted.scores)
     batches = [(parity.as_input(features, generated), generated)]
     if sample is not None:
-        batches.append((sample, numpy.asarray(sample.astype(object)).reshape(len(sample), -1)))
-    if description.get("roles") == {"variable": "value"}:
+        batches.append(parity.from_sample(features, sample))
+    if description["roles"] == {"variable": "value"}:
         width = numpy.size(model.predict(batches[0][0])) // len(generated)
         outputs["variable"] = (graph.add("Reshape", outputs["variable"][0], [-1, width]), graph.dtype, [width])
-        description = description if width == 1 else {}
-    if not label_count and classifier is None and (name := targets.unscored_output(model)):
+    if converted.classifier is None and not converted.is_multi_label and (name := targets.unscored_output(model)):
         outputs = dict(zip([name, *list(outputs)[1:]], outputs.values(), strict=True))
         description = {"roles": dict.fromkeys(outputs, "unscored")}
-    converted = graph.finish(inputs, outputs)
+    finished = graph.finish(inputs, outputs)
     if stores_rows(model):
         graph.notes.append(STORES_ROWS)
         description |= {"stores_rows": True}
     description |= {"inputs": _describe_inputs(inputs), "notes": list(dict.fromkeys(graph.notes))}
-    onnx.helper.set_model_props(converted, {_DESCRIPTION_KEY: json.dumps(description)})
-    serialised = bytes(converted.SerializeToString())
+    onnx.helper.set_model_props(finished, {_DESCRIPTION_KEY: json.dumps(description)})
+    serialised = bytes(finished.SerializeToString())
     for original, rows in batches:
-        found = run(serialised, parity.as_tensors(inputs, features, rows, graph.dtype))
-        if label_count:
-            _check_labels(model.predict(original), None if scores is None else scores(original), found[0])
-            continue
-        if classifier is None:
-            method = model.predict if hasattr(model, "predict") else model.transform
-            parity.check_numbers("predictions", method(original), found[0])
-            continue
-        is_tied = numpy.zeros(len(rows), bool)
-        if scores is not None:
-            expected = scores(original)
-            is_tied = parity.ties(expected, parity.check_numbers(list(outputs)[1], expected, found[1]), classifier.threshold)
-        # Many texts have no word of a small vocabulary, and a model with balanced classes is undecided on all of them.
-        compared = ~is_tied if any(feature.vocabulary for feature in features) else numpy.ones(len(rows), bool)
-        predicted, converted_classes = (numpy.array(_labels(own))[compared] for own in (model.predict(original), found[0]))
-        parity.check_classes(predicted.tolist(), converted_classes.tolist(), is_tied[compared])
+        if graph.ties:
+            ties = graph.finish(inputs, {"_ties": (graph.join(graph.ties), graph.dtype, [None])}).SerializeToString()
+            is_decided = ~run(ties, parity.as_tensors(inputs, features, rows, graph.dtype))[0].any(axis=1)
+            original, rows = original[is_decided], rows[is_decided]
+        if len(rows):
+            _check(model, converted, original, run(serialised, parity.as_tensors(inputs, features, rows, graph.dtype)))
     return serialised
 
 
-def _check_labels(predictions: Any, probabilities: Any, found: Any) -> None:
-    """Compares a multi-label model with its original."""
-    is_tied = numpy.zeros(found.shape, bool)
-    if probabilities is not None:
-        is_tied = numpy.abs(probabilities - 0.5) <= 2 * parity.check_numbers("probabilities", probabilities, found) + 1e-7
-    for expected, own, ties in zip(multilabel.applies(predictions).T, (found >= 0.5).T, is_tied.T, strict=True):
-        parity.check_classes(_labels(expected), _labels(own), ties)
-
-
-def _is_classifier(model: Any) -> bool:
-    return isinstance(getattr(model, "classes_", None), numpy.ndarray) and hasattr(model, "predict")
-
-
-def _classes(values: Any) -> Any:
-    """Returns classes as the graph outputs them: as strings, or else as integers."""
-    values = numpy.ravel(values)
-    return values.astype(object if isinstance(values[0], str) else "int64")
-
-
-def _labels(values: Any) -> list[str]:
-    return [str(value) for value in _classes(values)]
-
-
-def _final_step(graph: Graph, model: Any, columns: list[Column]) -> tuple[Any, list[Column]]:
-    """Unwraps searches and pipelines, and returns the last estimator with its input."""
-    if type(model).__name__ == "FrozenEstimator":
-        return _final_step(graph, model.estimator, columns)
-    if hasattr(model, "best_estimator_"):
-        return _final_step(graph, model.best_estimator_, columns)
-    if not hasattr(model, "steps"):
-        return model, columns
-    for _, step in model.steps[:-1]:
-        columns = transform(graph, step, columns)
-    return _final_step(graph, model.steps[-1][1], columns)
-
-
-def _classifier(graph: Graph, model: Any, columns: list[Column], *, decision: bool = False) -> _Classifier:
-    """Converts a classifier. With `decision`, its scores are decision values even if it has probabilities."""
-    model, columns = _final_step(graph, model, columns)
-    kind, count = type(model).__name__, len(model.classes_)
-    if kind in ("FixedThresholdClassifier", "TunedThresholdClassifierCV"):
-        return _thresholded(graph, model, columns)
-    if kind == "CalibratedClassifierCV" and count == 2 and model.method in ("sigmoid", "isotonic"):
-        members = [_calibrated(graph, member, columns) for member in model.calibrated_classifiers_]
-        return _Classifier(trees.with_complement(graph, graph.add("Div", graph.add("Sum", *members), graph.real(len(members)))))
-    if kind == "VotingClassifier" and model.voting == "soft":
-        weights = graph.real(model._weights_not_none or [1] * len(model.estimators_))
-        votes = zip(model.estimators_, weights / weights.sum(), strict=True)
-        members = [graph.add("Mul", _classifier(graph, member, columns).scores, weight) for member, weight in votes]
-        return _Classifier(graph.add("Sum", *members))
-    if targets.objective(model) == "binary:logitraw":
-        # Its `predict_proba` returns margins, which `predict` compares with 0.5.
-        margin = graph.add("Gather", trees.convert(graph, model, columns), 1, axis=1)
-        return _Classifier(None, False, graph.cast(graph.add("Greater", margin, graph.real(0.5)), "int64"))
-    if (tensor := trees.convert(graph, model, columns, decision=decision)) is not None:
-        return _Classifier(tensor, not decision)
-    is_probability = hasattr(model, "predict_proba") and not decision
-    if kind in ("SVC", "NuSVC") and count == 2 and not is_probability:
-        return _Classifier(graph.add("Mul", _kernel_machine(graph, model, columns), graph.real([-1, 1])), False)
-    options = {"raw_scores": True} if decision and hasattr(model, "predict_proba") else {}
-    options |= {} if kind == "LinearSVC" else {"zipmap": False}
-    (label, _, _), *others = delegate(graph, model, columns, **options).values()
-    is_pairwise = count > 2 and getattr(model, "decision_function_shape", None) == "ovo"
-    if not others or not is_probability and (is_pairwise or not hasattr(model, "decision_function")):
-        return _Classifier(None, False, label)
-    tensor = graph.cast(others[0][0])
-    if not is_probability and count == 2:
-        value = graph.add("Gather", tensor, [-1], axis=1)
-        return _Classifier(graph.add("Mul", value, graph.real([-1, 1])), False)
-    return _Classifier(tensor, is_probability, label)
-
-
-def _kernel_machine(graph: Graph, model: Any, columns: list[Column]) -> str:
-    """Returns the decision values of an SVM. ONNX Runtime's operator has single precision, and the opposite sign."""
-    mark_inputs(model, columns)
-    rows, gamma = graph.matrix(columns), graph.real(model._gamma)
-    vectors, weights = (graph.real(parity.dense(values)).T for values in (model.support_vectors_, model.dual_coef_))
-    kernel = graph.add("MatMul", rows, vectors)
-    if model.kernel == "rbf":
-        norms = graph.add("Add", graph.add("ReduceSumSquare", rows, [1]), (vectors**2).sum(axis=0))
-        kernel = graph.add("Exp", graph.add("Mul", graph.add("Sub", graph.add("Add", kernel, kernel), norms), gamma))
-    elif model.kernel != "linear":
-        kernel = graph.add("Add", graph.add("Mul", kernel, gamma), graph.real(model.coef0))
-        kernel = graph.add("Pow", kernel, graph.real(model.degree)) if model.kernel == "poly" else graph.add("Tanh", kernel)
-    return graph.add("Add", graph.add("MatMul", kernel, weights), graph.real(model.intercept_))
-
-
-def _thresholded(graph: Graph, model: Any, columns: list[Column]) -> _Classifier:
-    estimator = getattr(model, "estimator_", model.estimator)
-    inner = _classifier(graph, estimator, columns, decision=model.response_method == "decision_function")
-    if hasattr(model, "best_threshold_"):
-        threshold, positive = model.best_threshold_, model._curve_scorer._get_pos_label()
+def _check(model: Any, converted: _Converted, rows: Any, found: list[Any]) -> None:
+    """Raises an error unless the outputs are the original's for these rows."""
+    features, classifier, scores = converted.features, converted.classifier, converted.scores
+    is_single = converted.graph.precision != "single" and any(feature.dtype == "float32" for feature in features)
+    check_numbers = partial(parity.check_numbers, is_single=is_single)
+    predictions = (model.predict if hasattr(model, "predict") else model.transform)(rows)
+    if converted.is_multi_label:
+        is_tied = numpy.zeros(found[0].shape, bool)
+        if scores is not None:
+            expected = scores(rows)
+            is_tied = numpy.abs(expected - 0.5) <= 2 * check_numbers("probabilities", expected, found[0]) + 1e-7
+        for labels, own, ties in zip(multilabel.applies(predictions).T, (found[0] >= 0.5).T, is_tied.T, strict=True):
+            parity.check_classes(class_names(labels), class_names(own), ties)
+    elif classifier is None:
+        check_numbers("predictions", predictions, found[0])
     else:
-        threshold, positive = 0.5 * inner.is_probability if model.threshold == "auto" else model.threshold, model.pos_label
-    index = 1 if positive is None else model.classes_.tolist().index(positive)
-    score = "probability" if inner.is_probability else "decision value"
-    graph.notes.append(f"threshold: predicts '{_labels(model.classes_)[index]}' from a {score} of {threshold:.6g}")
-    return replace(inner, label=None, threshold=(index, float(threshold)))
-
-
-def _calibrated(graph: Graph, member: Any, columns: list[Column]) -> str:
-    """Returns the probability of the second class from one fold of a `CalibratedClassifierCV`."""
-    inner = _classifier(graph, member.estimator, columns, decision=hasattr(member.estimator, "decision_function"))
-    score, [calibrator] = graph.add("Gather", inner.scores, [1], axis=1), member.calibrators
-    if hasattr(calibrator, "a_"):
-        margin = graph.add("Sub", graph.add("Mul", score, graph.real(-calibrator.a_)), graph.real(calibrator.b_))
-        return trees.inverse_link(graph, margin, "logit")
-    return targets.interpolate(graph, score, calibrator.X_thresholds_, calibrator.y_thresholds_)
-
-
-def _binary_member(graph: Graph, model: Any, columns: list[Column]) -> tuple[str | None, str]:
-    """Converts the classifier of one label; see `multilabel.Member`."""
-    # The probabilities of an SVM are fitted afterwards, and may contradict its predictions.
-    is_svm = hasattr(targets.last_estimator(model), "support_vectors_")
-    classifier = _classifier(graph, model, columns, decision=is_svm)
-    classes = _classes(model.classes_)
-    label = _label(graph, classifier, classes)
-    if classes.dtype == object:
-        table = {"keys_strings": classes.tolist(), "values_int64s": [0, 1]}
-        label = graph.add("LabelEncoder", label, domain="ai.onnx.ml", **table)
-    is_soft = classifier.is_probability and classifier.threshold is None
-    return classifier.scores if is_soft else None, graph.add("Reshape", label, [-1, 1])
+        is_tied = numpy.zeros(len(rows), bool)
+        if scores is not None:
+            expected = scores(rows)
+            is_tied = parity.ties(expected, check_numbers(list(converted.outputs)[1], expected, found[1]), classifier.threshold)
+        # Many texts have no word of a small vocabulary, and a model with balanced classes is undecided on all of them.
+        compared = ~is_tied if any(feature.vocabulary for feature in features) else numpy.ones(len(rows), bool)
+        predicted, own = (numpy.array(class_names(labels))[compared].tolist() for labels in (predictions, found[0]))
+        parity.check_classes(predicted, own, is_tied[compared])
 
 
 def _multi_label_outputs(graph: Graph, tensor: str, count: int) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -307,26 +277,12 @@ def _multi_label_outputs(graph: Graph, tensor: str, count: int) -> tuple[dict[st
     return {"probabilities": (tensor, graph.dtype, [count])}, description
 
 
-def _label(graph: Graph, classifier: _Classifier, classes: Any) -> str:
-    """Returns the predicted class of each row."""
-    if classifier.threshold is not None:
-        index, threshold = classifier.threshold
-        # Trees return single precision, in which a forest's 3 of 10 votes must still reach 0.3.
-        score = graph.cast(graph.add("Gather", classifier.scores, index, axis=1), "float32")
-        is_positive = graph.cast(graph.add("GreaterOrEqual", score, numpy.float32(threshold)), "int64")
-        return graph.add("Gather", classes[[1 - index, index]], is_positive)
-    if classifier.label is None:
-        return graph.add("Gather", classes, graph.add("ArgMax", classifier.scores, axis=1, keepdims=0))
-    label = graph.add("Reshape", classifier.label, [-1])
-    return label if classes.dtype == object else graph.cast(label, "int64")
-
-
-def _class_outputs(graph: Graph, classifier: _Classifier, classes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+def _class_outputs(graph: Graph, classifier: Classifier, classes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
     """Returns the outputs of a classifier and their description."""
-    description: dict[str, Any] = {"labels": _labels(classes), "roles": {"label": "class"}}
+    description: dict[str, Any] = {"labels": class_names(classes), "roles": {"label": "class"}}
     if classifier.threshold is not None and classifier.is_probability and 0 < classifier.threshold[1] < 1:
         description["threshold"] = classifier.threshold
-    outputs: dict[str, Any] = {"label": (_label(graph, classifier, classes), classes.dtype.name, [])}
+    outputs: dict[str, Any] = {"label": (classifier.predicted(graph, classes), classes.dtype.name, [])}
     if classifier.scores is not None:
         name, role = ("probabilities",) * 2 if classifier.is_probability else ("scores", "decision-values")
         outputs[name], description["roles"][name] = (classifier.scores, graph.dtype, [len(classes)]), role
@@ -337,25 +293,18 @@ def _other_outputs(graph: Graph, model: Any, columns: list[Column]) -> tuple[dic
     """Returns the outputs of a regressor, a transformer, a clustering or an outlier detector, and their description."""
     if not hasattr(model, "predict"):
         columns = transform(graph, model, columns)
-        return {"variable": (graph.matrix(columns), graph.dtype, [len(columns)])}, {}
-    model, columns = _final_step(graph, model, columns)
-    if type(model).__name__ == "IsolationForest":
-        scores = trees.isolation_scores(graph, model, columns)
-        label = graph.add("Where", graph.add("Less", scores, graph.real(0)), -1, 1)
-        return {"label": (label, "int64", [1]), "scores": (scores, graph.dtype, [1])}, {}
-    tensor = trees.convert(graph, model, columns)
-    if type(model).__name__ in ("SVR", "NuSVR"):
-        tensor = _kernel_machine(graph, model, columns)
-    if type(model).__name__ == "TransformedTargetRegressor":
-        width = getattr(model.transformer_, "n_features_in_", 1)
-        [(inner, _, _)] = _other_outputs(graph, model.regressor_, columns)[0].values()
-        tensor = targets.inverse_transform(graph, model.transformer_, graph.add("Reshape", inner, [-1, width]), width)
-    if tensor is None:
-        outputs = delegate(graph, model, columns)
-        if len(outputs) > 1:
-            return outputs, {}
-        [(tensor, _, _)] = outputs.values()
-    return {"variable": (graph.cast(tensor), graph.dtype, [None])}, {"roles": {"variable": "value"}}
+        return {"variable": (graph.matrix(columns), graph.dtype, [len(columns)])}, {"roles": {"variable": "embedding"}}
+    if targets.unscored_output(model) not in ("inlier", "cluster"):
+        return {"variable": (predictors.values(graph, model, columns), graph.dtype, [None])}, {"roles": {"variable": "value"}}
+    model, columns = predictors.final_step(graph, model, columns)
+    with converting(model):
+        if type(model).__name__ == "IsolationForest":
+            scores = trees.isolation_scores(graph, model, columns)
+            label = graph.add("Where", graph.add("Less", scores, graph.real(0)), -1, 1)
+            outputs = {"label": (label, "int64", [1]), "scores": (scores, graph.dtype, [1])}
+        else:
+            outputs = delegate(graph, model, columns)
+    return outputs, {"roles": dict.fromkeys(outputs, "unscored")}
 
 
 def _describe_inputs(inputs: dict[str, list[Feature]]) -> dict[str, Any]:
@@ -371,36 +320,11 @@ def _describe_inputs(inputs: dict[str, list[Feature]]) -> dict[str, Any]:
                 categories[feature.name], size = values, size + len(str(values))
             if values and not is_coded:
                 example[index] = values[0] if feature.is_string else float(feature.categories[0])
-        columns = [feature.name for feature in features if feature.name is not None]
-        described[name] = {"columns": columns, "categories": categories, "example": example}
+        described[name] = {
+            "columns": [feature.name for feature in features if feature.name is not None],
+            "categories": categories,
+            "example": example,
+            "nullable": [index for index, feature in enumerate(features) if feature.is_nullable and not feature.is_string],
+            "dates": {index: feature.date_unit for index, feature in enumerate(features) if feature.date_unit},
+        }
     return described
-
-
-def _register_trees() -> None:
-    """Makes skl2onnx use `trees` inside its meta-estimators, such as `StackingClassifier`."""
-    from skl2onnx import update_registered_converter
-    from skl2onnx.common import shape_calculator
-    from sklearn import ensemble, tree
-
-    for module, prefix in ((tree, "DecisionTree"), (ensemble, "RandomForest"), (ensemble, "ExtraTrees")):
-        NESTED.update({getattr(module, prefix + kind): _nested_trees for kind in ("Classifier", "Regressor")})
-    for library, prefix in (("xgboost", "XGB"), ("xgboost", "XGBRF"), ("lightgbm", "LGBM")):
-        for kind in ("Classifier", "Regressor") if library in sys.modules else ():
-            shapes = getattr(shape_calculator, f"calculate_linear_{kind.lower()}_output_shapes")
-            options = {"zipmap": [True, False, "columns"], "nocl": [True, False], "raw_scores": [False]}
-            estimator = getattr(sys.modules[library], prefix + kind)
-            update_registered_converter(estimator, prefix + kind, shapes, _nested_trees, options=options)
-
-
-def _nested_trees(scope: Any, operator: Any, container: Any) -> None:
-    model, [source] = operator.raw_operator, operator.inputs
-    precision = "double" if type(source.type).__name__ == "DoubleTensorType" else "single"
-    graph = Graph(precision, scope.get_unique_variable_name("booster"))
-    tensors = [trees.convert(graph, model, graph.columns(source.full_name, model.n_features_in_))]
-    if _is_classifier(model):
-        tensors.insert(0, graph.add("Gather", _classes(model.classes_), graph.add("ArgMax", tensors[0], axis=1, keepdims=0)))
-    container.nodes.extend(graph.nodes)
-    container.initializers.extend(graph.constants)
-    container.node_domain_version_pair_sets.update(OPSETS.items())
-    for tensor, output in zip(tensors, operator.outputs, strict=True):
-        container.add_node("Identity", tensor, output.full_name, name=scope.get_unique_operator_name("Identity"))

@@ -4,18 +4,16 @@ Fieldmark predicts a label from a probability of 0.5. A model whose decisions fo
 """
 
 import json
-from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy
 
-from fieldmark import parity, trees
+from fieldmark import parity, predictors, targets, trees
 from fieldmark.graphs import Column, ConversionError, Graph, spelled
 from fieldmark.preprocessing import delegate, mark_inputs
 
-# Converts a binary classifier. Returns its two probabilities, if they decide at 0.5, and whether it predicts the second class.
-Member: TypeAlias = Callable[[Any, list[Column]], tuple[str | None, str]]
-
+# The meta-estimators with a binary classifier for each label.
+WRAPPERS = ("OneVsRestClassifier", "MultiOutputClassifier", "ClassifierChain")
 _APPLIES = {"0": False, "no": False, "false": False, "1": True, "yes": True, "true": True}
 # The libraries do not predict a label at exactly 0.5, which an even number of trees or neighbours often gives.
 _BELOW_HALF = 0.499999
@@ -39,10 +37,10 @@ def label_count(model: Any) -> int:
     return len(classes) if getattr(binarizer, "y_type_", "") == "multilabel-indicator" else 0
 
 
-def convert(graph: Graph, model: Any, columns: list[Column], member: Member) -> tuple[str, bool]:
+def convert(graph: Graph, model: Any, columns: list[Column]) -> tuple[str, bool]:
     """Returns a value from 0 to 1 for each label, and whether these are probabilities."""
-    if type(model).__name__ in ("OneVsRestClassifier", "MultiOutputClassifier", "ClassifierChain"):
-        tensor, is_probability = _members(graph, model, columns, member)
+    if type(model).__name__ in WRAPPERS:
+        tensor, is_probability = _members(graph, model, columns)
     elif type(model).__name__ == "KNeighborsClassifier":
         tensor, is_probability = _neighbours(graph, model, columns), True
     elif type(model).__name__ in ("RidgeClassifier", "RidgeClassifierCV"):
@@ -74,7 +72,7 @@ def applies(values: Any) -> Any:
     return numpy.array(flags).reshape(values.shape)
 
 
-def _members(graph: Graph, model: Any, columns: list[Column], member: Member) -> tuple[str, bool]:
+def _members(graph: Graph, model: Any, columns: list[Column]) -> tuple[str, bool]:
     """Converts one binary classifier for each label. In a chain, each also reads the predictions of those before it."""
     is_chain = hasattr(model, "order_")
     if is_chain and getattr(model, "chain_method_", "predict") != "predict":
@@ -88,7 +86,7 @@ def _members(graph: Graph, model: Any, columns: list[Column], member: Member) ->
         if len(flags) == 1 and not is_chain:
             constants[label] = flags[0]
             continue
-        both, is_second = member(part, columns)
+        both, is_second = _member(graph, part, columns)
         soft[label], hard[label] = both and graph.add("Gather", both, [1], axis=1), graph.cast(is_second)
         columns = columns + graph.columns(hard[label], 1) if is_chain else columns
     is_probability = all(soft.values()) and hasattr(model, "predict_proba")
@@ -98,22 +96,24 @@ def _members(graph: Graph, model: Any, columns: list[Column], member: Member) ->
     return graph.join([tensors[label] for label in sorted(tensors)]), is_probability
 
 
+def _member(graph: Graph, model: Any, columns: list[Column]) -> tuple[str | None, str]:
+    """Converts a binary classifier. Returns its probabilities, if they decide at 0.5, and its predicted index."""
+    # The probabilities of an SVM are fitted afterwards, and may contradict its predictions.
+    is_svm = hasattr(targets.last_estimator(model), "support_vectors_")
+    member = predictors.classifier(graph, model, columns, decision=is_svm)
+    is_soft = member.is_probability and member.threshold is None
+    return member.scores if is_soft else None, graph.add(
+        "Reshape", member.position(graph, predictors.classes_of(model)), [-1, 1]
+    )
+
+
 def _neighbours(graph: Graph, model: Any, columns: list[Column]) -> str:
     """Returns the probability of each label, which is the mean of its indicator among the neighbours."""
     from sklearn.neighbors import KNeighborsRegressor
 
     flags = numpy.column_stack([applies(classes)[codes] for classes, codes in zip(model.classes_, model._y.T, strict=True)])
-    if model.weights == "distance" and model.effective_metric_ == "euclidean":
-        # skl2onnx gets these weights wrong.
-        mark_inputs(model, columns)
-        rows, stored = graph.matrix(columns), graph.real(parity.dense(model._fit_X)).T
-        products = _layer(graph, rows, -2 * stored, (stored**2).sum(axis=0))
-        squares, indices = graph.smallest(
-            graph.add("Add", products, graph.add("ReduceSumSquare", rows, [1])), model.n_neighbors
-        )
-        weights = graph.add("Reciprocal", graph.add("Sqrt", graph.add("Max", squares, graph.real(1e-30))))
-        weights = graph.add("Unsqueeze", graph.add("Div", weights, graph.add("ReduceSum", weights, [1])), [1])
-        return graph.add("Flatten", graph.add("MatMul", weights, graph.add("Gather", graph.real(flags), indices)))
+    if predictors.weighs_by_distance(model):
+        return predictors.weighted_neighbours(graph, model, columns, flags)
     regressor = KNeighborsRegressor(**model.get_params()).fit(model._fit_X, flags.astype("float64"))
     [(tensor, _, _)] = delegate(graph, regressor, columns).values()
     return graph.add("Reshape", graph.cast(tensor), [-1, flags.shape[1]])

@@ -7,13 +7,14 @@ Rows are held as an array of objects with one column for each feature.
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 import numpy
 
 from fieldmark import texts
 from fieldmark.graphs import ConversionError, Feature, is_missing, spelled
-from fieldmark.preprocessing import UNKNOWN_NUMBER, UNKNOWN_STRING
+from fieldmark.preprocessing import UNKNOWN_NUMBER, UNKNOWN_STRING, is_word
 
 # Rounding may change a probability by this much, plus a fraction of the probability, so that small ones keep their order.
 _PROBABILITY_ABSOLUTE = 2e-6
@@ -21,10 +22,17 @@ _PROBABILITY_RELATIVE = 2e-4
 # Other numbers may change by this fraction of their standard deviation, plus a few steps of single precision.
 _VALUE_SPREAD = 1e-4
 _VALUE_RELATIVE = 2e-6
+# An original that computes in single precision has larger errors of its own, which also move a few rows across a threshold.
+_SINGLE_FACTOR = 20
+_SINGLE_OUTLIERS = 0.005
 _ROWS = (200, 2000)
 _CELLS = 100_000
 # The conversion holds a text as a dense row with one cell for each term.
 _TERM_CELLS = 20_000_000
+
+
+class DifferenceError(ConversionError):
+    """The conversion predicts otherwise than the original."""
 
 
 def generate(model: Any, features: list[Feature], scores: Callable[[Any], Any] | None) -> Any:
@@ -38,12 +46,14 @@ def generate(model: Any, features: list[Feature], scores: Callable[[Any], Any] |
         numeric = [not (feature.is_string or feature.categories) for feature in features]
         rows[:, numeric] = numpy.maximum(numpy.abs(rows[:, numeric]), 1e-3)
     for index, feature in enumerate(features):
-        unknown = [UNKNOWN_STRING if isinstance(category, str) else UNKNOWN_NUMBER for category in feature.categories[:1]]
-        for special in [feature.missing] * ("" not in feature.categories) + unknown:
+        unknown = [UNKNOWN_STRING if is_word(category) else UNKNOWN_NUMBER for category in feature.categories[:1]]
+        is_float = feature.is_string or feature.dtype.startswith("float")
+        for special in [feature.missing] * ("" not in feature.categories) + unknown if is_float else []:
             trial = rows[:1].copy()
             trial[0, index] = special
             if _accepts(model, features, trial):
                 rows[random.integers(count // 2, count, count // 20), index] = special
+                feature.is_nullable |= is_missing(special)
     for _ in range(4):
         if scores is None:
             break
@@ -59,7 +69,8 @@ def as_input(features: list[Feature], rows: Any) -> Any:
     if features[0].name is None and not any(feature.is_native for feature in features):
         if len(features) == 1 and features[0].vocabulary:
             return rows[:, 0]
-        return rows if any(feature.is_string for feature in features) else rows.astype(features[0].dtype)
+        dtype = numpy.result_type(*(feature.dtype for feature in features))
+        return rows if any(feature.is_string for feature in features) else rows.astype(dtype)
     import pandas
 
     columns: dict[Any, Any] = {}
@@ -68,9 +79,24 @@ def as_input(features: list[Feature], rows: Any) -> Any:
         if feature.is_native:
             codes = numpy.nan_to_num(_codes(feature, cells), nan=-1).astype(int)
             columns[name] = pandas.Categorical.from_codes(codes, pandas.Index(feature.categories))
+        elif feature.date_unit and feature.categories:
+            columns[name] = cells.astype("float64").astype(f"datetime64[{feature.date_unit}]")
         else:
-            columns[name] = pandas.Series(cells, dtype=object if feature.is_string else feature.dtype)
+            columns[name] = pandas.Series(cells, dtype=object) if feature.is_string else cells.astype(feature.dtype)
     return pandas.DataFrame(columns)
+
+
+def from_sample(features: list[Feature], sample: Any) -> tuple[Any, Any]:
+    """Returns a sample with its dates in the units of the original, and its rows."""
+    if not hasattr(sample, "columns"):
+        return sample, numpy.asarray(sample.astype(object)).reshape(len(sample), -1)
+    sample, rows = sample.copy(), numpy.array(sample.astype(object))
+    for index, (feature, name) in enumerate(zip(features, sample.columns, strict=True)):
+        if feature.date_unit and sample[name].dtype.kind == "M":
+            sample[name] = sample[name].dt.as_unit(feature.date_unit)
+            dates = sample[name].to_numpy(f"datetime64[{feature.date_unit}]")
+            rows[:, index] = numpy.where(numpy.isnat(dates), numpy.nan, dates.astype("float64"))
+    return sample, rows
 
 
 def as_tensors(inputs: dict[str, list[Feature]], features: list[Feature], rows: Any, dtype: str) -> dict[str, Any]:
@@ -87,8 +113,8 @@ def as_tensors(inputs: dict[str, list[Feature]], features: list[Feature], rows: 
     return {name: numpy.column_stack([column(feature) for feature in group]) for name, group in inputs.items()}
 
 
-def check_numbers(what: str, expected: Any, found: Any) -> Any:
-    """Raises an error unless all `probabilities`, `scores` or `predictions` agree. Returns the differences."""
+def check_numbers(what: str, expected: Any, found: Any, *, is_single: bool = False) -> Any:
+    """Raises an error unless the `probabilities`, `scores` or `predictions` agree. Returns the differences."""
     expected = dense(expected)
     expected = numpy.asarray(_by_class(expected) if what == "scores" else expected, "float64").reshape(len(expected), -1)
     found = numpy.asarray(found, "float64").reshape(expected.shape)
@@ -98,9 +124,10 @@ def check_numbers(what: str, expected: Any, found: Any) -> Any:
         spread = numpy.nanstd(numpy.where(numpy.isinf(expected), numpy.nan, expected), axis=0)
         tolerance = _VALUE_SPREAD * spread + _VALUE_RELATIVE * numpy.abs(expected)
     differences = numpy.where((expected == found) | numpy.isnan(expected) & numpy.isnan(found), 0, numpy.abs(expected - found))
-    if wrong := (~(differences <= numpy.nan_to_num(tolerance))).any(axis=1).sum():
+    wrong = (~(differences <= numpy.nan_to_num(tolerance) * (_SINGLE_FACTOR if is_single else 1))).any(axis=1).sum()
+    if wrong > is_single * _SINGLE_OUTLIERS * len(found):
         largest = f"by up to {differences.max():.2g}"
-        raise ConversionError(f"the {what} differ from the original's on {wrong} of {len(found)} rows, {largest}")
+        raise DifferenceError(f"the {what} differ from the original's on {wrong} of {len(found)} rows, {largest}")
     return differences
 
 
@@ -111,7 +138,7 @@ def check_classes(expected: list[str], found: list[str], is_tied: Any) -> None:
         rows = original == label
         if (differs & rows & ~is_tied).any() or differs[rows].mean() > 0.01:
             counts = f"{differs[rows].sum()} of the {rows.sum()} rows"
-            raise ConversionError(f"{counts} that the original predicts as '{label}' get another class")
+            raise DifferenceError(f"{counts} that the original predicts as '{label}' get another class")
 
 
 def ties(scores: Any, differences: Any, threshold: tuple[int, float] | None) -> Any:
@@ -148,6 +175,10 @@ def _values(feature: Feature, count: int, random: numpy.random.Generator) -> Any
         return numpy.array([*texts.NATURAL, *written], object)
     if feature.categories:
         return random.permutation(numpy.resize(random.permutation(numpy.array(feature.categories, object)), count))
+    if not feature.dtype.startswith("float"):
+        bounds = numpy.iinfo(feature.dtype)
+        values = _values(replace(feature, dtype="float64"), count, random).astype("float64")
+        return values.round().clip(bounds.min, bounds.max).astype(object)
     if not feature.landmarks:
         return (random.normal(size=count) * 10.0 ** random.integers(-1, 3, count)).astype(object)
     landmarks = numpy.unique(feature.landmarks)

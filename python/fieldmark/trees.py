@@ -19,6 +19,8 @@ from onnx import numpy_helper
 from fieldmark.graphs import Column, ConversionError, Graph, MissingSchemaError
 from fieldmark.preprocessing import category_index, transform
 
+# The relative error of a few operations in single precision.
+_ROUNDING_ERROR = 1e-6
 _LINKS = {
     **dict.fromkeys(("binary:logistic", "reg:logistic", "binary", "cross_entropy", "multiclassova", "LogitLink"), "logit"),
     **dict.fromkeys(("multi:softprob", "multi:softmax", "multiclass", "MultinomialLogit"), "softmax"),
@@ -63,7 +65,8 @@ class Booster:
             self.feature_names_in_, self.n_features_in_ = booster.feature_name(), booster.num_feature()
         if self.objective in ("custom", "binary:hinge"):
             raise ConversionError(f"the objective '{self.objective}' is not supported")
-        if self.objective.startswith(("binary", "multi")) and self.objective != "binary:logitraw":
+        name = self.objective.split()[0]
+        if name.startswith(("binary", "multi")) and name != "binary:logitraw" or name == "cross_entropy":
             self.classes_ = numpy.arange(max(count, 2))
 
     def predict(self, rows: Any) -> Any:
@@ -92,17 +95,13 @@ class Booster:
 
 def convert(graph: Graph, model: Any, columns: list[Column], *, decision: bool = False) -> str | None:
     """Returns an ensemble's values, probabilities or `decision` values, or None if the model is not one."""
-    kind = type(model).__name__
-    if hasattr(model, "get_booster") or getattr(model, "is_xgboost", False):
-        tensor, width, link = _xgboost(graph, model, columns)
-    elif hasattr(model, "booster_"):
-        tensor, width, link = _lightgbm(graph, model.booster_, columns)
-    elif kind.startswith("HistGradientBoosting"):
-        tensor, width, link = _histogram(graph, model, columns)
-    elif re.fullmatch("(DecisionTree|ExtraTrees?|(Balanced)?RandomForest)(Classifier|Regressor)", kind):
-        tensor, width, link = _forest(graph, model, columns)
+    if isinstance(model, Booster):
+        read = ENSEMBLES["XGBModel" if model.is_xgboost else "LGBMModel"]
+    elif names := [kind.__name__ for kind in type(model).__mro__ if kind.__name__ in ENSEMBLES]:
+        read = ENSEMBLES[names[0]]
     else:
         return None
+    tensor, width, link = read(graph, model, columns)
     if decision:
         return graph.add("Mul", tensor, graph.real([-1, 1])) if width == 1 else tensor
     tensor = inverse_link(graph, tensor, link)
@@ -132,6 +131,8 @@ def with_complement(graph: Graph, probability: str) -> str:
 
 def inverse_link(graph: Graph, margin: str, link: str | None) -> str:
     """Turns margins into probabilities or values."""
+    if link == "half logit":
+        return inverse_link(graph, graph.add("Add", margin, margin), "logit")
     if link == "logit":
         # ONNX Runtime's Sigmoid is an approximation that loses small probabilities.
         return graph.add("Reciprocal", graph.add("Add", graph.add("Exp", graph.add("Neg", margin)), graph.real(1)))
@@ -156,13 +157,15 @@ def _ensemble(
                 continue
             thresholds[node.column].update(node.values)
             yes = next(numbers)
-            for value in node.values:
+            for value in _lowered(node.values, columns[node.column]) if node.test == "LT" else node.values:
                 no = next(numbers)
                 nodes.append((tree, number, int(node.column), f"BRANCH_{node.test}", yes, no, int(node.missing_is_yes), value))
                 number = no
             pending += [(yes, node.yes), (number, node.no)]
+    # Only XGBoost uses this test, and splits at training values.
+    is_at_values = any(node[3] == "BRANCH_LT" for node in nodes)
     for index, values in thresholds.items():
-        columns[index].mark(sorted(values))
+        columns[index].split(sorted(values), is_at_values=is_at_values)
     keys = ("treeids", "nodeids", "featureids", "modes", "truenodeids", "falsenodeids", "missing_value_tracks_true", "values")
     names = [f"nodes_{key}" for key in keys] + [f"target_{key}" for key in ("treeids", "nodeids", "ids", "weights")]
     attributes: dict[str, Any] = dict(zip(names, [*zip(*nodes, strict=True), *zip(*leaves, strict=True)], strict=True))
@@ -170,6 +173,13 @@ def _ensemble(
         attributes[f"{name}_as_tensor"] = numpy_helper.from_array(numpy.array(attributes.pop(name), "float64"))
     matrix = graph.cast(matrix, "float64")
     return graph.cast(graph.add("TreeEnsembleRegressor", matrix, domain="ai.onnx.ml", n_targets=width, **attributes))
+
+
+def _lowered(thresholds: Sequence[float], column: Column) -> Sequence[float]:
+    """XGBoost splits at a training value. If the graph computes it slightly lower, it must still reach the split."""
+    if not column.is_inexact:
+        return thresholds
+    return [value - _ROUNDING_ERROR * (abs(value) + abs(column.offset / column.scale)) for value in thresholds]
 
 
 def _encoded(graph: Graph, columns: list[Column], categories: dict[int, list[Any]]) -> list[Column]:
@@ -252,7 +262,8 @@ def _xgboost_node(tree: dict[str, Any], target: int, weight: float, node: int) -
     return _Split(column, "EQ", tree["categories"][start : start + size], right, left, not missing_is_left)
 
 
-def _lightgbm(graph: Graph, booster: Any, columns: list[Column]) -> _Margins:
+def _lightgbm(graph: Graph, estimator: Any, columns: list[Column]) -> _Margins:
+    booster = estimator.booster_
     # Like `predict`, this stops at the best iteration.
     model = booster.dump_model()
     parameters = dict(re.findall(r"(?m)^\[(\w+): (.*)\]$", booster.model_to_string(num_iteration=1)))
@@ -323,9 +334,35 @@ def _forest(graph: Graph, model: Any, columns: list[Column]) -> _Margins:
     return _ensemble(graph, graph.cast(graph.matrix(columns), "float32"), columns, trees, width), width, None
 
 
+def _gradient_boosting(graph: Graph, model: Any, columns: list[Column]) -> _Margins:
+    if model.init not in (None, "zero"):
+        raise ConversionError(f"there is no converter for a {type(model).__name__} that starts from another estimator")
+    width, trees = model.estimators_.shape[1], []
+    for (_, target), member in numpy.ndenumerate(model.estimators_):
+        values = model.learning_rate * member.tree_.value[:, 0] * (numpy.arange(width) == target)
+        trees.append((0, partial(_forest_node, member.tree_.__getstate__()["nodes"].tolist(), values)))
+    total = _ensemble(graph, graph.cast(graph.matrix(columns), "float32"), columns, trees, width)
+    margin = graph.add("Add", total, graph.real(model._raw_predict_init(numpy.zeros((1, len(columns)), "float32"))))
+    if not hasattr(model, "classes_"):
+        return margin, width, None
+    return margin, width, "softmax" if width > 1 else "half logit" if model.loss == "exponential" else "logit"
+
+
 def _forest_node(nodes: list[Any], values: Any, index: int) -> _Node:
     # The branch of missing values was added in scikit-learn 1.3.
     left, right, column, threshold, _, _, _, *missing_is_left = nodes[index]
     if left < 0:
         return {target: value for target, value in enumerate(values[index].tolist()) if value} or {0: 0.0}
     return _Split(column, "LEQ", [threshold], left, right, any(missing_is_left))
+
+
+_FAMILIES: dict[str, Callable[[Graph, Any, list[Column]], _Margins]] = {
+    **dict.fromkeys(("DecisionTree", "ExtraTree", "ExtraTrees", "RandomForest"), _forest),
+    **dict.fromkeys(("XGB", "XGBRF"), _xgboost),
+    "LGBM": _lightgbm,
+    "GradientBoosting": _gradient_boosting,
+    "HistGradientBoosting": _histogram,
+}
+# By the name of a class, which also stands for its subclasses.
+ENSEMBLES = {family + kind: read for family, read in _FAMILIES.items() for kind in ("Classifier", "Regressor")}
+ENSEMBLES |= {"XGBModel": _xgboost, "LGBMModel": _lightgbm}

@@ -408,6 +408,9 @@ pub(crate) struct Import {
     ///
     /// A table must have the model's columns in order; ID and label columns are ignored. A .json file lists the column names
     /// and, for categorical columns, the categories encoded as 0, 1, …: [{"name": "region", "categories": ["north", "south"]}]
+    ///
+    /// A Parquet file also states each column's type, and so does "type" in a .json file: float32, float64, date, or
+    /// datetime64[UNIT].
     #[arg(long, value_name = "FILE.csv")]
     pub(crate) columns_of: Option<PathBuf>,
     /// Licence, such as apache-2.0 [default: from the model file or card]

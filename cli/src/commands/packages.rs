@@ -101,6 +101,7 @@ pub(super) fn create(
         from: args.from.clone(),
         into: args.dir.clone(),
         columns_of: args.columns_of.clone(),
+        dtypes: Default::default(),
         license: args.license.clone(),
         adapters: args.lora.clone(),
         labels: args.labels.clone(),

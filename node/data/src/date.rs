@@ -140,6 +140,13 @@ pub fn in_utc(text: &str) -> std::borrow::Cow<'_, str> {
     zoned.map_or(text.into(), |moment| moment.at_offset(0).text().into())
 }
 
+/// Nanoseconds since 1970 of a date that can be read in only one way. Without a time zone, it is in UTC.
+#[must_use]
+pub fn epoch_nanoseconds(text: &str) -> Option<i128> {
+    let moment = moment(text, None)?;
+    Some(i128::from(moment.seconds) * 1_000_000_000 + i128::from(moment.nanoseconds))
+}
+
 /// The parts of a date and what follows it.
 fn parts(text: &str) -> Option<([i64; 3], char, &str)> {
     // Most words are told by their first letter.

@@ -111,8 +111,8 @@ impl FreeForm {
 }
 
 impl Cells for FreeForm {
-    fn is_single_precision(&self, column: usize) -> bool {
-        (self.reader()).is_some_and(|reader| reader.is_single_precision(column))
+    fn dtype(&self, column: usize) -> Option<&'static str> {
+        (self.reader()).and_then(|reader| reader.dtype(column))
     }
 
     fn cell(&self, column: usize) -> Cell<'_> {

@@ -106,7 +106,7 @@ pub use audio::{AUDIO_SAMPLES_MAX, AudioError, decode_audio, decode_audio_within
 pub use columns::SchemaColumn;
 pub use content::detect_extension;
 pub use contract::ContractSchema;
-pub use date::in_utc;
+pub use date::{epoch_nanoseconds, in_utc};
 pub use decoder::{ImageLimits, find_decoder};
 pub use error::{ALSO_MAX, DataError, Location};
 pub use fieldmark_images::Picture;

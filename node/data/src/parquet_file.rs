@@ -312,13 +312,13 @@ impl ParquetTable {
 }
 
 impl Cells for ParquetTable {
-    fn is_single_precision(&self, column: usize) -> bool {
+    fn dtype(&self, column: usize) -> Option<&'static str> {
         let schema = self.reader.metadata().file_metadata().schema_descr();
         let leaf = self
             .columns
             .get(column)
             .and_then(|flat| schema.columns().get(flat.place));
-        leaf.is_some_and(|leaf| leaf.physical_type() == Type::FLOAT)
+        values::dtype(leaf?)
     }
 
     fn cell(&self, column: usize) -> Cell<'_> {

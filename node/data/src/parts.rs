@@ -253,9 +253,8 @@ fn places(
 }
 
 impl Cells for Parts {
-    fn is_single_precision(&self, column: usize) -> bool {
-        self.place(column)
-            .is_some_and(|place| self.part.is_single_precision(place))
+    fn dtype(&self, column: usize) -> Option<&'static str> {
+        self.place(column).and_then(|place| self.part.dtype(place))
     }
 
     fn cell(&self, column: usize) -> Cell<'_> {

@@ -310,8 +310,8 @@ fn text(table: &dyn Table, column: usize) -> Cow<'_, str> {
 }
 
 impl Cells for PathTable {
-    fn is_single_precision(&self, column: usize) -> bool {
-        (self.kept.get(column)).is_some_and(|at| self.table.is_single_precision(*at))
+    fn dtype(&self, column: usize) -> Option<&'static str> {
+        (self.kept.get(column)).and_then(|at| self.table.dtype(*at))
     }
 
     fn cell(&self, column: usize) -> Cell<'_> {

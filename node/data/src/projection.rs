@@ -131,8 +131,8 @@ fn permutation(names: &[String], order: &[String]) -> Vec<usize> {
 }
 
 impl Cells for Projection {
-    fn is_single_precision(&self, column: usize) -> bool {
-        self.table.is_single_precision(self.place(column))
+    fn dtype(&self, column: usize) -> Option<&'static str> {
+        self.table.dtype(self.place(column))
     }
 
     fn cell(&self, column: usize) -> Cell<'_> {

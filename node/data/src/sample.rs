@@ -1,6 +1,6 @@
 //! What the columns of a model's sample table hold, by the rules of datasets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::DataError;
 use crate::layout::Kind;
@@ -14,15 +14,30 @@ pub struct SampleColumn {
     pub name: String,
     /// Its different words; none for numbers, and for yes and no.
     pub words: BTreeSet<String>,
+    /// As in [`TableFile::dtypes`], or `date` for dates in a text file.
+    pub dtype: Option<&'static str>,
 }
 
 impl TableFile<'_> {
+    /// NumPy's names for the types that the file's schema states, by column. No value has a say.
+    ///
+    /// # Errors
+    /// [`DataError`] naming the file.
+    pub fn dtypes(self) -> Result<BTreeMap<String, &'static str>, DataError> {
+        let table = self.typed(&|_| false)?;
+        let columns = table.names.iter().zip(table.dtypes());
+        Ok(columns
+            .filter_map(|(name, dtype)| Some((name.clone(), dtype?)))
+            .collect())
+    }
+
     /// The columns other than ids, labels and row numbers, in their order. Of each, at most one word more than `words_max` is kept.
     ///
     /// # Errors
     /// [`DataError`] naming the file.
     pub fn features(self, words_max: usize) -> Result<Vec<SampleColumn>, DataError> {
         let mut table = self.typed(&|_| false)?;
+        let dtypes = table.dtypes();
         let mut words = vec![BTreeSet::new(); table.names.len()];
         while let Some((_, row)) = table.next_row()? {
             for (words, word) in words.iter_mut().zip(row) {
@@ -34,12 +49,15 @@ impl TableFile<'_> {
         let id = id_column(&table.names);
         let columns = table.names.into_iter().zip(table.seen).zip(words).enumerate();
         let features = columns.filter_map(|(at, ((name, seen), words))| {
-            let words = match seen.kind(at, &name) {
+            let kind = seen.kind(at, &name);
+            let is_date = matches!(kind, Kind::Dates(_) | Kind::OpenDates);
+            let dtype = dtypes.get(at).copied().flatten().or(is_date.then_some("date"));
+            let words = match kind {
                 Kind::Empty | Kind::RowNumbers => return None,
                 Kind::Numbers => BTreeSet::new(),
                 Kind::Words | Kind::Dates(_) | Kind::OpenDates => words,
             };
-            (!has_part(&name) && Some(at) != id).then_some(SampleColumn { name, words })
+            (!has_part(&name) && Some(at) != id).then_some(SampleColumn { name, words, dtype })
         });
         Ok(features.collect())
     }

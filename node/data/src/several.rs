@@ -103,8 +103,8 @@ impl Several {
 }
 
 impl Cells for Several {
-    fn is_single_precision(&self, column: usize) -> bool {
-        self.table.is_single_precision(column)
+    fn dtype(&self, column: usize) -> Option<&'static str> {
+        self.table.dtype(column)
     }
 
     fn cell(&self, column: usize) -> Cell<'_> {

@@ -39,9 +39,14 @@ pub(crate) trait Cells {
     /// The value in a column; missing where there is no such column.
     fn cell(&self, column: usize) -> Cell<'_>;
 
+    /// NumPy's name for the type in which a column's numbers or dates were saved, if the format records it.
+    fn dtype(&self, _column: usize) -> Option<&'static str> {
+        None
+    }
+
     /// Whether a column's numbers were saved with 32 bits.
-    fn is_single_precision(&self, _column: usize) -> bool {
-        false
+    fn is_single_precision(&self, column: usize) -> bool {
+        self.dtype(column) == Some("float32")
     }
 
     /// Appends the values in `columns` as far as they are finite numbers in the simplest form, which most are. It is compiled for

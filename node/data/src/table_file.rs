@@ -61,6 +61,11 @@ pub(crate) struct TypedRows<'a> {
 }
 
 impl TypedRows<'_> {
+    /// The type of each column, where the format records it.
+    pub(crate) fn dtypes(&self) -> Vec<Option<&'static str>> {
+        (0..self.names.len()).map(|at| self.table.dtype(at)).collect()
+    }
+
     pub(crate) fn next_row(&mut self) -> Result<Option<TextRow>, DataError> {
         let Some(location) = self.table.advance().transpose()? else {
             return Ok(None);

@@ -24,7 +24,11 @@ pub fn columns_of(models: &[Signature]) -> Vec<ColumnSpec> {
     }
     for input in models.iter().flat_map(Signature::table_columns) {
         let column = columns.iter_mut().find(|column| alike(&column.name, &input.name));
-        if let Some(column) = column.filter(|_| !input.categories.is_empty()) {
+        let Some(column) = column else { continue };
+        if input.is_date {
+            // The reader passes it on as it is written, and the model's preparation reads the date.
+            ColumnKind::Text.name().clone_into(&mut column.r#type);
+        } else if !input.categories.is_empty() {
             ColumnKind::Category.name().clone_into(&mut column.r#type);
             column.categories.extend(input.categories);
             column.categories.sort();

@@ -275,6 +275,32 @@ fn ids() -> (&'static str, Write) {
 }
 
 #[test]
+fn the_schema_states_the_types_of_columns() {
+    let cases: Vec<(&str, Write, &str)> = vec![
+        (
+            "float x",
+            of::<parquet::data_type::FloatType>(vec![0.5, 1.5]),
+            "float32",
+        ),
+        ("double x", of::<DoubleType>(vec![0.5, 1.5]), "float64"),
+        ("int32 x (INTEGER(8,true))", of::<Int32Type>(vec![0, 1]), "int8"),
+        ("int32 x (DATE)", of::<Int32Type>(vec![0, 1]), "date"),
+        (
+            "int64 x (TIMESTAMP(MICROS,false))",
+            of::<Int64Type>(vec![0, 1]),
+            "datetime64[us]",
+        ),
+    ];
+    for (column, write, expected) in cases {
+        let (_dir, path) = typed(ids(), &format!("required {column};"), vec![write]);
+        let dtypes = crate::TableFile::new(&path, &ReadOptions::default())
+            .dtypes()
+            .unwrap();
+        assert_eq!(dtypes["x"], expected);
+    }
+}
+
+#[test]
 fn dates_and_timestamps_of_every_unit_are_attributes() {
     let seconds = 1797755400_i64;
     let int96 = |day: u32, nanoseconds: u64| {

@@ -119,6 +119,27 @@ impl Meaning {
     }
 }
 
+/// NumPy's name for the type of a column of numbers or dates.
+pub(super) fn dtype(column: &ColumnDescriptor) -> Option<&'static str> {
+    Some(match (Meaning::of(column, None).ok()?, column.physical_type()) {
+        (Meaning::Units(1_000), _) => "datetime64[ms]",
+        (Meaning::Units(1_000_000), _) => "datetime64[us]",
+        (Meaning::Units(_), _) | (_, Type::INT96) => "datetime64[ns]",
+        (Meaning::Days, _) => "date",
+        (Meaning::Plain, Type::BOOLEAN) => "bool",
+        (Meaning::Plain, Type::FLOAT) => "float32",
+        (Meaning::Plain, Type::DOUBLE) => "float64",
+        (Meaning::Plain | Meaning::Unsigned, Type::INT32 | Type::INT64) => match column.converted_type() {
+            ConvertedType::INT_8 => "int8",
+            ConvertedType::UINT_8 => "uint8",
+            ConvertedType::INT_16 => "int16",
+            ConvertedType::UINT_16 => "uint16",
+            _ => "int64",
+        },
+        _ => return None,
+    })
+}
+
 /// One value of a batch.
 #[derive(Debug, Clone)]
 enum Stored {

@@ -63,6 +63,7 @@ pub fn string_inputs(release: &Release, artifact: &Path) -> StringInputs {
         encoded: encoders.categories,
         nullable: encoders.nullable,
         fills_nullable: false,
+        dates: encoders.dates,
     }
 }
 

@@ -198,7 +198,15 @@ fn open(
 ) -> anyhow::Result<(Models, DatasetFile, Sample)> {
     let servers = ServerModel::find(host, request, names)?;
     let spinner = host.spinner("loading the models");
-    let mut models = Models::beside(servers, host, names, &spinner)?.on_gpus();
+    // Only Parquet records its types, and a pipe could not be opened twice.
+    let path = host
+        .dataset(request.data())?
+        .map_or_else(|| request.data().into(), |data| data.path);
+    let is_parquet = path
+        .extension()
+        .is_some_and(|extension| extension == "parquet" || extension == "pq");
+    let table = (is_parquet || path.is_dir()).then(|| fieldmark_node_data::TableFile::new(&path, reading));
+    let mut models = Models::beside(servers, host, names, table, &spinner)?.on_gpus();
     if reading.text_pair.is_some() {
         models.add_text_pair();
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fieldmark_fl::drift::Reference;
+use fieldmark_node_data::TableFile;
 use fieldmark_package::inspect::TableFacts;
 use fieldmark_package::starter::{self, Start};
 use fieldmark_package::{Package, RunnerBuilder, Source};
@@ -60,14 +61,16 @@ impl Models {
     /// # Errors
     /// A model is not found, or is not a valid package.
     pub fn find(host: &Context, references: &[String], spinner: &ProgressBar) -> anyhow::Result<Self> {
-        Self::beside(Vec::new(), host, references, spinner)
+        Self::beside(Vec::new(), host, references, None, spinner)
     }
 
-    /// As [`Self::find`], if some of the models have been found on servers.
+    /// As [`Self::find`], if some of the models have been found on servers. A saved estimator is converted for the column
+    /// types of the `table` that it will get.
     pub(crate) fn beside(
         servers: Vec<ServerModel>,
         host: &Context,
         references: &[String],
+        table: Option<TableFile<'_>>,
         spinner: &ProgressBar,
     ) -> anyhow::Result<Self> {
         let count = references.len();
@@ -87,7 +90,10 @@ impl Models {
             } else if is_path(named) || is_model_file(named) {
                 let path = absolute(Path::new(named))?;
                 let into = made.path().join(at.to_string());
-                (None, packaged(&path, &into, &builder, host, spinner)?)
+                (
+                    None,
+                    packaged(start(path, &into, table, &builder), &builder, host, spinner)?,
+                )
             } else {
                 let (id, folder) = spinner.suspend(|| held(host, named))?;
                 (Some(id), folder)
@@ -351,25 +357,30 @@ fn held(host: &Context, named: &str) -> anyhow::Result<(RecordId, PathBuf)> {
         })
 }
 
-/// The package folder at `path`, or one in `into` that is made of the model there.
+/// The options that make a package in `into` of the model at `path`.
+fn start(path: PathBuf, into: &Path, table: Option<TableFile<'_>>, builder: &RunnerBuilder) -> Start {
+    Start {
+        into: Some(into.join(path.file_stem().unwrap_or_default())),
+        from: path,
+        // A table that cannot be read is reported when its rows are.
+        dtypes: table.and_then(|table| table.dtypes().ok()).unwrap_or_default(),
+        python: Some(builder.python.clone()),
+        converter: Some(builder.clone()),
+        ..Start::default()
+    }
+}
+
+/// The package folder that `start` names, or one that is made of the model there.
 fn packaged(
-    path: &Path,
-    into: &Path,
+    start: Start,
     builder: &RunnerBuilder,
     host: &Context,
     spinner: &ProgressBar,
 ) -> anyhow::Result<PathBuf> {
-    if path.join(MANIFEST_FILE).is_file() {
-        return Ok(path.to_owned());
+    if start.from.join(MANIFEST_FILE).is_file() {
+        return Ok(start.from);
     }
-    let name = path.file_stem().unwrap_or_default();
-    let start = Start {
-        from: path.to_owned(),
-        into: Some(into.join(name)),
-        python: Some(builder.python.clone()),
-        converter: Some(builder.clone()),
-        ..Start::default()
-    };
+    let name = start.from.file_stem().unwrap_or_default();
     let mut config = builder.config.clone();
     builder.asked.apply(&mut config.limits);
     let started = block_on(Box::pin(starter::start(&start, Some(&config))))??;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_node_data::{UsedColumns, alike, is_gap, shortest_form};
 use fieldmark_protocol::manifest::Input;
 
-use crate::Signature;
+use crate::{DateUnit, Signature};
 
 /// How a model gets strings and missing values. The default is that of tasks before version 9.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub struct StringInputs {
     pub nullable: BTreeSet<(String, usize)>,
     /// Whether those columns get NaN for a missing value also if the dataset has them as strings, as it has an empty column.
     pub fills_nullable: bool,
+    /// The numeric columns that hold dates, by the same keys.
+    pub dates: BTreeMap<(String, usize), DateUnit>,
 }
 
 /// A column of a table that a model reads by name.
@@ -28,6 +30,8 @@ pub struct InputColumn {
     pub datatype: String,
     /// From the manifest or the model's graph; empty if there are none or they are not known.
     pub categories: Vec<String>,
+    /// Whether it holds dates, which the model gets as numbers.
+    pub is_date: bool,
 }
 
 impl Signature {
@@ -44,6 +48,7 @@ impl Signature {
                     name: name.clone(),
                     datatype: input.datatype.clone(),
                     categories: known.cloned().collect(),
+                    is_date: self.strings.dates.contains_key(&(input.name.clone(), at)),
                 });
             }
         }

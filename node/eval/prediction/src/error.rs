@@ -78,6 +78,11 @@ pub enum RecordError {
         /// What the input takes.
         datatype: Datatype,
     },
+    /// A value in a column of dates that is not a date.
+    #[error(
+        "column '{column}' contains '{found}', but the model expects a date; write it as 2026-12-20 or 2026-12-20T08:30:00"
+    )]
+    Date { column: String, found: String },
     /// An output that does not hold what the model says of it.
     #[error("output '{output}': {detail}")]
     Answer {

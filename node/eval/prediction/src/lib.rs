@@ -12,6 +12,7 @@
 mod categories;
 mod classifier;
 pub mod conditions;
+mod dates;
 mod decoder;
 mod distinct;
 mod error;
@@ -34,6 +35,7 @@ mod tests;
 
 pub use categories::{InputColumn, StringInputs};
 pub use classifier::Classifier;
+pub use dates::DateUnit;
 pub use decoder::{Decoder, PredictionOutputs};
 pub use distinct::{ByCell, CodedRow, DistinctCells};
 pub use error::{RecordError, Unfit};

@@ -11,7 +11,7 @@ use crate::categories::Vocabulary;
 use crate::labels::plain;
 use crate::numbers::push;
 use crate::schema::Rows;
-use crate::{DatasetSchema, Record, RecordError, Signature, Unfit};
+use crate::{DatasetSchema, DateUnit, Record, RecordError, Signature, Unfit};
 
 mod filler;
 
@@ -46,6 +46,8 @@ struct Column {
     is_as_written: bool,
     /// Whether a missing string is a missing number.
     is_nullable: bool,
+    /// Present if it holds dates.
+    date: Option<DateUnit>,
 }
 
 /// Reads one column of a dataset as a model gets it, for callers that compute the model themselves.
@@ -64,6 +66,7 @@ impl ColumnReader {
             categories: Vec::new(),
             is_text: false,
             is_nullable: false,
+            date: None,
             known: Vocabulary::new(categories.iter().chain([&String::new()])),
             is_as_written: !categories.is_empty() && source != ValueSource::Text,
             source,
@@ -133,6 +136,7 @@ impl Columns {
                 is_as_written: is_string && signature.strings.as_written && source != ValueSource::Text,
                 is_nullable: signature.strings.fills_nullable
                     && signature.strings.nullable.contains(&(input.name.clone(), at)),
+                date: signature.strings.dates.get(&(input.name.clone(), at)).copied(),
                 name: own.to_owned(),
                 is_text,
                 source,
@@ -147,7 +151,7 @@ impl Columns {
         let in_order = columns
             .iter()
             .enumerate()
-            .all(|(at, column)| column.source == ValueSource::Number(at) && column.categories.is_empty());
+            .all(|(at, column)| column.source == ValueSource::Number(at) && column.is_unchanged());
         Ok((
             Self {
                 whole: in_order && columns.len() == given.columns.len(),
@@ -193,7 +197,7 @@ impl Columns {
             |column: &Column| column.source == ValueSource::Word && self.datatype != Datatype::Bytes;
         self.columns
             .iter()
-            .any(|column| !column.known.is_empty() || is_parsed(column))
+            .any(|column| !column.known.is_empty() || column.date.is_some() || is_parsed(column))
     }
 
     /// UTF-8 bytes of the free text that the input takes from a record.
@@ -276,7 +280,12 @@ impl Columns {
             return Ok(());
         }
         let found = column.text(record).unwrap_or_default();
-        Err(self.unfit(&column.name, &found))
+        Err(match self.unfit(&column.name, &found) {
+            RecordError::Value {
+                column: name, found, ..
+            } if column.date.is_some() => RecordError::Date { column: name, found },
+            other => other,
+        })
     }
 
     fn unfit(&self, column: &str, found: &str) -> RecordError {
@@ -289,6 +298,11 @@ impl Columns {
 }
 
 impl Column {
+    /// Whether the model gets its numbers as the dataset has them.
+    fn is_unchanged(&self) -> bool {
+        self.categories.is_empty() && self.date.is_none()
+    }
+
     fn unknown_word(&self, record: &Record<'_>) -> Option<String> {
         (!self.known.is_empty()).then_some(())?;
         let word = self.text(record).ok().filter(|word| !word.is_empty())?;
@@ -298,11 +312,17 @@ impl Column {
 
     fn number(&self, record: &Record<'_>, datatype: Datatype) -> Option<f64> {
         let word = match (&self.source, record.view) {
-            (ValueSource::Number(at), View::Numbers(numbers)) if self.categories.is_empty() => {
+            (ValueSource::Number(at), View::Numbers(numbers)) if self.is_unchanged() => {
                 return numbers.get(*at).copied();
             }
             _ => self.text(record).ok()?,
         };
+        if let Some(unit) = self.date {
+            return match is_gap(word.trim()) {
+                true => self.is_nullable.then_some(f64::NAN),
+                false => unit.read(word.trim()),
+            };
+        }
         if !self.categories.is_empty() {
             let at = self.categories.iter().position(|category| *category == word);
             // An unknown word is a missing value to models that take gaps.

@@ -475,6 +475,34 @@ fn an_empty_column_is_nan_where_the_model_accepts_missing_numbers() {
 }
 
 #[test]
+fn dates_become_numbers_in_the_unit_of_the_model() {
+    let mut signature = input("datatype = 'FP64'\nshape = [-1, 1]\ncolumns = ['day']");
+    signature.strings.dates = [(("x".to_owned(), 0), crate::DateUnit::Seconds)].into();
+    let read = |given: DatasetSchema, numbers: Vec<f64>, word: &str| {
+        let record = Record {
+            view: &View::Numbers(numbers),
+            words: &[("day".to_owned(), word.to_owned())].into(),
+        };
+        let tensors = Preparation::new(&signature, &given).unwrap().tensors(&[record]);
+        tensors.map(|tensors| tensors[0].numbers()[0])
+    };
+    assert_eq!(
+        read(table(&[], &["day"]), vec![], "2024-01-01"),
+        Ok(1_704_067_200.0)
+    );
+    assert_eq!(
+        read(table(&["day"], &[]), vec![1_704_067_200e3], ""),
+        Ok(1_704_067_200.0)
+    );
+    for refused in [
+        read(table(&["day"], &[]), vec![45_292.0], ""),
+        read(table(&[], &["day"]), vec![], ""),
+    ] {
+        assert!(matches!(refused, Err(RecordError::Date { .. })), "{refused:?}");
+    }
+}
+
+#[test]
 fn a_hazard_ratio_is_not_read_as_a_predicted_value() {
     let signature = outputs(&[], &[("hazard_ratio", "FP64", "[-1, 1]", "role = 'unscored'")]);
     let why = Regressor::new(&signature).unwrap_err().to_string();

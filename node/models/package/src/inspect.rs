@@ -196,6 +196,8 @@ pub struct Encoders {
     pub categories: Categories,
     /// The numeric columns whose missing values are imputed, or take a branch of their own in trees.
     pub nullable: BTreeSet<(String, usize)>,
+    /// The numeric columns that hold dates.
+    pub dates: BTreeMap<(String, usize), fieldmark_prediction::DateUnit>,
 }
 
 /// The values that an ONNX file accepts; `None` if its graph cannot be read.

@@ -10,6 +10,7 @@
 pub(crate) mod encoder;
 mod environment;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -30,7 +31,7 @@ use crate::{PackageError, RunnerBuilder, files, folder};
 const COMPARISON: (&str, &str) = ("comparison.py", include_str!("saved/comparison.py"));
 /// The texts on which every text model is compared with its original.
 const TEXTS: (&str, &str) = ("texts.py", include_str!("../../../../python/fieldmark/texts.py"));
-const SCRIPTS: [(&str, &str); 14] = [
+const SCRIPTS: [(&str, &str); 17] = [
     COMPARISON,
     TEXTS,
     ("versions.py", include_str!("saved/versions.py")),
@@ -59,6 +60,18 @@ const SCRIPTS: [(&str, &str); 14] = [
     (
         "targets.py",
         include_str!("../../../../python/fieldmark/targets.py"),
+    ),
+    (
+        "dtypes.py",
+        include_str!("../../../../python/fieldmark/dtypes.py"),
+    ),
+    (
+        "predictors.py",
+        include_str!("../../../../python/fieldmark/predictors.py"),
+    ),
+    (
+        "numeric.py",
+        include_str!("../../../../python/fieldmark/numeric.py"),
     ),
     ("trees.py", include_str!("../../../../python/fieldmark/trees.py")),
     (
@@ -142,15 +155,19 @@ impl SavedModel {
         self.format == SavedFormat::Program
     }
 
-    /// Returns the converted file. `columns` has the names and categories for a model that does not record them.
+    /// Returns the converted file. `columns` has the names and categories for a model that does not record them, and `dtypes`
+    /// the types of those that are known.
     pub(crate) async fn convert(
         &self,
         columns: &[(&String, &Vec<String>)],
+        dtypes: &BTreeMap<&str, &str>,
         builder: &RunnerBuilder,
     ) -> Result<PathBuf, PackageError> {
         files::refuse_pointer(&self.file)?;
         let lightgbm = self.lightgbm_version.as_deref().unwrap_or(environment::LIGHTGBM);
-        let order = json!({ "format": self.format, "columns": columns, "lightgbm": lightgbm }).to_string();
+        let order =
+            json!({ "format": self.format, "columns": columns, "dtypes": dtypes, "lightgbm": lightgbm })
+                .to_string();
         let (cache, key) = (builder.home.join("conversions"), self.key(&order)?);
         let entry = cache.join(&key);
         let result = entry.join(RESULT_FILE);

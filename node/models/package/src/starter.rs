@@ -58,6 +58,8 @@ pub struct Start {
     pub into: Option<PathBuf>,
     /// A table whose columns are those that the model takes.
     pub columns_of: Option<PathBuf>,
+    /// The types in which a converted model will get its columns, by name. An MLflow signature takes precedence.
+    pub dtypes: std::collections::BTreeMap<String, &'static str>,
     /// The licence for the card, in place of what the artifact says.
     pub license: Option<String>,
     /// Of a GGUF model: `LoRA` adapters that are applied to it.

@@ -36,7 +36,7 @@ pub enum Cell {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableColumn {
     pub name: String,
-    /// The datatype in which a client sends it: `BYTES` for categories and texts.
+    /// The datatype in which a client sends it: `BYTES` for categories, dates and texts.
     pub datatype: String,
     /// Whether the model accepts a missing value.
     pub nullable: bool,
@@ -46,6 +46,8 @@ pub struct TableColumn {
     pub place: (String, usize),
     /// Whether that input takes the index of a category.
     pub is_coded: bool,
+    /// Whether that input takes the number of a date.
+    pub is_date: bool,
 }
 
 /// The categories in a request that the model does not know.
@@ -167,10 +169,17 @@ pub(crate) async fn by_column(
         input.name == persons::COLUMN
             || specs.any(|spec| spec.name == input.name && check(spec, input).is_ok())
     };
-    let Some(table) = servable.table().filter(|_| !request.inputs.iter().all(is_own)) else {
+    let names = Vec::from_iter(request.inputs.iter().map(|input| input.name.as_str()));
+    // The number of a date may be in another unit than the model's.
+    let has_dates = |table: &dyn Table| {
+        table.columns().iter().any(|column| column.is_date) && find(table, &names).iter().all(Option::is_some)
+    };
+    let Some(table) = servable
+        .table()
+        .filter(|table| has_dates(&**table) || !request.inputs.iter().all(is_own))
+    else {
         return Ok(None);
     };
-    let names = Vec::from_iter(request.inputs.iter().map(|input| input.name.as_str()));
     if find(&*table, &names).iter().all(Option::is_none) {
         return Ok(None);
     }

@@ -75,6 +75,7 @@ impl Feed {
             _ if takes_texts => Role::Text,
             None if taken.is_empty() => Role::Number,
             None => Role::Unused,
+            Some(column) if column.is_date => Role::Text,
             Some(column) if column.datatype != "BYTES" && column.categories.is_empty() => Role::Number,
             Some(_) if signature.strings.as_written => Role::Text,
             Some(_) => Role::Normalised,

@@ -45,7 +45,8 @@ impl ServedTable {
             found.entry(column.name.clone()).or_insert(TableColumn {
                 nullable: takes_gaps && (is_string || is_known),
                 is_coded: is_string && column.datatype != "BYTES",
-                datatype: if is_string {
+                is_date: column.is_date,
+                datatype: if is_string || column.is_date {
                     "BYTES".to_owned()
                 } else {
                     column.datatype
@@ -91,6 +92,7 @@ impl ServedTable {
     pub(super) fn example(&self) -> Value {
         let value = |column: &TableColumn| match column.categories.iter().find(|name| !name.is_empty()) {
             _ if !is_string(column) => json!(0),
+            _ if column.is_date => json!("2026-01-01"),
             category => json!(category.map_or("example", String::as_str)),
         };
         let row = Value::from_iter(

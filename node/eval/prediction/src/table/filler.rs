@@ -40,9 +40,7 @@ impl ColumnsFiller {
         let reader = |column: &Column| match column.source {
             _ if takes_strings && column.is_text => None,
             ValueSource::Text => None,
-            ValueSource::Number(at)
-                if !takes_strings && column.known.is_empty() && column.categories.is_empty() =>
-            {
+            ValueSource::Number(at) if !takes_strings && column.known.is_empty() && column.is_unchanged() => {
                 Some(Reader::Number(at))
             }
             _ => Some(Reader::Cell(cells.cache(&column.name))),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_prediction::DateUnit;
 use fieldmark_protocol::manifest::Role;
 use fieldmark_protocol::release::Threshold;
 use serde::Deserialize;
@@ -32,11 +33,29 @@ pub(crate) struct ConvertedInput {
     pub(crate) categories: BTreeMap<String, Vec<String>>,
     /// A valid value of each categorical column, by its index.
     example: BTreeMap<usize, serde_json::Value>,
+    /// The indices of the numeric columns in which the original accepts missing values.
+    #[serde(default)]
+    nullable: Vec<usize>,
+    /// The unit of each column of dates, by its index.
+    #[serde(default)]
+    dates: BTreeMap<usize, DateUnit>,
 }
 
 impl Conversion {
     /// The metadata key.
     pub(super) const KEY: &str = "fieldmark.conversion";
+
+    /// The columns that accept missing numbers, by the name of their input and their index.
+    pub(super) fn nullable(&self) -> impl Iterator<Item = (String, usize)> {
+        let inputs = self.inputs.iter();
+        inputs.flat_map(|(name, input)| input.nullable.iter().map(|at| (name.clone(), *at)))
+    }
+
+    /// The columns of dates, by the same keys.
+    pub(super) fn dates(&self) -> impl Iterator<Item = ((String, usize), DateUnit)> {
+        let inputs = self.inputs.iter();
+        inputs.flat_map(|(name, input)| input.dates.iter().map(|(at, unit)| ((name.clone(), *at), *unit)))
+    }
 
     /// Describes a model of another converter whose outputs hold `meaning` instead of the target.
     pub(super) fn unscored(found: &Finding, meaning: &str) -> Self {

@@ -24,7 +24,7 @@ const TARGET_MARGIN: f64 = 0.25;
 /// What a table model reveals about its inputs and its target.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct TableFacts {
-    /// The columns that it reads by name, most important first. Free text has no levels.
+    /// The columns that it reads by name, most important first. Free text has no levels, and dates are left out.
     pub columns: Vec<ColumnLevels>,
     /// The same for a single matrix without column names. Each name is the column's index.
     pub positional: Vec<ColumnLevels>,
@@ -79,7 +79,10 @@ impl TableFacts {
                     .columns
                     .remove(&(input.name.clone(), at))
                     .unwrap_or_default();
-                ranked.push((evidence.importance, facts.levels(input, name, evidence)));
+                // Edges cannot hold the numbers of dates.
+                if !evidence.is_date {
+                    ranked.push((evidence.importance, facts.levels(input, name, evidence)));
+                }
             }
         }
         ranked.sort_by(|left, right| right.0.total_cmp(&left.0));

@@ -208,11 +208,7 @@ pub(super) fn inspect(model: impl Read + Seek) -> Result<(Finding, Mend), Inspec
         facts: facts(&model, graph),
         conversion: None,
     };
-    let description = model.metadata.iter().find(|pair| pair.key == Conversion::KEY);
-    // Only `import` needs the description, so one from a later version must not keep a release from loading.
-    if let Some(conversion) =
-        description.and_then(|pair| serde_json::from_str::<Conversion>(&pair.value).ok())
-    {
+    if let Some(conversion) = conversion(&model) {
         conversion.apply(&mut finding);
     } else if let Some(meaning) = catboost::unscored_output(&model) {
         Conversion::unscored(&finding, &meaning).apply(&mut finding);
@@ -220,11 +216,18 @@ pub(super) fn inspect(model: impl Read + Seek) -> Result<(Finding, Mend), Inspec
     Ok((finding, mend))
 }
 
-/// The categories that the graph's encoders know, and the columns that may have missing values.
+/// The converter's description. One from a later version must not keep a release from loading.
+fn conversion(model: &Model) -> Option<Conversion> {
+    let description = model.metadata.iter().find(|pair| pair.key == Conversion::KEY)?;
+    serde_json::from_str(&description.value).ok()
+}
+
+/// The categories that the graph's encoders know, and the columns that have dates or may have missing values.
 pub(super) fn encoders(model: impl Read + Seek) -> Result<Encoders, InspectError> {
     let model = extend::uncorrected(decode_with(model, VALUES_BYTES_MAX, CATEGORIES_BYTES_MAX)?.0);
     let mut traced = columns::trace(&model, false).unwrap_or_default().columns;
     traced.retain(|_, evidence| evidence.accepts_missing());
+    let described = conversion(&model).unwrap_or_default();
     let graph = model.graph.unwrap_or_default();
     let inputs: Vec<Slot> = graph
         .inputs
@@ -234,7 +237,8 @@ pub(super) fn encoders(model: impl Read + Seek) -> Result<Encoders, InspectError
         .collect();
     Ok(Encoders {
         categories: known::categories(&graph, &inputs),
-        nullable: traced.into_keys().collect(),
+        nullable: traced.into_keys().chain(described.nullable()).collect(),
+        dates: described.dates().collect(),
     })
 }
 
@@ -246,7 +250,12 @@ pub(super) fn traced(mut model: impl Read + Seek) -> Option<Traced> {
             model.rewind().ok()?;
             let (decoded, _) =
                 decode_with(&mut model, bytes_max, bytes_max.max(CATEGORIES_BYTES_MAX)).ok()?;
-            columns::trace(&extend::uncorrected(decoded), true)
+            let described = conversion(&decoded).unwrap_or_default();
+            let mut traced = columns::trace(&extend::uncorrected(decoded), true)?;
+            for (column, _) in described.dates() {
+                traced.columns.entry(column).or_default().is_date = true;
+            }
+            Some(traced)
         })
 }
 

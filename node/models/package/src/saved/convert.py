@@ -64,7 +64,7 @@ def converted(order: dict[str, Any]) -> bytes:
     # The sandbox allows no worker processes.
     with joblib.parallel_config("sequential"):
         try:
-            return convert(model, run, stated=dict(order["columns"]))
+            return convert(model, run, stated=dict(order["columns"]), types=order["dtypes"])
         except (ConversionError, MemoryError):
             raise
         except ImportError as error:

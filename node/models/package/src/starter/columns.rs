@@ -20,6 +20,8 @@ pub(super) struct Column {
     pub(super) words: Vec<String>,
     /// Whether the model's author stated these words, in the order of their numbers.
     pub(super) is_stated: bool,
+    /// NumPy's name for its type, or `date`.
+    pub(super) dtype: Option<String>,
 }
 
 /// The columns that a signature of MLflow names; none where it speaks of tensors.
@@ -35,21 +37,33 @@ pub(super) fn in_signature(mlmodel: &str) -> Vec<Column> {
     #[derive(Deserialize)]
     struct Named {
         name: Option<String>,
+        r#type: Option<String>,
     }
     let model: Option<Model> = serde_norway::from_str(mlmodel).ok();
     let inputs = model.and_then(|model| model.signature?.inputs);
     let named: Vec<Named> = inputs
         .and_then(|text| serde_json::from_str(&text).ok())
         .unwrap_or_default();
-    let column = |name| Column {
-        name,
-        ..Column::default()
+    let column = |one: Named| {
+        let dtype = match one.r#type.as_deref() {
+            Some("float") => Some("float32"),
+            Some("double") => Some("float64"),
+            Some("integer" | "long") => Some("int64"),
+            Some("boolean") => Some("bool"),
+            Some("datetime") => Some("date"),
+            _ => None,
+        };
+        Some(Column {
+            name: one.name?,
+            dtype: dtype.map(str::to_owned),
+            ..Column::default()
+        })
     };
-    let named: Option<Vec<Column>> = named.into_iter().map(|one| one.name.map(column)).collect();
+    let named: Option<Vec<Column>> = named.into_iter().map(column).collect();
     named.unwrap_or_default()
 }
 
-/// The columns that a JSON file states, as `[{"name": "age"}, {"name": "region", "categories": ["north", "south"]}]`: all are
+/// The columns that a JSON file states, as `[{"name": "age", "type": "float32"}, {"name": "region", "categories": ["north", "south"]}]`: all are
 /// features, whatever they are called.
 fn stated(path: &Path) -> Result<Vec<Column>, PackageError> {
     #[derive(Deserialize)]
@@ -57,6 +71,7 @@ fn stated(path: &Path) -> Result<Vec<Column>, PackageError> {
         name: String,
         #[serde(default)]
         categories: Vec<String>,
+        r#type: Option<String>,
     }
     let text = crate::files::read_text(path)?;
     let columns: Vec<Stated> = serde_json::from_str(&text)
@@ -65,6 +80,7 @@ fn stated(path: &Path) -> Result<Vec<Column>, PackageError> {
         name: stated.name,
         words: stated.categories,
         is_stated: true,
+        dtype: stated.r#type,
     };
     Ok(columns.into_iter().map(column).collect())
 }
@@ -81,6 +97,7 @@ pub(super) fn in_table(path: &Path) -> Result<Vec<Column>, PackageError> {
         name: found.name,
         words: found.words.into_iter().collect(),
         is_stated: false,
+        dtype: found.dtype.map(str::to_owned),
     };
     Ok(columns.into_iter().map(column).collect())
 }

@@ -1,6 +1,6 @@
 //! Starts a package from a saved scikit-learn, XGBoost, LightGBM or `.pt2` model. Only the converted file enters the package.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::manifest::{Output, Role};
@@ -22,6 +22,12 @@ pub(super) async fn artifact(
         Some(table) => columns::in_table(table)?,
         None => columns::in_signature(&model.mlmodel),
     };
+    let stated = columns
+        .iter()
+        .filter_map(|column| Some((column.name.as_str(), column.dtype.as_deref()?)));
+    let given = start.dtypes.iter().map(|(name, dtype)| (name.as_str(), *dtype));
+    // MLflow casts the data to the types of its signature, so those come last and count.
+    let dtypes = BTreeMap::from_iter(given.chain(stated).filter(|_| !model.is_program()));
     // The categories in a table may be fewer than those of the training data, and would then get other codes.
     let none = Vec::new();
     let columns: Vec<_> = columns
@@ -29,7 +35,7 @@ pub(super) async fn artifact(
         .map(|column| (&column.name, if column.is_stated { &column.words } else { &none }))
         .collect();
     Ok(Artifact::File {
-        path: model.convert(&columns, builder).await?,
+        path: model.convert(&columns, &dtypes, builder).await?,
         within: Some(start.from.clone()),
     })
 }

@@ -39,6 +39,8 @@ pub(in crate::inspect) struct Evidence {
     pub(in crate::inspect) splits: Vec<(f64, f64)>,
     /// How much the output depends on it, compared with the other columns.
     pub(in crate::inspect) importance: f64,
+    /// Whether its numbers stand for dates.
+    pub(in crate::inspect) is_date: bool,
     handles_nan: bool,
     /// Whether NaN reaches an operator that does not handle it.
     leaks_nan: bool,
