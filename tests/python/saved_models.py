@@ -16,17 +16,18 @@ import numpy
 import pandas
 import sklearn
 import xgboost
+from conversion_cases import table
 from people import people, pipeline
-from sklearn.compose import TransformedTargetRegressor
-from sklearn.ensemble import RandomForestClassifier, RandomForestRegressor
+from sklearn.compose import TransformedTargetRegressor, make_column_transformer
+from sklearn.ensemble import RandomForestClassifier, RandomForestRegressor, RandomTreesEmbedding, VotingRegressor
 from sklearn.feature_extraction.text import TfidfVectorizer
-from sklearn.impute import SimpleImputer
+from sklearn.impute import KNNImputer, SimpleImputer
 from sklearn.linear_model import LogisticRegression, Ridge
 from sklearn.metrics import roc_auc_score
 from sklearn.model_selection import FixedThresholdClassifier
 from sklearn.multiclass import OneVsRestClassifier
 from sklearn.pipeline import make_pipeline
-from sklearn.preprocessing import OneHotEncoder, QuantileTransformer
+from sklearn.preprocessing import OneHotEncoder, QuantileTransformer, SplineTransformer, StandardScaler
 from sklearn.svm import SVC
 
 import fieldmark
@@ -169,6 +170,34 @@ class SavedModels(unittest.TestCase):
             joblib.dump(model, "veneer.joblib")
             [found] = fieldmark.evaluate("data.csv", "./veneer.joblib", label="label")
             self.assertEqual(found["overall"], 1)
+
+    def test_stated_types_replace_inferred_ones(self) -> None:
+        rows, signal = table("float32", 0)
+        days = pandas.date_range("1960-01-01", periods=len(rows), freq="7D", unit="s")
+        scalers = make_column_transformer((StandardScaler(), ["a", "b", "c"]), (StandardScaler(), ["first"]))
+        rows = rows[["a", "b", "c"]].assign(first=days)
+        # It is fitted on float64 but used on float32, and nothing shows that the seconds of the 1960s are dates.
+        model = make_pipeline(scalers, xgboost.XGBRegressor(n_estimators=20, n_jobs=1))
+        joblib.dump(model.fit(rows.astype(dict.fromkeys("abc", "float64")), signal), "typed.joblib")
+        columns = [{"name": name, "type": "date" if name == "first" else "float32"} for name in rows]
+        Path("columns.json").write_text(json.dumps(columns))
+        self.rows = rows
+        found = self.imported("typed.joblib", "--columns-of=columns.json")["value"]
+        numpy.testing.assert_allclose(found, model.predict(rows), atol=1e-4)
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "column 'first' contains '45292', but the model expects a date"):
+            fieldmark.predict(rows.assign(first=45292), Path("typed.joblib-package").absolute())
+
+    def test_an_imputer_with_training_rows_is_marked(self) -> None:
+        joblib.dump(make_pipeline(KNNImputer(), Ridge()).fit(self.rows[["x", "y"]], self.yes), "knn.joblib")
+        ask(["import", "--from", "knn.joblib"])
+        self.assertIn(b'"stores_rows": true', Path("knn/model.onnx").read_bytes())
+
+    def test_a_refusal_names_the_step(self) -> None:
+        for step in (SplineTransformer(), RandomTreesEmbedding(5, random_state=0)):
+            members = [("plain", Ridge()), ("odd", make_pipeline(step, Ridge()))]
+            joblib.dump(VotingRegressor(members).fit(self.rows[["y"]], self.yes), "odd.joblib")
+            with self.assertRaisesRegex(fieldmark.FieldmarkError, type(step).__name__):
+                ask(["import", "--from", "odd.joblib"])
 
     def test_a_conversion_that_differs_is_refused(self) -> None:
         model = lightgbm.LGBMClassifier(n_estimators=5, linear_tree=True, n_jobs=1, verbose=-1).fit(self.rows[["y"]], self.yes)

@@ -75,6 +75,28 @@ fn saved_models_predict_as_in_their_own_libraries() -> Result<()> {
     succeed(converting(&programs, folder.path(), &packages)?.arg(here("python/saved_models.py")))
 }
 
+#[test]
+#[ignore = "slow: downloads Python packages, and converts dozens of models"]
+fn a_sample_of_conversions_predicts_as_the_originals_on_every_route() -> Result<()> {
+    differential(&["--sample=36", "--seed=1"])
+}
+
+#[test]
+#[ignore = "slow: downloads Python packages, and converts a thousand models"]
+fn every_conversion_predicts_as_its_original_on_every_route() -> Result<()> {
+    differential(&[])
+}
+
+fn differential(options: &[&str]) -> Result<()> {
+    let Some(packages) = fieldmark_tests::prepared(MODULE) else {
+        return Ok(());
+    };
+    let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    let mut python = converting(&programs, folder.path(), &packages)?;
+    python.env("OMP_NUM_THREADS", "1");
+    succeed(python.arg(here("python/differential.py")).args(options))
+}
+
 /// As [`python`]. The converter's environment is kept between runs, but its results are not.
 fn converting(programs: &Programs, folder: &Path, packages: &Path) -> Result<Command> {
     let environments = fieldmark_tests::user_cache()?.join("environments");
