@@ -15,4 +15,3 @@ pub mod training;
 
 pub use daemon::run::{NodeError, RunOptions, offline, run};
 pub use services::handle::{NodeHandle, Ready, Status};
-pub use support::shell_quoted;

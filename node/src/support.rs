@@ -43,16 +43,6 @@ pub(crate) fn invalid(error: impl Display) -> CommandError {
     CommandError::new("invalid", error.to_string())
 }
 
-/// A word as a shell needs it, for commands that messages advise.
-#[must_use]
-pub fn shell_quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@=+,".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', "'\\''"))
-}
-
 pub(crate) fn storage(error: impl Display) -> CommandError {
     CommandError::new("storage", error.to_string())
 }

@@ -16,10 +16,10 @@ use fieldmark_api::node::Status;
 use fieldmark_libp2p::Scope;
 use fieldmark_node::home::{Home, HomeError, InitOptions, Role, now_ms};
 use fieldmark_node::http::api::invites;
-pub(super) use fieldmark_node::shell_quoted as quoted;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::invite::{ChallengeInvite, Invite, InviteeRole, Named, PREFIX};
 use fieldmark_protocol::trust::TrustPolicy;
+pub(super) use fieldmark_results::shell_quoted as quoted;
 use serde::Serialize;
 use serde_json::json;
 

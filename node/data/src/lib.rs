@@ -129,7 +129,10 @@ pub use media_sizes::{ASPECT_RATIO_MAX, FileAllowance, MediaUsage, SizeLimits};
 pub use npy::holds_pickle;
 pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, SliceRule};
 pub use path_table::{BatchRow, PathOptions, RowKind, Skipped};
-pub use persons::{PERSON_RECORDS_MAX, Person, PersonKey, Quota, RecordKey, RecordSet, Roster};
+pub use persons::{
+    NO_COLUMN, PERSON_RECORDS_MAX, Person, PersonKey, Quota, RecordKey, RecordSet, Roster, named_person,
+    names_person, words,
+};
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use raw::{RawTable, is_json};
 pub use request::RequestRows;
@@ -144,7 +147,7 @@ pub use texts::{pair, standing_out};
 pub use truth::columns_of_labels;
 pub use used::{UsedColumns, as_written, is_spelling, shortest_form};
 pub use value::{Decimal, GAPS, is_gap, is_missing_id, is_sql_null, whole_number};
-pub use weights::{VALID_WEIGHT, ignored_weights_warning, sample_weight, unapplied_weights};
+pub use weights::{VALID_WEIGHT, ignored_weights_warning, named_weights, sample_weight, unapplied_weights};
 
 use std::path::Path;
 

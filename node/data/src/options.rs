@@ -70,6 +70,12 @@ pub struct ReadOptions {
     /// The column that identifies the person whom a record is about. It is an attribute, never a feature.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub person: Option<String>,
+    /// The owner's statement that no column identifies persons, whatever the header suggests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub no_person: bool,
+    /// The owner's statement that no column holds sample weights, whatever the header suggests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub no_weight: bool,
     /// The column with the truth; `None`: `label`, `target`, `class` or `y`.
     pub label: Option<String>,
     /// The column with the texts that models read; `None`: `text`, or found in the file.

@@ -17,6 +17,10 @@ use crate::source::Target;
 use crate::spool;
 use crate::value::{is_missing_id, is_no_number, whole_number};
 
+mod named;
+
+pub use named::{NO_COLUMN, named_person, names_person, words};
+
 /// Most records of one person that a task uses, unless it has a [`Quota`].
 pub const PERSON_RECORDS_MAX: usize = 8;
 

@@ -1,11 +1,15 @@
 //! Sample weights: what a valid one is, and the warnings about a column of them that is not applied.
 
-use fieldmark_results::SampleWarning;
+use fieldmark_results::{DataRefusal, Refusal, SampleWarning};
 
 use crate::error::shortened;
+use crate::{looks_like_weights, words};
 
 /// What [`sample_weight`] accepts, for errors.
 pub const VALID_WEIGHT: &str = "a finite weight of 0 or more";
+
+/// Names like those of sample weights that tables have as features: a mass, and the census weight of the UCI Adult table.
+const USUAL_FEATURES: [&str; 4] = ["weight", "wt", "fnlwgt", "finalweight"];
 
 /// The weight in a cell; `None` if it is missing, negative, not finite or not a number.
 #[must_use]
@@ -17,6 +21,34 @@ pub fn sample_weight(cell: &str) -> Option<f64> {
     };
     let weight: f64 = cell.trim().parse().ok().or_else(with_comma)?;
     (weight.is_finite() && weight >= 0.0).then_some(weight)
+}
+
+/// The column that is named `sample_weight`, which is applied wherever weights are supported. `is_input` says whether a model reads
+/// a column.
+///
+/// # Errors
+/// There is none, but another column looks like sample weights. Those in [`USUAL_FEATURES`] do not.
+pub fn named_weights<S: AsRef<str>>(
+    header: &[S],
+    is_input: impl Fn(&str) -> bool,
+) -> Result<Option<String>, Refusal> {
+    let names = header.iter().map(AsRef::as_ref);
+    let columns = Vec::from_iter(names.filter(|name| looks_like_weights(name) && !is_input(name)));
+    let spelled = |name: &str| words(name.strip_prefix("attr.").unwrap_or(name)).concat();
+    let is_certain = |name: &&&str| ["sampleweight", "sampleweights"].contains(&spelled(name).as_str());
+    if let Some(column) = columns.iter().find(is_certain) {
+        return Ok(Some((*column).to_owned()));
+    }
+    match columns
+        .iter()
+        .find(|name| !USUAL_FEATURES.contains(&spelled(name).as_str()))
+    {
+        Some(column) => Err(DataRefusal::PossibleWeights {
+            column: (*column).to_owned(),
+        }
+        .into()),
+        None => Ok(None),
+    }
 }
 
 /// The warning of a local evaluation without `--weight` about a column that looks like weights.

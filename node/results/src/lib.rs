@@ -13,7 +13,9 @@ pub mod number;
 mod outputs;
 mod prediction;
 mod profile;
+mod refusal;
 mod sample;
+mod shell;
 pub mod sites;
 mod structured;
 pub mod traffic;
@@ -29,11 +31,13 @@ pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, Metric
 pub use outputs::{ConfidenceRange, Confusion, EntityRecall, OutputFindings};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};
+pub use refusal::{DataRefusal, Refusal};
 pub use sample::Sample;
+pub use shell::{advised, shell_quoted};
 pub use structured::{Breakdown, Mark, MarkedBox, MarkedPassage, MarkedText, RecordDisplay, TypeMetrics};
 pub use trial::Trial;
 pub use verdicts::{ConditionChange, ConditionVerdict, Verdicts};
 pub use warning::{
     AnalysisWarning, BindingWarning, BoardWarning, LogWarning, SampleWarning, Severity, TrafficWarning,
-    Warning,
+    Unresolvable, Warning,
 };

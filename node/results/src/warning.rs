@@ -1,7 +1,7 @@
-//! Reasons to doubt a result.
+//! Reasons to doubt a result that no option resolves. What an option resolves is a default, or else a [`Refusal`](crate::Refusal).
 //!
-//! Each is a variant of an enum in a submodule, declared with its stable code, severity, label, sentence and fixture. Outputs get
-//! it as a [`Warning`] in a [`Conclusion`](crate::Conclusion), and neither choose nor reword it.
+//! Each is a variant of an enum in a submodule, declared with its stable code, severity, [`Unresolvable`] reason, label, sentence and
+//! fixture. Outputs get it as a [`Warning`] in a [`Conclusion`](crate::Conclusion), and neither choose nor reword it.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 macro_rules! warnings {
     ($(#[$doc:meta])* $name:ident {
         $($variant:ident $({ $($field:ident: $type:ty = $fixture:expr),+ $(,)? })?
-            => $code:literal, $severity:ident, $label:literal, $sentence:expr;)+
+            => $code:literal, $severity:ident, $reason:ident, $label:literal, $sentence:expr;)+
     }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq)]
@@ -21,8 +21,8 @@ macro_rules! warnings {
         }
 
         impl $name {
-            pub(super) fn fixtures() -> Vec<super::Warning> {
-                vec![$(Self::$variant $({ $($field: $fixture),+ })?.into()),+]
+            pub(super) fn fixtures() -> Vec<(super::Warning, super::Unresolvable)> {
+                vec![$((Self::$variant $({ $($field: $fixture),+ })?.into(), super::Unresolvable::$reason)),+]
             }
         }
 
@@ -61,6 +61,22 @@ pub enum Severity {
     Caution,
 }
 
+/// Why no option resolves a warning. A doubt that has none of these reasons is a [`Refusal`](crate::Refusal).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Unresolvable {
+    /// The data is too small, or lacks what a better number needs.
+    Data,
+    /// It describes a model, whose score is right.
+    Model,
+    /// The result is published, and only other parties could have changed it.
+    Published,
+    /// It is about what was stored earlier, which must stay readable.
+    Stored,
+    /// It depends on the values of private records, which may not decide whether a report is sent. Local commands refuse instead.
+    Private,
+}
+
 /// A reason to doubt a result, as outputs get it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
@@ -87,6 +103,12 @@ impl Warning {
     /// One example of every warning.
     #[must_use]
     pub fn fixtures() -> Vec<Self> {
+        Vec::from_iter(Self::with_reasons().into_iter().map(|(warning, _)| warning))
+    }
+
+    /// One example of every warning, with the reason why it is not a refusal.
+    #[must_use]
+    pub fn with_reasons() -> Vec<(Self, Unresolvable)> {
         [
             BoardWarning::fixtures(),
             AnalysisWarning::fixtures(),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_api::datasets::AddDataset;
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node_data::{
-    CorruptionRule, Decimal, ImageShape, Mapping, Range, ReadOptions, SliceRule, TargetKind,
+    CorruptionRule, Decimal, ImageShape, Mapping, NO_COLUMN, Range, ReadOptions, SliceRule, TargetKind,
 };
 use fieldmark_prediction::CLASS_SEPARATOR;
 use serde_json::{Map, Value};
@@ -27,7 +27,8 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
     Ok(ReadOptions {
         target,
         id: args.id.clone(),
-        person: args.person.clone(),
+        person: args.person.clone().filter(|column| column != NO_COLUMN),
+        no_person: args.person.as_deref() == Some(NO_COLUMN),
         label: args.label.clone(),
         text: args.text.clone(),
         text_pair: args.text_pair.clone(),

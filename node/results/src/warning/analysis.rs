@@ -4,25 +4,25 @@ warnings! {
     /// A reason to doubt local metrics.
     AnalysisWarning {
         ImbalancedLabels
-            => "imbalanced-labels", Serious, "imbalanced labels",
+            => "imbalanced-labels", Serious, Data, "imbalanced labels",
             "the labels are imbalanced, so accuracy alone names no winner; choose a ranking metric with --metric";
         HiddenMetrics {
             shown: Vec<String> = vec!["precision".into()],
             reason: String = "the labels are not a random sample: no label is 'legit'".into(),
-        } => "hidden-metrics", Caution, "selected labels",
+        } => "hidden-metrics", Caution, Data, "selected labels",
             match shown.as_slice() {
                 [] => format!("the metrics cannot be measured, because {reason}"),
                 names => format!("metrics other than {} cannot be measured, because {reason}", names.join(", ")),
             };
         UncheckedLabels
-            => "unchecked-labels", Caution, "labels not checked",
+            => "unchecked-labels", Caution, Data, "labels not checked",
             "the labelled rows were not compared with the unlabelled ones, so the results are biased unless they are a random sample";
         UnconfirmedWeights { column: String = "amount".into(), cause: String = "no label is 'legit'".into() }
-            => "unconfirmed-weights", Serious, "weights may not correct labels",
+            => "unconfirmed-weights", Serious, Data, "weights may not correct labels",
             format!("the labelled rows are not a random sample ({cause}), so the results are biased unless the weights in '{column}' include \
                      the inverse label rates");
         UnevenLabelRates
-            => "uneven-label-rates", Caution, "label rates differ by site",
+            => "uneven-label-rates", Caution, Data, "label rates differ by site",
             "sites have labels for different fractions of their rows, which biases pooled scores but not those of each site";
         NearlyConstant {
             model: String = "a".into(),
@@ -31,7 +31,7 @@ warnings! {
             labelled: f64 = 0.6,
             is_weighted: bool = false,
             scores_separate: bool = false,
-        } => "nearly-constant", Caution, "nearly constant model",
+        } => "nearly-constant", Caution, Model, "nearly constant model",
             format!(
                 "{model} predicts '{class}' for {:.0}% of the {}records, but only {:.0}% have that label; {}",
                 100.0 * predicted,
@@ -43,58 +43,58 @@ warnings! {
                 }
             );
         UndefinedMetric { metric: &'static str = "AUROC", is_structured: bool = false }
-            => "undefined-metric", Serious, "undefined metric",
+            => "undefined-metric", Serious, Data, "undefined metric",
             format!("{metric} is undefined if {}", match is_structured {
                 true => "nothing is annotated or predicted",
                 false => "the ground truth does not vary, the positive class is absent, or a predicted number is missing",
             });
         FewPersons { minimum: u64 = 10 }
-            => "few-persons", Serious, "few persons",
+            => "few-persons", Serious, Data, "few persons",
             format!("there are fewer than {minimum} persons, so the confidence intervals are unreliable");
         FewRecords { minimum: u64 = 10 }
-            => "few-records", Serious, "few records",
+            => "few-records", Serious, Data, "few records",
             format!("there are fewer than {minimum} records, so the confidence intervals are unreliable");
         FewEffectiveRecords { minimum: u64 = 10 }
-            => "few-effective-records", Serious, "small effective sample",
+            => "few-effective-records", Serious, Data, "small effective sample",
             format!("the effective sample size is below {minimum}, so the confidence intervals are unreliable");
         NoPersons { column: String = "patient".into() }
-            => "no-persons", Caution, "no persons",
+            => "no-persons", Caution, Data, "no persons",
             format!("no record has a person in '{column}', so all records count as independent");
         UncappedRows
-            => "uncapped-rows", Caution, "rows not capped",
+            => "uncapped-rows", Caution, Data, "rows not capped",
             "no row has a person, so every row counts in full; evaluate models on a dataset with --person";
         RecordsWithoutSite { column: String = "hospital".into(), count: u64 = 1, all: u64 = 21 }
-            => "records-without-site", Caution, "records without a site",
+            => "records-without-site", Caution, Data, "records without a site",
             format!("'{column}' is empty or a missing value such as NA in {count} of {all} records; they count only in pooled results");
         SingleSite { column: String = "hospital".into(), site: String = "north".into() }
-            => "single-site", Caution, "one site",
+            => "single-site", Caution, Data, "one site",
             format!("--site has no effect: '{site}' is the only site in '{column}', and at least two are needed");
         SitesWithoutValue {
             metric: &'static str = "precision",
             sites: Vec<String> = vec!["north".into()],
             requirement: String = "predictions of the class".into(),
-        } => "sites-without-value", Caution, "sites left out",
+        } => "sites-without-value", Caution, Data, "sites left out",
             format!("no {metric} within '{}': a site needs {requirement}", sites.join("', '"));
         UnknownTypes { types: String = "DATE".into() }
-            => "unknown-types", Caution, "unknown types",
+            => "unknown-types", Caution, Data, "unknown types",
             format!("--types names {types}, which the data never has");
         SpuriousTypes { model: String = "a".into(), types: String = "MISC".into() }
-            => "spurious-types", Caution, "types not in the data",
+            => "spurious-types", Caution, Model, "types not in the data",
             format!("{model} predicts {types}, which the data never has; these predictions count as errors, so select the scored types with \
                      --types, or rename the data's with --label-map");
         MissedTypes { model: String = "a".into(), types: String = "LOC".into() }
-            => "missed-types", Caution, "types never predicted",
+            => "missed-types", Caution, Model, "types never predicted",
             format!("{model} never predicts {types} with enough confidence; if it lacks these types or names them differently, use --types or \
                      --label-map");
         UnweightedPrompts { column: String = "sample_weight".into() }
-            => "unapplied-weights-of-prompts", Serious, "prompts not weighted",
+            => "unapplied-weights-of-prompts", Serious, Data, "prompts not weighted",
             format!("column '{column}' looks like sample weights, but the results of prompted models are unweighted");
         ToolsNotSent { count: usize = 2, all: usize = 9 }
-            => "tools-not-sent", Caution, "tools not sent",
+            => "tools-not-sent", Caution, Data, "tools not sent",
             format!("{count} of {all} conversations define tools, which are not sent to the models; only traffic recorded with \
                  --feedback-context is replayed with its tools");
         IgnoredTextPair { model: String = "a".into() }
-            => "ignored-text-pair", Serious, "text pair ignored",
+            => "ignored-text-pair", Serious, Data, "text pair ignored",
             format!("the data has text pairs, but {model} gets only one text; a Transformers classifier gets both if it is \
                  imported or evaluated with --text-pair");
     }

@@ -183,7 +183,7 @@ pub(crate) fn network_url(handle: &NodeHandle) -> Option<String> {
     let url = handle.home.defaults().ok()??.url?;
     let base = url.strip_suffix(fieldmark_protocol::defaults::PATH)?;
     base.starts_with("https://")
-        .then(|| crate::support::shell_quoted(base))
+        .then(|| fieldmark_results::shell_quoted(base))
 }
 
 fn to_network(handle: &NodeHandle, addresses: Vec<String>) -> Invite {
