@@ -403,12 +403,6 @@ pub(crate) struct Evaluate {
     /// 50 sites.
     #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) site: Option<String>,
-    /// Column with sampling weights, such as 50 where one negative in 50 was kept
-    ///
-    /// Metrics then equal scikit-learn's with sample_weight. Confidence intervals do not depend on the scale of the weights. The
-    /// column is not a feature unless a model names it.
-    #[arg(long, value_name = "COLUMN", hide_short_help = true)]
-    pub(crate) weight: Option<String>,
     /// Public example texts or images, whose topics are also tested for failures
     ///
     /// A directory of images or .txt files, a .txt file with one example per line, or a table with a column `text`. Subdirectories

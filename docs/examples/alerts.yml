@@ -99,6 +99,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: a restricted release serves its categories or its sample"
+      - alert: FieldmarkPersonsUnprotected
+        expr: fieldmark_node_condition{condition="persons-unprotected"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a dataset names persons, but its budget covers single rows"
       - alert: FieldmarkAggregatorGone
         expr: fieldmark_node_condition{condition="aggregator-gone"} == 1
         for: 5m

@@ -105,6 +105,8 @@ class Challenges(Connection):
         label: str | None = None,
         text: str | None = None,
         positive: object = None,
+        person: str | None = None,
+        weight: str | None = None,
         out: StrPath | None = None,
     ) -> Row:
         """Forecasts a training campaign for each `epsilon`, and returns the JSON of `fieldmark campaign plan`.
@@ -113,6 +115,7 @@ class Challenges(Connection):
         is the number of records of each company. `out` writes a campaign file for `create_campaign`.
         """
         words = options(companies=companies, records=records, epsilon=epsilon, label=label, text=text, out=out)
+        words += options(person=person, weight=weight)
         with exporting.scratch() as folder:
             words += option("positive", positive) + option("dataset", exporting.table(data, folder))
             return warned(self._ask("campaign", "plan", *words, *([] if model is None else ["--", model])))
@@ -156,6 +159,9 @@ class Challenges(Connection):
         *,
         epsilon: float | None = None,
         trust_models: bool = False,
+        label: str | None = None,
+        person: str | None = None,
+        weight: str | None = None,
         label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
         dry_run: bool = False,
@@ -163,9 +169,11 @@ class Challenges(Connection):
         """Contributes a registered dataset or a file to every round, at a total of at most `epsilon` for each record.
 
         `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
-        `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`.
+        `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,
+        `person` and `weight` are as in `join`.
         """
         words = options(dataset=dataset, budget=epsilon, trust_models=trust_models, dry_run=dry_run)
+        words += options(label=label, person=person, weight=weight)
         return warned(self._ask("campaign", "join", *words, *mappings(label_map, columns), "--", campaign))
 
     def show_campaign(self, campaign: str, *, wait: float | None = None) -> Row:

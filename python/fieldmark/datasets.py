@@ -32,6 +32,7 @@ class Datasets(Connection):
         range: tuple[float, float] | None = None,
         slices: Mapping[str, str] | None = None,
         person: str | None = None,
+        weight: str | None = None,
         population: str | None = None,
         no_population: bool = False,
         distinct_persons: bool = False,
@@ -46,13 +47,13 @@ class Datasets(Connection):
 
         `epsilon` (default 4) and `delta` are the lifetime privacy budget of new records, and `source` names a data source
         whose budget they share. `for_challenge` reads the data under the contract of that challenge or campaign. The
-        arguments about persons are as in `join`, and the others as in `evaluate`.
+        arguments about persons and weights are as in `join`, and the others as in `evaluate`.
         """
         words = [
             *options(name=name, budget=epsilon, delta=delta, source=source),
             *options(new_budget=new_budget, distinct_records=distinct_records),
             *option("for", for_challenge),
-            *options(label=label, id=id, text=text, target=target, attributes=attributes, fill=fill),
+            *options(label=label, id=id, text=text, target=target, attributes=attributes, fill=fill, weight=weight),
             *option("range", None if range is None else "..".join(map(str, range))),
             *options(slice=[f"{slice}={rule}" for slice, rule in (slices or {}).items()]),
             *options(person=person, population=population, no_population=no_population, distinct_persons=distinct_persons),

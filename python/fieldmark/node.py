@@ -84,6 +84,9 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         text: str | None = None,
         metric: str | None = None,
         target: str | None = None,
+        person: str | None = None,
+        weight: str | None = None,
+        label_map: LabelMap | None = None,
         license: str | Iterable[str] = (),
         top: int = 8,
         download: bool = True,
@@ -92,10 +95,11 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
 
         The data stays on this machine, but peers see that the first `top` models are downloaded. The result is that of
         `evaluate`, best first. Without labels (`target="none"`), or if `download=False` and a model is missing, it is that of
-        `search`. `search` and `license` narrow the candidates, and `label`, `text` and `metric` are as in `evaluate`. A model
+        `search`. `search` and `license` narrow the candidates, and the other arguments are as in `evaluate`. A model
         that fails is reported and left out. On imbalanced labels, the models are not ranked unless `metric` is given.
         """
         words = [*options(label=label, text=text, metric=metric, target=target, top=top)]
+        words += [*options(person=person, weight=weight), *mappings(label_map, None)]
         words += [f"--license={one}" for one in several(license)]
         with exporting.scratch() as folder:
             words += option("dataset", exporting.table(data, folder))
@@ -370,7 +374,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         `site` is the column that names each record's site, such as a hospital. The rows are then ordered by `within_sites`, the
         mean within sites, and the other scores are pooled. The result's `sites` has the whole analysis.
 
-        `weight` is the column with sampling weights, like scikit-learn's `sample_weight`. All scores are then weighted, and the
+        `weight` is the column with sampling weights, by default `sample_weight`, or "none". All scores are then weighted, and the
         result's `weighting` has the effective sample size.
 
         The result's `findings` lists the conditions under which a model fails, such as long texts. `topics` is a DataFrame,
@@ -399,8 +403,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         The remaining arguments control how the data is read, like the options of `fieldmark data check`: `label` is the label
         column, `attributes` are columns to exclude from the features, `fill` replaces missing values (`"nan"` passes them to
         the model), `slices` maps slice names to conditions, `severity_of` defines slices of corrupted records, and `sheet`
-        names the sheet of an Excel workbook. `person` is the column that identifies the person whom a row is about; confidence
-        intervals then treat all rows of a person as one unit.
+        names the sheet of an Excel workbook. `person` is the column that identifies persons, by default one named like
+        `customer_id`, or "none"; confidence intervals treat all rows of a person as one unit.
 
         In the result, `overall` is the score over all unmodified records, `lo` and `hi` are the bounds of its 95% confidence
         interval, and `score` is the mean over the slices (for `feedback:MODEL`, the same as `overall`). For language models,
@@ -591,6 +595,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         epsilon: float | None = None,
         delta: float | None = None,
         person: str | None = None,
+        weight: str | None = None,
         population: str | None = None,
         no_population: bool = False,
         distinct_persons: bool = False,
@@ -615,8 +620,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         dataset under its own name, with a lifetime privacy budget of `epsilon` (default 4) and `delta` (default 1e-6).
         Records that the node already knows keep their existing budget; omit both arguments in that case.
 
-        `person` is the file's column that identifies the person whom a row is about, and `population` names the persons,
-        such as "patients"; the budget is then that of each person.
+        `person` is the file's column that identifies persons, by default one named like `patient_id`, or "none". The budget is
+        then that of each person of the `population`. A file with sample weights needs `weight="none"`, as reports are unweighted.
         A file with a population's person column needs `person`, or `no_population` for a separate budget. `distinct_persons`
         accepts new identifiers whose spelling or rows resemble known ones.
 
@@ -647,11 +652,11 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         mode = options(trust_models=trust_models, scores=scores)
         mode += option("metric", metric) + option("label", label)
         mapped = mappings(label_map, columns)
-        persons = option("person", person) + option("population", population)
+        persons = options(person=person, weight=weight, population=population)
         persons += ["--no-population"] if no_population else []
         persons += ["--distinct-persons"] if distinct_persons else []
         if persons and not Path(dataset).exists():
-            raise FieldmarkError("person and population apply to a file; a registered dataset keeps its own", "usage")
+            raise FieldmarkError("person, weight and population apply to a file; a registered dataset keeps its own", "usage")
         if mode and delta is None and not persons:
             # The command knows which columns the challenge's prompt needs.
             mode += option("budget", epsilon)

@@ -92,6 +92,7 @@ class Series(Connection):
         dataset: str | os.PathLike[str] | None = None,
         label: str | None = None,
         person: str | None = None,
+        weight: str | None = None,
         new_records: bool = False,
         new_budget: bool = False,
         distinct_records: bool = False,
@@ -109,7 +110,7 @@ class Series(Connection):
     ) -> Row:
         """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict` from now on.
 
-        `dataset` is a file or a registered dataset, and `label` and `person` name its columns. It enters one result for each
+        `dataset` is a file or a registered dataset, and `label`, `person` and `weight` are as in `join`. It enters one result for each
         set of releases; `new_records` states that it has other records than your earlier reports, and allows one more. The node
         must run until the report is sent; `list_reports` shows its state. `source` names a data source that has the same
         records, whose budget they then share. `version_windows` (default 1) limits how many new versions the dataset scores at
@@ -124,7 +125,7 @@ class Series(Connection):
         requires approval, the result has the `approval_url` instead. `isolation` is as in `evaluate`.
         """
         words = options(budget=epsilon, delta=delta, population=population, no_population=no_population)
-        words += options(dataset=dataset, label=label, person=person, new_records=new_records, source=source)
+        words += options(dataset=dataset, label=label, person=person, weight=weight, new_records=new_records, source=source)
         words += options(version_windows=version_windows, new_budget=new_budget, distinct_records=distinct_records)
         words += options(trust_models=trust_models, model=model, dry_run=dry_run, force=force)
         with sandboxed(isolation):

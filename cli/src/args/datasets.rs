@@ -75,14 +75,15 @@ fn period(text: &str) -> Result<Period, &'static str> {
     serde_json::from_value(text.into()).map_err(|_| "expected year, quarter or month")
 }
 
+/// Why a command takes no column in `--weight`.
+pub(crate) const NO_WEIGHTS: &str = "only evaluate and search apply weights. Private tasks cannot use weights, because their privacy guarantee \
+    lets every record count at most once; use an unweighted random sample, or ignore the weights with --weight none";
+
 fn no_weights(_: &str) -> Result<String, &'static str> {
-    Err(
-        "private tasks cannot use weights, because their privacy guarantee lets every record count at most once; use an \
-         unweighted random sample, or get weighted results locally with evaluate --weight",
-    )
+    Err(NO_WEIGHTS)
 }
 
-/// Refuses `--weight` with the reason, in the commands that feed private tasks.
+/// Refuses `--weight` with the reason, in a command that reads no private data.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct NoWeights {
     /// Refused: private tasks cannot use sample weights
@@ -145,13 +146,20 @@ pub(crate) struct Reading {
     /// Source record ID column [default: record_id or id]
     #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) id: Option<String>,
-    /// Column that identifies a record's person, such as patient_id
+    /// Column that identifies persons, or none [default: one named like patient_id]
     ///
-    /// Privacy budgets and confidence intervals then treat all rows of a person as one unit.
+    /// Privacy budgets and confidence intervals treat all rows of a person as one unit.
     #[arg(long, value_name = "COLUMN")]
     pub(crate) person: Option<String>,
+    /// Column with sampling weights, or none to ignore them [default: sample_weight]
+    ///
+    /// Only evaluate and search apply weights, and their metrics then equal scikit-learn's with sample_weight. Other commands refuse
+    /// data with weights until they get --weight none. The column is not a feature unless a model names it.
+    #[arg(long, value_name = "COLUMN", hide_short_help = true)]
+    pub(crate) weight: Option<String>,
     /// Label column [default: label, target, class or y]
     ///
+    /// Without such a column, it is the only one that is no model's input, id, person, time, weight or prediction.
     /// For multi-label data, separate several columns with commas.
     #[arg(long, value_name = "COLUMN")]
     pub(crate) label: Option<String>,
@@ -257,14 +265,12 @@ pub(crate) struct Registration {
     /// Public upper bound on the persons, which decides whether a task samples them, and lets a campaign thin them [default: their number]
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) persons_max: Option<u64>,
-    /// Public upper bound on the rows, from which send times are planned; without --person, it also acts as --persons-max does [default: their number, rounded up coarsely]
+    /// Public upper bound on the rows, from which send times are planned; without persons, it also acts as --persons-max does [default: their number, rounded up coarsely]
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) rows_max: Option<u64>,
     /// Keep no snapshot in the data directory; tasks then read the file, and skip it once it has changed. Later versions keep this, until --in-place=false
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_short_help = true)]
     pub(crate) in_place: Option<bool>,
-    #[command(flatten)]
-    _weights: NoWeights,
     #[command(flatten)]
     pub(crate) corpus: CorpusArgs,
     #[command(flatten)]
@@ -278,8 +284,6 @@ pub(crate) struct DatasetCheck {
     /// Also list every mismatch with this challenge, series or campaign (needs a running node)
     #[arg(long = "for", value_name = "NAME")]
     pub(crate) task: Option<String>,
-    #[command(flatten)]
-    _weights: NoWeights,
     #[command(flatten)]
     pub(crate) corpus: CorpusArgs,
     #[command(flatten)]

@@ -53,6 +53,9 @@ impl Review<'_> {
         if self.check.is_preliminary {
             return Ok(found);
         }
+        found
+            .errors
+            .extend(found.binding.map_refusal.iter().map(ToString::to_string));
         if self.may_ask
             && found.errors.is_empty()
             && takes_label_map(self.check.task)

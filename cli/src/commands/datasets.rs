@@ -4,6 +4,7 @@ pub(super) mod joining;
 pub(super) mod piped;
 pub(super) mod reading;
 mod report;
+mod roles;
 pub(super) mod waiting;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,9 @@ use fieldmark_api::persons::Period;
 use fieldmark_node::datasets::model_inputs::with_missing;
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::conformance::Findings;
-use fieldmark_node_data::{DataError, DataKind, DatasetFile, Range, ReadOptions, Report, open_with, views};
+use fieldmark_node_data::{
+    ColumnHeader, DataError, DataKind, DatasetFile, Range, ReadOptions, Report, open_with, views,
+};
 use fieldmark_pipeline::binding::{Binding, Facts, Identifiers, Purpose, bind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
@@ -70,7 +73,13 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
             runner: None,
             may_ask: false,
         };
-        found = Some(check_for(&review, &models, &path, args)?);
+        let checked = found.insert(check_for(&review, &models, &path, args)?);
+        // The node finds the person itself, because a later version keeps the unit of the first.
+        let person = options.person.clone();
+        options = ReadOptions {
+            person,
+            ..roles::as_found(options, checked)
+        };
         options = with_missing(&task, &models, contract::reading(&task, &path, options)?);
     }
     let copies = piped_copies(&client, &kept)?;
@@ -318,6 +327,16 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
         label_map = joining::take_join_map(task, &mut options);
         options = with_missing(task, &models, contract::reading(task, path, options)?);
     }
+    let named = args.task.as_deref().zip(task.as_ref());
+    let check = named
+        .map(|(name, task)| Check::named(global, name, task, out))
+        .transpose()?;
+    let inputs = roles::inputs(check.as_ref().map_or(&[], Check::models));
+    roles::settle(
+        &ColumnHeader::read_private(path, &options, &inputs),
+        path,
+        &mut options,
+    )?;
     options.by_row |= options.person.is_some() && options.corruptions.is_empty();
     let options = options.inferring();
     let mut report = fieldmark_node_data::check(path, &options)?;
@@ -332,8 +351,9 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let errors = report.errors.iter().map(ToString::to_string);
     let errors: Vec<String> = errors.chain(report.dropped.iter().cloned()).collect();
     report.profile.warnings.retain(|line| !errors.contains(line));
-    let compared = args.task.as_deref().zip(task.as_ref());
-    let compared = compared.map(|task| compare(global, task, (path.as_path(), &report), &label_map, out));
+    let compared = check
+        .as_ref()
+        .map(|check| compare(global, check, (path.as_path(), &report), &label_map, out));
     let mut found = compared.transpose()?;
     if let Some(found) = &mut found {
         found.warnings.retain(|line| !errors.contains(line));
@@ -375,20 +395,20 @@ fn failure(report: &Report, errors: &[String]) -> String {
     }
 }
 
-/// Compares a file with the task of this name, and runs its models on a sample. Unlike a join, this may fail because of the values.
+/// Compares a file with a task, and runs its models on a sample. Unlike a join, this may fail because of the values.
 fn compare(
     global: &Global,
-    (name, task): (&str, &Task),
+    check: &Check<'_>,
     (path, report): (&Path, &Report),
     label_map: &BTreeMap<String, String>,
     out: &Output,
 ) -> anyhow::Result<Findings> {
-    let (check, runner) = (Check::named(global, name, task, out)?, RunnerArgs::default());
+    let runner = RunnerArgs::default();
     let review = Review {
         global,
         client: &Client::connect(global)?,
         out,
-        check: &check,
+        check,
         runner: report.errors.is_empty().then_some(&runner),
         may_ask: false,
     };

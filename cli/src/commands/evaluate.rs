@@ -108,12 +108,12 @@ fn request(args: &Evaluate, has_target: bool) -> Result<Request, Failure> {
             "--site does not apply to recorded traffic; remove it, or evaluate on a table with a site column",
         ));
     }
-    if args.weight.is_some() && args.data().starts_with(PREFIX) {
+    let (options, (reading, weight)) = (&args.language, reading::weighted(&args.reading)?);
+    if weight.is_some() && args.data().starts_with(PREFIX) {
         return Err(Failure::usage(
             "--weight does not apply to recorded traffic; remove it, or evaluate on a table with a weight column",
         ));
     }
-    let (options, reading) = (&args.language, reading::options(&args.reading)?);
     let imported = fieldmark_imports::Options {
         metric: args.metrics.options().metric,
         scale: options.scale,
@@ -130,7 +130,7 @@ fn request(args: &Evaluate, has_target: bool) -> Result<Request, Failure> {
         reading,
         metrics: args.caps.added_to(args.metrics.options()),
         site: args.site.clone(),
-        weight: args.weight.clone(),
+        weight,
         topics: args.topics.clone(),
         kinds: args.kinds.options(),
         wants_worst: options.html.is_some(),

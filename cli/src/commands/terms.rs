@@ -217,8 +217,12 @@ impl Terms<'_> {
 }
 
 /// The unit of privacy of a dataset. The node knows it only once that is registered.
-pub(super) fn unit(found: &JoinPreview, registration: &crate::args::datasets::Registration) -> &'static str {
-    match found.per_person || registration.reading.person.is_some() {
+pub(super) fn unit(
+    found: &JoinPreview,
+    named: Option<&Named>,
+    stated: &crate::args::datasets::Registration,
+) -> &'static str {
+    match found.per_person || named.is_some_and(|named| named.has_persons(stated)) {
         true => "person",
         false => "record",
     }

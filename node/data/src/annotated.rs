@@ -29,7 +29,7 @@ mod speech;
 
 use input::Origin;
 pub use retrieval::{CANDIDATES_MAX, Corpus, Passage, Passages};
-pub(crate) use rows::AnnotatedRows;
+pub(crate) use rows::{AnnotatedRows, column_names};
 
 /// In the order in which layouts are tried.
 static READERS: &[&Reader] = &[

@@ -74,14 +74,18 @@ fn examine_decoding(
     let (scanned, found) = outcome.map_err(explained)?;
     // A column such as `doc_id` may repeat or be empty. Where ids are optional, it is then an ordinary column.
     let guessed = found.layout.as_ref().and_then(|layout| layout.id());
-    let guessed = guessed.filter(|id| is_id(id) && !has_part(id) && options.by_row && options.id.is_none());
+    let is_optional = (options.by_row || options.infers_roles) && options.id.is_none();
+    let guessed = guessed.filter(|id| is_id(id) && !has_part(id) && is_optional);
     if let Some(id) = guessed.filter(|_| !scanned.errors.is_empty() && options.layout.is_none())
         && options.contract.is_none()
         && !options.features.iter().any(|feature| feature == id)
     {
         let mut options = options.clone();
         options.features.push(id.to_owned());
-        return examine_decoding(path, &options, decoding);
+        if options.by_row || inferred::needs_no_ids(path, &options) {
+            options.by_row = true;
+            return examine_decoding(path, &options, decoding);
+        }
     }
     if options.label.is_none() && options.layout.is_none() {
         truth::check_unambiguous(path, &found)?;
@@ -244,6 +248,13 @@ impl DatasetFile {
                 path: self.path.clone(),
             }),
         }
+    }
+
+    /// Records that no column identifies persons, so that nobody looks for one again.
+    #[must_use]
+    pub const fn without_persons(mut self) -> Self {
+        self.options.no_person = self.options.person.is_none();
+        self
     }
 
     /// Makes records keep the original text of these columns, for [`crate::as_written`].

@@ -184,6 +184,16 @@ pub(crate) fn table(
     open_path(path, options, purpose)?.table()
 }
 
+/// Whether a dataset consists of JSON records, whose keys stand for a header.
+pub(crate) fn has_json_records(path: &Path) -> bool {
+    match path.is_dir() {
+        true => {
+            Folder::find(path).is_ok_and(|folder| folder.parts.first().is_some_and(|part| raw::is_json(part)))
+        }
+        false => raw::is_json(path),
+    }
+}
+
 /// Whether any column that the options name is a path into the values of a table. So it is if that cannot be determined.
 pub(crate) fn reads_paths(path: &Path, options: &ReadOptions) -> bool {
     let is_flat = |table: Box<dyn Table>| (0..table.names().len()).all(|at| table.json_path(at).is_none());

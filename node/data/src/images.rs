@@ -125,6 +125,13 @@ fn table(folder: &Path, options: &ReadOptions) -> Result<Option<(PathBuf, CsvTab
     Ok(Some((path, table)))
 }
 
+/// The columns of the table beside a folder's images; none if it has none.
+pub(crate) fn column_names(path: &Path, options: &ReadOptions) -> Vec<String> {
+    let folder = path.is_dir().then(|| Folder::find(path).ok()).flatten();
+    let found = folder.and_then(|folder| table(&folder.path, options).ok()?);
+    found.map_or_else(Vec::new, |(_, table)| options.mapping.renamed(table.names()))
+}
+
 /// Notes on the tables beside the images that are not the source of the labels.
 fn unread_tables(folder: &Path) -> impl Iterator<Item = String> {
     let source = METADATA.into_iter().find(|name| folder.join(name).is_file());

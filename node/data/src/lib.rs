@@ -57,6 +57,7 @@ mod mapping;
 mod markers;
 mod matrix;
 mod media_sizes;
+mod named_roles;
 mod npy;
 mod npz;
 mod options;
@@ -126,6 +127,7 @@ pub use limits::{FEATURES_MAX, GROUPS_MAX, LABELS_MAX, ROWS_MAX};
 pub use mapping::{LabelMap, Mapping, boolean, column_names, is_boolean_word};
 pub use matrix::Matrix;
 pub use media_sizes::{ASPECT_RATIO_MAX, FileAllowance, MediaUsage, SizeLimits};
+pub use named_roles::ColumnHeader;
 pub use npy::holds_pickle;
 pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, SliceRule};
 pub use path_table::{BatchRow, PathOptions, RowKind, Skipped};
@@ -147,7 +149,9 @@ pub use texts::{pair, standing_out};
 pub use truth::columns_of_labels;
 pub use used::{UsedColumns, as_written, is_spelling, shortest_form};
 pub use value::{Decimal, GAPS, is_gap, is_missing_id, is_sql_null, whole_number};
-pub use weights::{VALID_WEIGHT, ignored_weights_warning, named_weights, sample_weight, unapplied_weights};
+pub use weights::{
+    VALID_WEIGHT, ignored_weights_warning, may_be_weights, named_weights, sample_weight, unapplied_weights,
+};
 
 use std::path::Path;
 

@@ -167,6 +167,12 @@ pub struct ReadOptions {
     /// Sets [`Self::by_row`] for a table without ids, and [`Self::target`] for labels that are amounts.
     #[serde(skip)]
     pub infers_roles: bool,
+    /// Whether nobody has stated the label column, so that the predictions must not contradict the one that is found.
+    #[serde(skip)]
+    pub guesses_label: bool,
+    /// The column that names sites, which is neither a person nor a label.
+    #[serde(skip)]
+    pub site: Option<String>,
     /// The columns that the models at hand read.
     #[serde(skip)]
     pub used: UsedColumns,

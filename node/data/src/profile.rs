@@ -244,18 +244,19 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
             ));
         }
     }
-    let features = profile.features.iter().map(|column| (&column.name, true));
-    let columns = features.chain(profile.attributes.iter().map(|column| (&column.name, false)));
-    let weights = columns.filter(|(name, is_feature)| {
+    let columns = profile
+        .features
+        .iter()
+        .chain(&profile.attributes)
+        .map(|column| &column.name);
+    let weights = columns.filter(|name| {
         let is_declared = options
             .contract
             .as_ref()
             .is_some_and(|contract| contract.column(name).is_some());
-        crate::label_names::is_likely_weights(name, *is_feature)
-            && !is_declared
-            && !options.features.contains(name)
+        crate::may_be_weights(name) && !options.no_weight && !is_declared && !options.features.contains(name)
     });
-    warnings.extend(weights.map(|(name, _)| crate::ignored_weights_warning(name)));
+    warnings.extend(weights.map(|name| crate::ignored_weights_warning(name)));
     if profile.identical > 0 {
         warnings.push(format!("records with the same view (model input) and label as another record: {}; if they are duplicates, remove them", profile.identical));
     }

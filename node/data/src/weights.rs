@@ -27,28 +27,34 @@ pub fn sample_weight(cell: &str) -> Option<f64> {
 /// a column.
 ///
 /// # Errors
-/// There is none, but another column looks like sample weights. Those in [`USUAL_FEATURES`] do not.
+/// There is none, but another column looks like sample weights. A mass, called `weight`, does not.
 pub fn named_weights<S: AsRef<str>>(
     header: &[S],
     is_input: impl Fn(&str) -> bool,
 ) -> Result<Option<String>, Refusal> {
     let names = header.iter().map(AsRef::as_ref);
-    let columns = Vec::from_iter(names.filter(|name| looks_like_weights(name) && !is_input(name)));
-    let spelled = |name: &str| words(name.strip_prefix("attr.").unwrap_or(name)).concat();
+    let columns = Vec::from_iter(names.filter(|name| may_be_weights(name) && !is_input(name)));
     let is_certain = |name: &&&str| ["sampleweight", "sampleweights"].contains(&spelled(name).as_str());
     if let Some(column) = columns.iter().find(is_certain) {
         return Ok(Some((*column).to_owned()));
     }
-    match columns
-        .iter()
-        .find(|name| !USUAL_FEATURES.contains(&spelled(name).as_str()))
-    {
+    match columns.first() {
         Some(column) => Err(DataRefusal::PossibleWeights {
             column: (*column).to_owned(),
         }
         .into()),
         None => Ok(None),
     }
+}
+
+/// Whether a column looks like sample weights, and not like a usual feature such as `weight`.
+#[must_use]
+pub fn may_be_weights(name: &str) -> bool {
+    looks_like_weights(name) && !USUAL_FEATURES.contains(&spelled(name).as_str())
+}
+
+fn spelled(name: &str) -> String {
+    words(name.strip_prefix("attr.").unwrap_or(name)).concat()
 }
 
 /// The warning of a local evaluation without `--weight` about a column that looks like weights.

@@ -19,6 +19,8 @@ use crate::{LabelMargins, MetricPlan};
 mod chance;
 mod finish;
 
+pub use chance::Misfit;
+
 /// Most predicted classes that get a code although no label has them.
 const UNKNOWN_CLASSES_MAX: usize = 4096;
 
@@ -155,6 +157,8 @@ pub struct Analysed {
     pub slices: Vec<Vec<Option<MetricValue>>>,
     /// Names of the metrics that are hidden, because the labels do not identify them.
     pub hidden: Vec<String>,
+    /// Evidence that the labels do not mean what they were read as, if every model gives some.
+    pub misfit: Option<Misfit>,
     /// Why the ranking metric is one of those.
     refusal: Option<String>,
 }

@@ -18,7 +18,8 @@ mod scores;
 pub mod sites;
 
 pub use analysis::{
-    Analysed, Analysis, Label, Labels, ModelInfo, RecordInfo, Row, RowPrediction, RunInfo, Scope, Slice,
+    Analysed, Analysis, Label, Labels, Misfit, ModelInfo, RecordInfo, Row, RowPrediction, RunInfo, Scope,
+    Slice,
 };
 pub use findings::{
     ColumnSource, ConditionPlan, PairedCondition, TestedColumn, conditions_tested, error_cap, named_findings,

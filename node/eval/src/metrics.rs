@@ -83,6 +83,11 @@ impl Metrics {
         }
     }
 
+    /// Whether the rows of each person are to be capped, although no row has one.
+    pub(crate) fn lacks_persons(&self) -> bool {
+        self.chosen.is_empty() && self.plan.caps.person_rows.is_some()
+    }
+
     /// Computes one metric at a time, because the comparison by an area takes memory for each record. Unless another metric is
     /// requested, accuracy and R² have the intervals of the `mean` score.
     pub(crate) fn finish(
@@ -92,9 +97,6 @@ impl Metrics {
         sample: &mut Sample,
     ) -> MetricResults {
         sample.notes.extend(self.plan.notes());
-        if self.chosen.is_empty() && self.plan.caps.person_rows.take().is_some() {
-            sample.warn(AnalysisWarning::UncappedRows);
-        }
         let mut results = MetricResults::default();
         let mut metrics = Vec::new();
         for metric in Vec::from_iter(self.plan.metrics()) {

@@ -67,6 +67,8 @@ pub enum Severity {
 pub enum Unresolvable {
     /// The data is too small, or lacks what a better number needs.
     Data,
+    /// The doubtful number or rank is left out, and those that are shown are right.
+    Withheld,
     /// It describes a model, whose score is right.
     Model,
     /// The result is published, and only other parties could have changed it.

@@ -7,7 +7,7 @@ use fieldmark_fl::registry::{AUROC, Definition, Observation, knots};
 use fieldmark_fl::rehearsal::{mean, score_correlation, sorted_values};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::specs::challenges::edges;
-use fieldmark_node_data::{DatasetFile, ReadOptions, Target, TargetKind};
+use fieldmark_node_data::{ColumnHeader, DatasetFile, ReadOptions, Target, TargetKind};
 use fieldmark_pipeline::{Candidate, Entrant, Predicted, Reading, Selection, data};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{Extra, Task};
@@ -162,6 +162,12 @@ pub fn open_public_rows(path: &str, models: &[&Signature]) -> Result<DatasetFile
         [] => TargetKind::Text,
         _ => TargetKind::Class,
     };
+    // No option describes these rows, and neither persons nor weights change their edges.
+    let unstated = ReadOptions::default();
+    let inputs = Vec::from_iter(models.iter().flat_map(|model| model.columns()));
+    let person = ColumnHeader::read(path.as_ref(), &unstated, &inputs)
+        .person(&unstated)
+        .unwrap_or_default();
     let open = |may_lack_label, fill| {
         data::found(
             path,
@@ -169,6 +175,8 @@ pub fn open_public_rows(path: &str, models: &[&Signature]) -> Result<DatasetFile
                 target,
                 may_lack_label,
                 fill,
+                no_person: person.is_none(),
+                no_weight: true,
                 ..ReadOptions::default()
             },
             models,

@@ -206,6 +206,7 @@ fn check_accounts(node: &NodeHandle) {
         problems,
         or_failure(stale_datasets(node)),
         or_failure(exposed(node)),
+        or_failure(checks::units(&node.store)),
     ]
     .concat();
 }

@@ -189,7 +189,7 @@ impl Route for Joining<'_> {
         let mut found = self.preview(known.map_or("", Named::name), step)?;
         found.per_person |= matches!(named, Some(Named::Registered(data) | Named::Remapped(data, _)) if data.persons.is_some());
         found.vendor_trust = self.mode == Mode::Trusted && !args.trust_models && self.campaign.own.is_none();
-        let unit = terms::unit(&found, &args.registration);
+        let unit = terms::unit(&found, named, &args.registration);
         let caveat = oversize::caveat(&self.campaign).filter(|_| known.is_none());
         Ok(Terms {
             kind: JoinKind::Campaign,
@@ -344,16 +344,14 @@ impl<'a> Joining<'a> {
                     .extend(oversize::warning(&self.campaign, data, terms))
             }
             // The node knows the unit of privacy only of a registered dataset.
-            (Some(terms), None) if self.args.registration.reading.person.is_some() => {
+            (Some(terms), None) if named.has_persons(&self.args.registration) => {
                 exposure::for_persons(terms, task)
             }
             _ => {}
         }
         let records = found.data.as_ref().map_or(0, |data| data.records);
         if dataset.is_none() || has_new_bound {
-            found
-                .warnings
-                .extend(self.sampling_caveat(dataset.as_ref(), records));
+            found.warnings.extend(self.sampling_caveat(named, records));
         }
         let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms, "binding": found.binding.to_json() });
         self.out.result(&value, || {
@@ -386,10 +384,9 @@ impl<'a> Joining<'a> {
     }
 
     /// The warning for a file or a bound that the node does not know yet, if it may lead to sampling.
-    fn sampling_caveat(&self, dataset: Option<&Dataset>, records: u64) -> Option<String> {
+    fn sampling_caveat(&self, named: &Named, records: u64) -> Option<String> {
         let stated = &self.args.registration;
-        let has_persons = dataset.map_or(stated.reading.person.is_some(), |data| data.persons.is_some());
-        let bound = if has_persons {
+        let bound = if named.has_persons(stated) {
             stated.persons_max
         } else {
             stated.rows_max

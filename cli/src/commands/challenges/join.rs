@@ -177,7 +177,7 @@ impl Route for Joining<'_> {
         let args = self.args;
         let mut found = self.preview_at(named.map_or("", Named::name), step)?.into_read();
         found.vendor_trust = self.mode == Mode::Trusted && !args.trust_models && args.scores.is_empty();
-        let unit = terms::unit(&found, &args.registration);
+        let unit = terms::unit(&found, named, &args.registration);
         let later = self
             .limit()
             .map(|limit| format!(", and again for each later window, up to ε = {limit} in total"));

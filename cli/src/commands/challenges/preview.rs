@@ -95,7 +95,7 @@ fn apply_options(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview, 
     }
     // The node knows the unit of privacy only of a registered dataset.
     let has_persons =
-        joining.task.statistics.extra.per_person || joining.args.registration.reading.person.is_some();
+        joining.task.statistics.extra.per_person || named.has_persons(&joining.args.registration);
     if matches!(named, Named::File(..)) && has_persons {
         exposure::for_persons(found, &joining.task);
         add_field(value, "per_person", true);

@@ -16,7 +16,7 @@ use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
 use serde_json::Value;
 
-use super::waiting;
+use super::{roles, waiting};
 use crate::args::datasets::Registration;
 use crate::args::scopes::Fact;
 use crate::client::Client;
@@ -86,8 +86,15 @@ impl DataChoice<'_> {
 
     /// ε of the budget that a file gets when it is registered, unless that is the default.
     fn first_budget(&self) -> Option<f64> {
-        self.budget
-            .or(self.refresh.and_then(|refresh| refresh.default_budget))
+        self.budget.or(self
+            .refresh
+            .and_then(|refresh| refresh.default_budget)
+            .filter(|_| !self.names_persons()))
+    }
+
+    /// Whether `--dataset` is a file with persons.
+    fn names_persons(&self) -> bool {
+        Named::File(self.dataset.into(), String::new()).has_persons(self.registration)
     }
 
     /// The entries of `--label-map` that belong to the join.
@@ -96,7 +103,7 @@ impl DataChoice<'_> {
     }
 
     /// How the file is read.
-    fn options(&self) -> Result<ReadOptions, Failure> {
+    pub(super) fn options(&self) -> Result<ReadOptions, Failure> {
         Ok(self.split()?.0)
     }
 
@@ -178,6 +185,18 @@ impl Named {
         }
     }
 
+    /// Whether each person is a unit of the data, or will be once it is registered.
+    pub(in crate::commands) fn has_persons(&self, stated: &Registration) -> bool {
+        match self {
+            Self::Registered(data) | Self::Remapped(data, _) => data.persons.is_some(),
+            Self::File(path, _) => stated.options().is_ok_and(|options| {
+                let (header, options) = stated.header(path, options, &[]);
+                header.person(&options).is_ok_and(|person| person.is_some())
+            }),
+            Self::Unknown(_) => false,
+        }
+    }
+
     /// Whether joining has the node parse the file.
     pub(in crate::commands) fn is_parsed(&self, args: &DataChoice<'_>) -> bool {
         match self {
@@ -206,7 +225,7 @@ impl Named {
     /// Refuses what would keep a file from joining once it is registered.
     pub(in crate::commands) fn check_options(&self, args: &DataChoice<'_>) -> anyhow::Result<()> {
         match self {
-            Self::File(..) => check_options(args.task, args),
+            Self::File(..) => check_options(self, args),
             _ => Ok(()),
         }
     }
@@ -229,7 +248,10 @@ impl Named {
             Self::Registered(data) if args.finds_stale(data) => read_again(client, data, args, out)?,
             Self::Registered(data) => bounded.unwrap_or_else(|| Dataset::clone(data)),
             Self::Remapped(known, options) => remap(client, known, options, out)?,
-            Self::File(path, name) => register(client, (path, name), found, args, out)?,
+            Self::File(path, name) => {
+                check_options(self, args)?;
+                register(client, (path, name), found, args, out)?
+            }
             Self::Unknown(_) => return Ok(None),
         };
         Ok(Some(dataset.with_label_map(&found.binding.label_map)))
@@ -479,10 +501,12 @@ fn findings(
     label_map: &BTreeMap<String, String>,
 ) -> Findings {
     let task = check.task;
-    let checked = read_for(path, (task, args), |options| {
-        let report = fieldmark_node_data::check(path, options)?;
-        let advice = report.errors.first().and_then(|_| export_advice(path, options));
-        Ok((report, advice))
+    let checked = roles::of_file(check, path, args).and_then(|stated| {
+        read_for(path, (task, args), stated, |options| {
+            let report = fieldmark_node_data::check(path, options)?;
+            let advice = report.errors.first().and_then(|_| export_advice(path, options));
+            Ok((report, advice))
+        })
     });
     let (report, advice) = match checked {
         Ok((report, advice)) => (Ok(report), advice),
@@ -536,6 +560,10 @@ fn refuse_contradictions(
     let (known, default) = (fields(reading)?, fields(&ReadOptions::default())?);
     let mut flags = Vec::new();
     for (key, stated) in fields(stated)? {
+        // These statements change nothing about a dataset that has neither.
+        if key == "no_weight" || key == "no_person" && dataset.persons.is_none() {
+            continue;
+        }
         // The layout has what the reader detected by itself, such as the label column.
         let values = [
             known.get(&key),
@@ -546,6 +574,7 @@ fn refuse_contradictions(
             flags.push(match key.as_str() {
                 "mapping" => "--label-map or --column".to_owned(),
                 "image" => "--size or --channels".to_owned(),
+                "no_person" => "--person".to_owned(),
                 "slices" => "--slice".to_owned(),
                 "corruptions" => "--severity-of".to_owned(),
                 key => format!("--{}", key.replace('_', "-")),
@@ -667,6 +696,7 @@ fn export_advice(path: &Path, options: &ReadOptions) -> Option<String> {
 fn read_for<T>(
     path: &Path,
     (task, args): (&Task, &DataChoice<'_>),
+    mut stated: ReadOptions,
     read: impl Fn(&ReadOptions) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let read = |options: &ReadOptions| {
@@ -680,7 +710,6 @@ fn read_for<T>(
             None => error,
         })
     };
-    let mut stated = args.options()?;
     stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
     let options = contract::reading(task, path, stated.clone())?;
     if task.recurrence.is_some() || task.training.is_some() && !args.models.is_empty() {
@@ -700,8 +729,9 @@ fn read_for<T>(
 }
 
 /// Refuses options with which a file could not join once it is registered.
-fn check_options(task: &Task, args: &DataChoice<'_>) -> anyhow::Result<()> {
-    if task.statistics.extra.per_person && args.registration.reading.person.is_none() {
+fn check_options(file: &Named, args: &DataChoice<'_>) -> anyhow::Result<()> {
+    let task = args.task;
+    if task.statistics.extra.per_person && !file.has_persons(args.registration) {
         let message = format!(
             "'{}' requires one contribution per person; name the column of {} that identifies them with --person COLUMN",
             task.name, args.dataset
@@ -729,7 +759,6 @@ fn register(
     out: &Output,
 ) -> anyhow::Result<Dataset> {
     let task = args.task;
-    check_options(task, args)?;
     let add = |options: &ReadOptions| {
         let post = |epsilon| {
             let refresh = args.refresh.unwrap_or_default();
@@ -750,7 +779,7 @@ fn register(
     };
     let added = out
         .during(&format!("reading {}", args.dataset), || {
-            read_for(path, (task, args), add)
+            read_for(path, (task, args), roles::as_found(args.options()?, found), add)
         })?
         .into_read();
     if let Some(kind) = DataKind::named(&added.views.kind) {

@@ -6,17 +6,26 @@ use std::path::{Path, PathBuf};
 use fieldmark_api::datasets::AddDataset;
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node_data::{
-    CorruptionRule, Decimal, ImageShape, Mapping, NO_COLUMN, Range, ReadOptions, SliceRule, TargetKind,
+    ColumnHeader, CorruptionRule, Decimal, ImageShape, Mapping, NO_COLUMN, Range, ReadOptions, SliceRule,
+    TargetKind,
 };
 use fieldmark_prediction::CLASS_SEPARATOR;
 use serde_json::{Map, Value};
 
-use crate::args::datasets::{CorpusArgs, MappingArgs, Reading, Registration};
+use crate::args::datasets::{CorpusArgs, MappingArgs, NO_WEIGHTS, Reading, Registration};
 use crate::args::models;
 use crate::failure::Failure;
 
-/// The reader's options.
+/// The reader's options, for a command that cannot apply weights.
 pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failure> {
+    match weighted(args)? {
+        (options, None) => Ok(options),
+        (_, Some(_)) => Err(Failure::usage(format!("invalid --weight: {NO_WEIGHTS}"))),
+    }
+}
+
+/// The reader's options, and the stated column of weights.
+pub(in crate::commands) fn weighted(args: &Reading) -> Result<(ReadOptions, Option<String>), Failure> {
     let target = TargetKind::try_from(args.target.clone())
         .map_err(|detail| Failure::usage(format!("invalid --target {detail}")))?;
     let decimal = |sign: &String| {
@@ -24,8 +33,9 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
         Decimal::parse(sign).ok_or_else(wrong)
     };
     let (width, height) = args.size.as_deref().map(size).transpose()?.unzip();
-    Ok(ReadOptions {
+    let options = ReadOptions {
         target,
+        no_weight: args.weight.as_deref() == Some(NO_COLUMN),
         id: args.id.clone(),
         person: args.person.clone().filter(|column| column != NO_COLUMN),
         no_person: args.person.as_deref() == Some(NO_COLUMN),
@@ -57,13 +67,27 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
             .map(|text| corruption(text))
             .collect::<Result<_, _>>()?,
         ..ReadOptions::default()
-    })
+    };
+    Ok((options, args.weight.clone().filter(|column| column != NO_COLUMN)))
 }
 
 impl Registration {
     /// The reader's options.
     pub(in crate::commands) fn options(&self) -> Result<ReadOptions, Failure> {
         self.corpus.options(&self.reading)
+    }
+
+    /// The header of a file that is not registered, and its options with `--no-population` as a statement that it has no persons.
+    pub(in crate::commands) fn header(
+        &self,
+        path: &Path,
+        mut options: ReadOptions,
+        inputs: &[String],
+    ) -> (ColumnHeader, ReadOptions) {
+        let header = ColumnHeader::read_private(path, &options, inputs);
+        options.no_person |=
+            self.population.no_population && header.person(&options) != Ok(options.person.clone());
+        (header, options)
     }
 
     /// The request that registers a file. `epsilon` is the budget of a new source or population.
@@ -243,7 +267,7 @@ fn split_unescaped(text: &str, delimiter: char) -> Vec<&str> {
 
 /// Whether nothing is stated.
 pub(in crate::commands) fn is_default(args: &Reading) -> anyhow::Result<bool> {
-    Ok(fields(&options(args)?)? == fields(&ReadOptions::default())?)
+    Ok(args.weight.is_none() && fields(&options(args)?)? == fields(&ReadOptions::default())?)
 }
 
 /// The options by name, as the node's API takes them.

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use fieldmark_api::datasets::Datasets;
+use fieldmark_api::datasets::{Dataset, Datasets};
 use fieldmark_api::runs::{Evaluate as Ask, Progress};
+use fieldmark_node_data::may_be_weights;
 use fieldmark_pipeline::{Host, KindOptions};
 use fieldmark_results::{Evaluated, MetricOptions};
 use fieldmark_sources::is_hub;
@@ -46,7 +47,20 @@ pub(super) fn asked(
     let is_structured = host
         .dataset(args.data())?
         .is_some_and(|dataset| dataset.options.target.kind().is_some());
-    if is_structured || !known.iter().any(|dataset| dataset.name == args.data()) {
+    // Nor does it apply weights.
+    let is_plain = |dataset: &&Dataset| {
+        !dataset
+            .columns
+            .iter()
+            .chain(dataset.attributes.iter().flatten())
+            .any(|name| may_be_weights(name))
+    };
+    if is_structured
+        || !known
+            .iter()
+            .filter(is_plain)
+            .any(|dataset| dataset.name == args.data())
+    {
         return Ok(None);
     }
     crate::commands::isolation::check_node(&client, args.runner.isolation)?;

@@ -159,7 +159,7 @@ impl<'a> Joining<'a> {
             distinct_records: args.distinct_records,
             default_budget: None,
         };
-        if args.new_budget && args.epsilon.is_none() && args.registration.reading.person.is_none() {
+        if args.new_budget && args.epsilon.is_none() {
             let earlier = earlier_choice(&*Home::open(client.home())?.snapshot()?, &challenge.row.task)?;
             let earlier = earlier.map(|earlier| earlier.choice);
             refresh.default_budget = earlier.and_then(|choice| choice.dataset.and(choice.budget));
@@ -177,7 +177,7 @@ impl<'a> Joining<'a> {
 
     /// The terms, with the budget that new records get.
     fn terms_of(&self, named: Option<&Named>, enrolled: &EnrolledRelease) -> anyhow::Result<Terms<'_>> {
-        let mut terms = terms::of(&self.task, self.args, enrolled)?;
+        let mut terms = terms::of(&self.task, self.args, named, enrolled)?;
         if let Some(refresh) = self
             .refresh
             .filter(|refresh| refresh.new_budget && terms.unit != "person")

@@ -10,6 +10,7 @@ use fieldmark_node_core::series::feedback::{IMPROVEMENT_EPSILON, loop_budget};
 use fieldmark_protocol::task::Task;
 
 use crate::args::feedback::JoinWindows;
+use crate::commands::datasets::joining::Named;
 use crate::commands::terms::{Row, Terms, unit};
 use crate::text;
 
@@ -17,13 +18,14 @@ use crate::text;
 pub(super) fn of<'t>(
     task: &'t Task,
     args: &JoinWindows,
+    named: Option<&Named>,
     enrolled: &EnrolledRelease,
 ) -> anyhow::Result<Terms<'t>> {
     let planned = enrolled.preview.as_ref().zip(enrolled.choice.as_ref());
     let (found, choice) = planned.context("the running node is older than this command; restart it")?;
     let (unit, source) = match &choice.dataset {
         Some(name) => (
-            unit(found, &args.registration),
+            unit(found, named, &args.registration),
             args.dataset.as_ref().unwrap_or(name).clone(),
         ),
         None if found.per_person => ("person", text::joined(&enrolled.traffic)),

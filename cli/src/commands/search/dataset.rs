@@ -79,9 +79,11 @@ impl Found {
 
 pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output) -> anyhow::Result<()> {
     let (client, host) = (Client::connect(global)?, host::new(global, &args.runner, out));
+    let (reading, weight) = reading::weighted(&args.reading)?;
     let mut request = Request {
         dataset: Some(dataset.to_owned()),
-        reading: reading::options(&args.reading)?,
+        reading,
+        weight,
         metrics: args.metrics.options(),
         ..Request::default()
     };

@@ -288,6 +288,19 @@ pub(super) fn layout(path: &Path, options: &ReadOptions) -> Result<Option<Layout
     }))
 }
 
+/// The columns that are neither input nor target; none if the dataset cannot be opened.
+pub(crate) fn column_names(
+    path: &Path,
+    kind: fieldmark_fl::registry::Kind,
+    options: &ReadOptions,
+) -> Vec<String> {
+    let options = ReadOptions {
+        target: TargetKind::Structured(kind),
+        ..options.clone()
+    };
+    Metadata::open(path, &options).map_or_else(|_| Vec::new(), |table| table.header.names)
+}
+
 /// The cells of the items, as a table without labels. Its empty column `text` makes all others attributes.
 struct Metadata {
     header: Header,

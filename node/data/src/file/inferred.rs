@@ -79,7 +79,7 @@ pub(super) fn examine(path: &Path, stated: &ReadOptions, decoding: Decoding<&Ima
 }
 
 /// Ids join the views of a record, key its corruptions and match its scores. A dataset that had them must keep them.
-fn needs_no_ids(path: &Path, options: &ReadOptions) -> bool {
+pub(super) fn needs_no_ids(path: &Path, options: &ReadOptions) -> bool {
     let by_row = ReadOptions {
         by_row: true,
         ..options.clone()

@@ -50,10 +50,6 @@ pub fn named_person<S: AsRef<str>>(
         )
     };
     let mut columns = of(Evidence::Certain);
-    // A model that takes one of several identifiers treats it as a category.
-    if columns.iter().any(|name| !is_input(name)) {
-        columns.retain(|name| !is_input(name));
-    }
     match columns.len() {
         0 => {}
         1 => return Ok(columns.pop()),
@@ -156,7 +152,7 @@ mod tests {
     fn several_candidates_and_bare_names_need_a_statement() {
         assert_eq!(found("customer_id,account_id", ""), Err("several-persons"));
         assert_eq!(
-            found("customer_id,account_id", "account_id"),
+            found("customer_id", "customer_id"),
             Ok(Some("customer_id".into()))
         );
         assert_eq!(

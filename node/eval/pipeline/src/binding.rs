@@ -7,16 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_data::{
     DatasetFile, LabelMap, ReadOptions, SchemaColumn, TargetKind, alike, ignored_weights_warning,
-    looks_like_weights, unapplied_weights,
+    may_be_weights,
 };
 use fieldmark_prediction::{Decoder, Independent, LabelRules, Signature};
 use fieldmark_protocol::task::Extra;
-use fieldmark_results::{BindingWarning, CommandError, Warning};
+use fieldmark_results::{BindingWarning, CommandError, Refusal, Warning};
 use serde_json::{Value, json};
 
 use crate::host::invalid;
 
 mod advice;
+mod assumptions;
 mod identifiers;
 mod labels;
 mod maps;
@@ -24,6 +25,7 @@ mod maps;
 mod tests;
 
 pub use advice::{describe_map, listed, map_option};
+pub use assumptions::Assumptions;
 pub use identifiers::Identifiers;
 use labels::Labels;
 pub use maps::{complete_map, inherited_map};
@@ -49,7 +51,7 @@ checks! {
     MissingValues,
     /// A model has a class for none of the labels.
     NoMatchingLabel,
-    /// Codes are matched by position, where released versions did so.
+    /// Codes were matched by position, in an older task or in stored requests.
     LabelsByPosition,
     /// Some labels match and others do not, as with the codes 1 and 2.
     DoubtfulLabelMatch,
@@ -74,9 +76,8 @@ pub enum Purpose<'a> {
     Local {
         /// The label that a model with the classes 0 and 1 predicts as 1.
         positive: Option<&'a str>,
-        /// The columns of `--site` and `--weight`.
+        /// The column of `--site`.
         site: Option<&'a str>,
-        weight: Option<&'a str>,
     },
     /// A private task.
     Task {
@@ -194,19 +195,10 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Of a file whose scores stay with its owner, without sites or weights.
+    /// Of a file whose scores stay with its owner, without sites.
     #[must_use]
     pub fn local(file: &'a DatasetFile, models: &'a [&'a Signature], positive: Option<&'a str>) -> Self {
-        let (site, weight) = (None, None);
-        Self::of(
-            file,
-            models,
-            Purpose::Local {
-                positive,
-                site,
-                weight,
-            },
-        )
+        Self::of(file, models, Purpose::Local { positive, site: None })
     }
 }
 
@@ -264,6 +256,10 @@ pub struct Binding {
     pub warnings: Vec<Warning>,
     /// Why the file cannot be used. Labels refuse no task from version 13.
     pub refusals: Vec<String>,
+    /// Why the label map should not be stated for a join. It follows from the map and the models alone.
+    pub map_refusal: Option<Refusal>,
+    /// What local scores assume about the labels, which the predictions must not contradict.
+    pub assumptions: Assumptions,
 }
 
 impl Binding {
@@ -299,6 +295,10 @@ impl Binding {
         })
     }
 
+    fn refuse(&mut self, refusal: impl Into<Refusal>) {
+        self.refusals.push(refusal.into().to_string());
+    }
+
     fn warn(&mut self, warning: impl Into<Warning>) {
         self.warnings.push(warning.into());
     }
@@ -316,6 +316,7 @@ pub fn bind(facts: &Facts<'_>) -> Binding {
     {
         binding.columns = file.schema().unwrap_or_default();
     }
+    binding.assumptions = Assumptions::of(facts, &binding);
     for check in Check::ALL {
         match check {
             Check::MissingValues => binding.refusals.extend(missing_values(facts)),
@@ -406,10 +407,12 @@ fn check_identifiers(facts: &Facts<'_>, binding: &mut Binding) {
     }
 }
 
-/// Warns of the columns that look like weights, and that neither a model nor a data contract takes as an input.
+/// Warns of the columns that look like weights in a dataset that was registered without a statement about them. Local commands
+/// apply or refuse them before they bind.
 fn check_weights(facts: &Facts<'_>, binding: &mut Binding) {
     let contract = match facts.purpose {
-        Purpose::Local { weight: Some(_), .. } => return,
+        Purpose::Local { .. } => return,
+        _ if facts.reading.no_weight => return,
         Purpose::Task { extra, .. } => extra.contract.as_deref(),
         _ => None,
     };
@@ -424,14 +427,10 @@ fn check_weights(facts: &Facts<'_>, binding: &mut Binding) {
     };
     let attributes = facts.attributes.iter().map(|name| (name, false));
     let columns = attributes.chain(facts.features.iter().map(|name| (name, true)));
-    for (name, _) in
-        columns.filter(|(name, is_feature)| looks_like_weights(name) && !is_input(name, *is_feature))
+    for (name, _) in columns.filter(|(name, is_feature)| may_be_weights(name) && !is_input(name, *is_feature))
     {
-        match facts.purpose {
-            Purpose::Local { .. } => binding.warn(unapplied_weights(name)),
-            _ => binding.warn(BindingWarning::UnweightedReport {
-                sentence: ignored_weights_warning(name),
-            }),
-        }
+        binding.warn(BindingWarning::UnweightedReport {
+            sentence: ignored_weights_warning(name),
+        });
     }
 }

@@ -101,6 +101,7 @@ pub fn rank(host: &Context, request: &Request) -> anyhow::Result<Ranking> {
         match label.map_err(offer_no_labels)? {
             FileLabel::Guessed(label, note) => {
                 request.reading.label = Some(label);
+                request.reading.guesses_label = true;
                 request.sample.notes.extend(note);
             }
             FileLabel::Absent => ranking.lacks_labels = true,

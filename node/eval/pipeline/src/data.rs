@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fieldmark_node_data::{
-    DataError, DatasetFile, LabelGroup, LabelMap, Layout, ReadOptions, TargetKind, alike, column_names,
+    ColumnHeader, DataError, DatasetFile, LabelGroup, LabelMap, ReadOptions, TargetKind, alike, column_names,
     columns_of_labels, open_with,
 };
 use fieldmark_prediction::{
     Classifier, Decoder, Independent, LabelRules, Regressor, Signature, class_of_column,
 };
 use fieldmark_protocol::manifest::TEXT_PAIR;
-use fieldmark_results::{AnalysisWarning, CommandError, Sample};
+use fieldmark_results::{CommandError, DataRefusal, Refusal, Sample, advised};
 
 use crate::binding::{Classes, inherited_map};
 use crate::host::{Host, absolute, invalid};
+use crate::{units, weights};
 
 /// Records on which class indices are compared with columns of class names.
 const INDICES_CHECKED: usize = 2_000;
@@ -32,6 +33,8 @@ pub fn open(
         return found(name, stated.clone(), models);
     };
     let mut stated = stated.clone();
+    let ignores_weights = std::mem::take(&mut stated.no_weight);
+    stated.no_person &= dataset.options.person.is_some();
     let mut label_map = stated
         .mapping
         .take_labels(|_| matches_labels(&dataset.options, models));
@@ -50,6 +53,10 @@ pub fn open(
     let file = dataset.open(|options| open_with(&dataset.path, options))?;
     let file = file.with_label_map(LabelMap::new(label_map));
     check_missing(name, &file, models)?;
+    check_pairs(&file, models).map_err(|refusal| refusal.of(name))?;
+    if !ignores_weights {
+        weights::refuse(name, &file, models, "this command")?;
+    }
     let sample = describe(&file, models, dataset.sample);
     Ok((file, sample))
 }
@@ -79,7 +86,13 @@ pub fn describe(file: &DatasetFile, models: &[&Signature], mut known: Sample) ->
         notes,
         ..Sample::default()
     });
-    check_pairs(file, models, &mut known);
+    let is_regression = file.summary().target == TargetKind::Value;
+    for model in models.iter().filter(|model| is_regression && takes_pairs(model)) {
+        let name = &model.title;
+        known.notes.push(format!(
+            "{name} is scored as a regressor; for a reranker, use --target retrieval"
+        ));
+    }
     known
 }
 
@@ -105,6 +118,9 @@ pub fn found(
     let is_stated = stated.label.is_some();
     let (file, mut notes) = file(&located(name, &stated)?, stated, models)?;
     check_missing(name, &file, models)?;
+    check_pairs(&file, models).map_err(|refusal| refusal.of(name))?;
+    weights::refuse(name, &file, models, "this command")?;
+    let file = units::with_repeated(file, models, &mut notes).map_err(|refusal| refusal.of(name))?;
     if !is_stated {
         models.iter().try_for_each(|model| check_indices(&file, model))?;
     }
@@ -213,9 +229,11 @@ fn check_indices(file: &DatasetFile, model: &Signature) -> Result<(), CommandErr
             );
             return Err(CommandError::usage(format!(
                 "{}: ambiguous label column: {label} in '{own}' is class '{class}' of {}, but '{column}' calls it '{name}'; \
-                 use --label '{column}' or --label '{own}'",
+                 use {} or {}",
                 file.path().display(),
-                model.title
+                model.title,
+                advised("--label", &column),
+                advised("--label", own)
             )));
         }
     }
@@ -234,22 +252,41 @@ fn read_together(file: &DatasetFile, models: &[&Signature]) -> Option<String> {
         })
 }
 
-/// Names the models that get only one text of a pair, and those that may be rerankers but are scored as regressors.
-fn check_pairs(file: &DatasetFile, models: &[&Signature], sample: &mut Sample) {
-    let (reading, target) = (file.reading(), file.summary().target);
-    let has_pair = reading.layout.as_ref().is_some_and(Layout::has_evident_pair);
-    for model in models.iter().filter(|_| target.kind().is_none()) {
-        let name = &model.title;
-        // A checkpoint keeps these names when it is exported to ONNX.
-        let is_checkpoint = model.requests.takes_parameters
+fn takes_pairs(model: &Signature) -> bool {
+    model.inputs.iter().any(|input| input.name == TEXT_PAIR)
+}
+
+/// Refuses a model that would get only one text of a pair, unless that text is stated.
+fn check_pairs(file: &DatasetFile, models: &[&Signature]) -> Result<(), Refusal> {
+    let reading = file.reading();
+    let layout = reading
+        .layout
+        .as_ref()
+        .filter(|_| file.summary().target.kind().is_none());
+    let Some((layout, pair)) = layout.and_then(|layout| Some((layout, layout.pair()?.clone()))) else {
+        return Ok(());
+    };
+    // A checkpoint keeps these names when it is exported to ONNX.
+    let is_checkpoint = |model: &Signature| {
+        model.requests.takes_parameters
             || model.inputs.iter().any(|input| input.name == "text")
-                && model.outputs.iter().any(|output| output.name == "logits");
-        if model.inputs.iter().any(|input| input.name == TEXT_PAIR) {
-            let note = format!("{name} is scored as a regressor; for a reranker, use --target retrieval");
-            sample.notes.extend((target == TargetKind::Value).then_some(note));
-        } else if reading.text_pair.is_some() || has_pair && is_checkpoint {
-            sample.warn(AnalysisWarning::IgnoredTextPair { model: name.clone() });
+                && model.outputs.iter().any(|output| output.name == "logits")
+    };
+    let (is_stated, is_evident) = (
+        reading.text_pair.is_some(),
+        reading.text.is_none() && layout.has_evident_pair(),
+    );
+    match models
+        .iter()
+        .find(|model| !takes_pairs(model) && (is_stated || is_evident && is_checkpoint(model)))
+    {
+        Some(model) => Err(DataRefusal::IgnoredTextPair {
+            model: model.title.clone(),
+            pair,
+            is_stated,
         }
+        .into()),
+        None => Ok(()),
     }
 }
 
@@ -295,15 +332,63 @@ fn file(
     stated: ReadOptions,
     models: &[&Signature],
 ) -> anyhow::Result<(DatasetFile, Vec<String>)> {
-    let mut options = reading_for(stated, models);
-    match open_with(path, &options) {
-        Err(DataError::Missing { name: "label", .. }) if options.target == TargetKind::Class => {}
-        opened => return opened.map(told).map_err(|error| invalid(error).into()),
-    }
-    let note = guess_label(path, &mut options, models)?;
-    let (file, mut notes) = open_with(path, &options).map(told).map_err(invalid)?;
-    notes.extend(note);
+    let (mut options, header, mut notes) = with_roles(path, stated, models)?;
+    let opened = match open_with(path, &options) {
+        Err(DataError::Missing { name: "label", .. }) => {
+            notes.extend(find_label(path, (&mut options, &header), models)?);
+            open_with(path, &options)
+        }
+        opened => opened,
+    };
+    let file = opened.map_err(invalid)?;
+    notes.splice(0..0, file.profile().notes.iter().cloned());
     Ok((file, notes))
+}
+
+/// How a file is read for these models, with the roles that its header gives to columns, and notes on those.
+fn with_roles(
+    path: &Path,
+    stated: ReadOptions,
+    models: &[&Signature],
+) -> Result<(ReadOptions, ColumnHeader, Vec<String>), CommandError> {
+    let mut options = reading_for(stated, models);
+    options.guesses_label |= options.label.is_none();
+    let inputs = Vec::from_iter(models.iter().flat_map(|model| model.columns()));
+    let header = ColumnHeader::read(path, &options, &inputs);
+    let refused = |refusal: Refusal| refusal.of(path.display());
+    let mut notes = Vec::new();
+    // Recorded traffic names its persons itself.
+    if options.person.is_none() && options.rows.is_none() {
+        options.person = header.person(&options).map_err(refused)?;
+        notes.extend(options.person.as_deref().map(units::note));
+    }
+    header.settle_weights(&mut options);
+    if !options.may_lack_label && options.target != TargetKind::None {
+        header.check_label(&options).map_err(refused)?;
+    }
+    Ok((options, header, notes))
+}
+
+/// Sets the label column of a file in which none has a label's name, and returns a note on that.
+fn find_label(
+    path: &Path,
+    (options, header): (&mut ReadOptions, &ColumnHeader),
+    models: &[&Signature],
+) -> anyhow::Result<Option<String>> {
+    if let Some(only) = header
+        .only_other(options)
+        .filter(|_| models.iter().all(|model| Independent::new(model).is_none()))
+    {
+        let note = format!(
+            "using '{only}' as the label column: it is the only one that is not an input (override with --label)"
+        );
+        options.label = Some(only);
+        return Ok(Some(note));
+    }
+    match options.target {
+        TargetKind::Class => guess_label(path, options, models),
+        _ => Ok(None),
+    }
 }
 
 /// The label column of a file for which none is stated.
@@ -321,19 +406,17 @@ pub(crate) fn shared_label(
     (name, stated): (&str, &ReadOptions),
     models: &[&Signature],
 ) -> anyhow::Result<FileLabel> {
-    let (path, mut options) = (located(name, stated)?, reading_for(stated.clone(), models));
+    let path = located(name, stated)?;
+    let (mut options, header, _) = with_roles(&path, stated.clone(), models)?;
     if !matches!(
         open_with(&path, &options),
         Err(DataError::Missing { name: "label", .. })
     ) {
         return Ok(FileLabel::Evident);
     }
-    if options.target != TargetKind::Class {
-        return Ok(FileLabel::Absent);
-    }
-    let mut note = guess_label(&path, &mut options, models)?;
+    let mut note = find_label(&path, (&mut options, &header), models)?;
     // A model with other classes hides the column that the rest would find.
-    if options.label.is_none() {
+    if options.label.is_none() && options.target == TargetKind::Class {
         let mut guesses = BTreeMap::new();
         for model in models {
             let mut own = options.clone();
@@ -394,10 +477,10 @@ fn guess_label(
         }
         several => {
             let message = format!(
-                "{}: ambiguous label column, candidates: {}; specify one, such as --label '{}'",
+                "{}: ambiguous label column, candidates: {}; specify one, such as {}",
                 path.display(),
                 several.join(", "),
-                several.last().map_or("", String::as_str)
+                advised("--label", several.last().map_or("", String::as_str))
             );
             return Err(CommandError::usage(message).into());
         }
@@ -410,12 +493,6 @@ fn explicit_label(path: &Path, options: &ReadOptions) -> Option<String> {
     let mut names = column_names(path, options);
     names.retain(|name| LabelGroup::Explicit.has(name) && !options.features.contains(name));
     names.pop_first().filter(|_| names.is_empty())
-}
-
-/// A file with what was done to it without being asked.
-fn told(file: DatasetFile) -> (DatasetFile, Vec<String>) {
-    let notes = file.profile().notes.clone();
-    (file, notes)
 }
 
 /// A column for each of a model's labels, with commas between their names; `None` where one is missing.
@@ -442,6 +519,8 @@ fn truths(
         + options.mapping.labels.len()
         + options.label_map.entries().len();
     let mut columns = columns_of_labels(path, options, most, taken)?;
+    let open = ColumnHeader::read(path, options, taken).others(options);
+    columns.retain(|(name, _)| open.contains(name));
     for (_, values) in &mut columns {
         let mapped = values.iter().map(|value| {
             options

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_eval::WorstRecord;
 use fieldmark_node_data::{Corpus, DataError, DatasetFile, Source, View};
 use fieldmark_prediction::{Accumulator, Structured};
-use fieldmark_results::{AnalysisWarning, Breakdown, CommandError, MarkedPassage, RecordDisplay, Sample};
+use fieldmark_results::{
+    AnalysisWarning, Breakdown, CommandError, DataRefusal, MarkedPassage, RecordDisplay, Refusal, Sample,
+};
 
 use crate::host::invalid;
 use crate::packaged::Run;
@@ -16,6 +18,10 @@ const WORST_MAX: usize = 20;
 const WORST_BYTES_MAX: usize = 256 << 20;
 /// Most types that a warning lists.
 const LISTED_MAX: usize = 10;
+/// Predictions of types that the data lacks need a decision if there are so many, and they are one in so many. Fewer are a model's
+/// occasional errors on a small sample.
+const SPURIOUS_MIN: u64 = 10;
+const SPURIOUS_ONE_IN: u64 = 20;
 
 /// Collects the details, record by record.
 pub(crate) struct Details<'c> {
@@ -93,13 +99,35 @@ impl<'c> Details<'c> {
         self.worst.truncate(count);
     }
 
-    /// A model's metrics by type. Their warnings are added to the sample.
-    pub(crate) fn breakdown(&mut self, at: usize, model: &str, sample: &mut Sample) -> Option<Breakdown> {
-        let breakdown = self.accumulators.get_mut(at)?.as_mut()?.finish();
+    /// A model's metrics by type. Their warnings are added to the sample. Unless the types are stated, predictions of others than
+    /// the data's are refused if there are enough to change the score.
+    pub(crate) fn breakdown(
+        &mut self,
+        at: usize,
+        model: &str,
+        sample: &mut Sample,
+    ) -> Result<Option<Breakdown>, Refusal> {
+        let Some(accumulator) = self.accumulators.get_mut(at).and_then(Option::as_mut) else {
+            return Ok(None);
+        };
+        let breakdown = accumulator.finish();
         let types = breakdown.types.iter();
         let spurious = types
             .clone()
             .filter(|(name, own)| own.support == 0 && own.predicted > 0 && self.is_unknown(name));
+        let count: u64 = spurious.clone().map(|(_, own)| own.predicted).sum();
+        let all: u64 = types.clone().map(|(_, own)| own.predicted).sum();
+        if self.run.kinds.types.is_empty() && count >= SPURIOUS_MIN && count * SPURIOUS_ONE_IN >= all {
+            return Err(DataRefusal::SpuriousTypes {
+                model: model.to_owned(),
+                types: spurious.map(|(name, _)| name.clone()).collect(),
+                known: types
+                    .filter(|(_, own)| own.support > 0)
+                    .map(|(name, _)| name.clone())
+                    .collect(),
+            }
+            .into());
+        }
         if let Some(types) = listed(spurious.map(|(name, _)| name)) {
             let model = model.to_owned();
             sample.warn(AnalysisWarning::SpuriousTypes { model, types });
@@ -109,7 +137,7 @@ impl<'c> Details<'c> {
             let model = model.to_owned();
             sample.warn(AnalysisWarning::MissedTypes { model, types });
         }
-        Some(breakdown)
+        Ok(Some(breakdown))
     }
 
     fn is_unknown(&self, name: &str) -> bool {

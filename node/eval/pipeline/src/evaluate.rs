@@ -7,7 +7,7 @@ use fieldmark_imports::PredictionsWriter;
 use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_providers::Kept;
-use fieldmark_results::{CommandError, Evaluated, MetricOptions, Sample};
+use fieldmark_results::{CommandError, DataRefusal, Evaluated, MetricOptions, Sample};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
 
 use crate::Fact;
@@ -234,6 +234,8 @@ fn open(
             .iter()
             .try_for_each(|model| crate::data::check_preprocessing(served, model))?;
     }
+    // `plan` applies or refuses them.
+    reading.no_weight = true;
     spinner.set_message(format!("reading {}", request.data()));
     let (file, sample) = crate::data::open(&**host, (request.data(), &reading), &models.signatures())?;
     host.observe(&Fact::of_data(file.summary().kind));
@@ -268,7 +270,11 @@ fn plan(
             &selection,
         )
     };
-    let weight = request.weight.as_deref().map(find).transpose()?;
+    let named = weights::column(host, request, file, &models.signatures())?;
+    let weight = named.as_deref().map(find).transpose()?;
+    if request.metrics.person_rows.is_some() && file.reading().person.is_none() {
+        return Err(CommandError::from(DataRefusal::UncappedRows).into());
+    }
     let topics = request.topics.as_deref().map(crate::read_topics).transpose()?;
     let (topics, note) = topics.unzip();
     note.iter().for_each(|note| host.note(note));
@@ -276,6 +282,11 @@ fn plan(
     bar.set_length(selection.count(usize::try_from(file.summary().records)?) as u64);
     let mut sample = request.sample.clone();
     sample.merge(read);
+    if let Some(column) = named.filter(|_| request.weight.is_none()) {
+        sample.notes.push(format!(
+            "the results are weighted by '{column}'; for unweighted ones, pass --weight none"
+        ));
+    }
     let mut info = RunInfo::default();
     models
         .servers

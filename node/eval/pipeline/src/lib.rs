@@ -55,9 +55,10 @@ mod sites;
 mod stored;
 mod structured;
 mod topics;
+mod units;
 pub mod unlabelled;
 mod versions;
-mod weights;
+pub mod weights;
 
 pub use categories::{Unknown, inferred_roles, input_warnings, signature, string_inputs, unknown_categories};
 pub use corpus::Indexed;

@@ -102,7 +102,6 @@ impl Run {
         let purpose = Purpose::Local {
             positive: self.metrics.positive.as_deref(),
             site: self.site.as_ref().map(SiteColumn::name),
-            weight: self.weight.as_ref().map(WeightColumn::name),
         };
         let mut facts = Facts::of(file, models, purpose);
         // These are the records of language models, which can respond with any label.

@@ -231,16 +231,25 @@ impl<'s> Scoring<'s> {
         dataset: &str,
         entrants: &[Entrant],
     ) -> Result<(Evaluated, Vec<WorstRecord>), CommandError> {
-        let model = |(at, entrant): (usize, &Entrant)| ModelInfo {
-            release: entrant.release,
-            answering: None,
-            breakdown: self
-                .details
-                .as_mut()
-                .and_then(|own| own.breakdown(at, &entrant.signature.title, &mut self.analysis.sample)),
+        let model = |(at, entrant): (usize, &Entrant)| {
+            let details = self.details.as_mut();
+            let breakdown =
+                details.map(|own| own.breakdown(at, &entrant.signature.title, &mut self.analysis.sample));
+            Ok(ModelInfo {
+                release: entrant.release,
+                answering: None,
+                breakdown: breakdown
+                    .transpose()
+                    .map_err(|refusal| refusal.of(dataset))?
+                    .flatten(),
+            })
         };
         let info = RunInfo {
-            models: entrants.iter().enumerate().map(model).collect(),
+            models: entrants
+                .iter()
+                .enumerate()
+                .map(model)
+                .collect::<Result<_, CommandError>>()?,
             dataset: dataset.to_owned(),
             label: self.label,
             view_correlation: view_correlation(&self.agreements),
@@ -252,10 +261,12 @@ impl<'s> Scoring<'s> {
             .details
             .map(|own| own.finish(&mut self.analysis.sample))
             .transpose()?;
-        Ok((
-            self.analysis.finish(info)?.identified()?,
-            worst.unwrap_or_default(),
-        ))
+        let mut analysed = self.analysis.finish(info)?;
+        let doubt = self.run.binding.as_ref().zip(analysed.misfit.take());
+        if let Some(refusal) = doubt.and_then(|(binding, misfit)| binding.assumptions.contradicted(misfit)) {
+            return Err(refusal.of(dataset));
+        }
+        Ok((analysed.identified()?, worst.unwrap_or_default()))
     }
 
     /// Fills the buffers of a row.

@@ -33,6 +33,7 @@ enum Place {
 impl SiteColumn {
     /// Keeps a file's site column out of the features, so that only a model that names it gets it.
     pub(crate) fn reserve(name: &str, path: &Path, reading: &mut ReadOptions, models: &[&Signature]) {
+        reading.site = Some(name.to_owned());
         // If every model takes its columns by name, a feature does no harm, and its missing values are filled as usual.
         let named = Signature::used_columns(models).numbers.unwrap_or_default();
         let is_site = |column: &String| alike(column, name);

@@ -1,13 +1,14 @@
-//! `evaluate --weight`: finds and checks the column of sampling weights.
+//! Finds and checks the column of sampling weights: that of `--weight`, or else `sample_weight`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use fieldmark_node_data::{
-    DatasetFile, ReadOptions, Source, VALID_WEIGHT, alike, column_names, open_with, sample_weight,
+    DatasetFile, ReadOptions, Source, VALID_WEIGHT, alike, column_names, may_be_weights, named_weights,
+    open_with, sample_weight,
 };
 use fieldmark_prediction::Signature;
-use fieldmark_results::CommandError;
+use fieldmark_results::{CommandError, DataRefusal, advised};
 
 use crate::evaluate::Request;
 use crate::host::{Host, invalid};
@@ -54,7 +55,8 @@ impl WeightColumn {
         if column.is_feature() && (file.reading().fill.is_some() || summary.file_slices.len() > 1) {
             return Err(invalid(format!(
                 "{dataset}: column '{name}' given in --weight is a feature of this dataset, so it may be filled or differ between \
-                 slices; add the dataset again with --attributes '{name}', or pass the path of its file"
+                 slices; add the dataset again with {}, or pass the path of its file",
+                advised("--attributes", name)
             ))
             .into());
         }
@@ -70,8 +72,8 @@ impl WeightColumn {
             let Some(weight) = cell.as_deref().and_then(sample_weight) else {
                 let shown = cell.map(|cell| format!("'{}'", String::from_iter(cell.chars().take(SHOWN_MAX))));
                 return Err(invalid(format!(
-                    "{dataset}: record '{}', column '{name}' given in --weight: expected {VALID_WEIGHT}, found {}; correct it, or \
-                     use 0 to leave the record out",
+                    "{dataset}: record '{}', weight column '{name}': expected {VALID_WEIGHT}, found {}; correct it, \
+                     use 0 to leave the record out, or ignore the weights with --weight none",
                     source.record_id,
                     shown.as_deref().unwrap_or("a missing value")
                 ))
@@ -103,6 +105,83 @@ impl WeightColumn {
         let cell = self.column.site(source, &self.file_slices);
         cell.as_deref().and_then(sample_weight).unwrap_or(0.0)
     }
+}
+
+/// The columns that look like weights, and that no model takes.
+fn candidates(file: &DatasetFile, models: &[&Signature]) -> Vec<String> {
+    let is_positional = Signature::used_columns(models).numbers.is_none() && !models.is_empty();
+    let features = file.summary().columns.iter().filter(|_| !is_positional);
+    let columns = features.chain(file.profile().attributes.iter().map(|column| &column.name));
+    let is_input = |name: &str| {
+        models
+            .iter()
+            .flat_map(|model| model.columns())
+            .any(|input| alike(&input, name))
+    };
+    columns
+        .filter(|name| may_be_weights(name) && !is_input(name))
+        .cloned()
+        .collect()
+}
+
+/// Refuses a dataset with weights for `what`, which cannot apply them, unless its owner has chosen to ignore them.
+///
+/// # Errors
+/// [`DataRefusal::UnsupportedWeights`].
+pub fn refuse(
+    dataset: &str,
+    file: &DatasetFile,
+    models: &[&Signature],
+    what: &'static str,
+) -> Result<(), CommandError> {
+    match candidates(file, models)
+        .into_iter()
+        .next()
+        .filter(|_| !file.reading().no_weight)
+    {
+        Some(column) => Err(unsupported(dataset, column, what)),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn unsupported(dataset: &str, column: String, what: &'static str) -> CommandError {
+    fieldmark_results::Refusal::from(DataRefusal::UnsupportedWeights { column, what }).of(dataset)
+}
+
+/// The column with the weights of an evaluation: the stated one, or else the one that is named so.
+pub(crate) fn column(
+    host: &dyn Host,
+    request: &Request,
+    file: &DatasetFile,
+    models: &[&Signature],
+) -> anyhow::Result<Option<String>> {
+    let dataset = request.data();
+    let is_ignored = request.reading.no_weight
+        || host
+            .dataset(dataset)?
+            .is_some_and(|known| known.options.no_weight);
+    let columns = candidates(file, models);
+    let Some(first) = columns
+        .first()
+        .filter(|_| request.weight.is_none() && !is_ignored)
+    else {
+        return Ok(request.weight.clone());
+    };
+    let what = if file
+        .summary()
+        .target
+        .kind()
+        .is_some_and(|kind| kind.structured().is_some())
+    {
+        "the metrics of this kind of model"
+    } else if request.site.is_some() {
+        "results by site"
+    } else if request.metrics.person_rows.is_some() {
+        "results with capped rows"
+    } else {
+        return Ok(named_weights(&columns, |_| false).map_err(|refusal| refusal.of(dataset))?);
+    };
+    Err(unsupported(dataset, first.clone(), what).into())
 }
 
 /// Refuses the options whose results cannot be weighted.

@@ -240,6 +240,12 @@ impl Task {
         cells.collect::<Vec<_>>().join("\n")
     }
 
+    /// Whether a column is one of its inputs, or has its ground truth.
+    #[must_use]
+    pub fn reads(&self, column: &str) -> bool {
+        self.inputs.iter().any(|input| input == column) || self.answer_column() == Some(column)
+    }
+
     /// The columns that the question shows as they are: neither conversations nor choices.
     pub fn shown_columns(&self) -> impl Iterator<Item = &str> {
         let is_shown = |column: &&String| {

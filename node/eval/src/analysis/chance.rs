@@ -1,7 +1,7 @@
-//! Warns of models that score significantly below chance, which usually means that labels or classes are swapped.
+//! Finds the models that score significantly below chance, which usually means that labels or classes are swapped.
 
 use fieldmark_fl::normal::Z95;
-use fieldmark_fl::registry::{ACCURACY, AUROC};
+use fieldmark_fl::registry::{ACCURACY, AUROC, R2};
 use fieldmark_results::{BindingWarning, Evaluated, LocalScores};
 
 use super::Analysis;
@@ -11,7 +11,85 @@ const Z: f64 = 3.09;
 /// Fewest independent records for a warning.
 const RECORDS_MIN: f64 = 20.0;
 
+/// Predictions that contradict the labels.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Misfit {
+    /// A clause about the first model.
+    pub evidence: String,
+    /// The classes that it predicts significantly less often for their own label than for others.
+    pub classes: Vec<String>,
+}
+
 impl Analysis {
+    /// How the labels contradict the first model, if they contradict all.
+    pub(super) fn misfit(&self, numbers: &Evaluated) -> Option<Misfit> {
+        let of_model = |(at, model): (usize, &LocalScores)| {
+            let name = &model.name;
+            if model
+                .metrics
+                .get(R2.name)
+                .is_some_and(|r2| r2.value < -1.0 && r2.hi < 0.0)
+            {
+                let evidence = format!("{name} predicts it far worse than its mean would");
+                return Some(Misfit {
+                    evidence,
+                    classes: Vec::new(),
+                });
+            }
+            let classes = self.avoided_classes(at, model, numbers);
+            let evidence = match classes.as_slice() {
+                [one, other, ..] => format!(
+                    "{name} predicts '{one}' and '{other}' less often for these labels than for others"
+                ),
+                _ => self
+                    .low_score(at, model, numbers)
+                    .map(|_| format!("{name} scores significantly below chance"))?,
+            };
+            Some(Misfit { evidence, classes })
+        };
+        let all: Vec<Misfit> = numbers
+            .models
+            .iter()
+            .enumerate()
+            .map(of_model)
+            .collect::<Option<_>>()?;
+        all.into_iter().next()
+    }
+
+    /// The classes whose recall is significantly below the fraction of all predictions that they have. Codes in another order give at
+    /// least two, even if the other classes keep the accuracy above chance.
+    fn avoided_classes(&self, at: usize, model: &LocalScores, numbers: &Evaluated) -> Vec<String> {
+        let (weights, independent) = (&self.scores.class_weights, self.independent(numbers));
+        let (Some(sums), Some(independent)) = (self.scores.models.get(at), independent) else {
+            return Vec::new();
+        };
+        let total: f64 = weights.iter().sum();
+        let is_avoided = |((name, weight), predicted): &((&String, &f64), &f64)| {
+            let (share, records) = (*predicted / total, independent * **weight / total);
+            let variance = share * (1.0 - share) * (1.0 / records - 1.0 / independent);
+            model
+                .classes
+                .get(*name)
+                .is_some_and(|recall| recall + 1e-9 < share - Z * variance.sqrt())
+        };
+        let classes = self.scope.classes.iter().zip(weights).zip(&sums.predicted);
+        classes
+            .filter(is_avoided)
+            .map(|((name, _), _)| name.clone())
+            .collect()
+    }
+
+    /// The number of independent records, if there are enough to test an accuracy.
+    fn independent(&self, numbers: &Evaluated) -> Option<f64> {
+        let effective = numbers.weighting.as_ref().map(|own| own.effective_records);
+        let independent = self
+            .scores
+            .answers
+            .independent()
+            .min(effective.unwrap_or(f64::INFINITY));
+        (self.scope.score == ACCURACY.name && independent >= RECORDS_MIN).then_some(independent)
+    }
+
     pub(super) fn below_chance(&self, numbers: &Evaluated) -> Vec<BindingWarning> {
         let models = numbers.models.iter().enumerate();
         let scores =
@@ -37,15 +115,7 @@ impl Analysis {
 
     /// The balanced accuracy or the AUROC, if it is significantly below that of the same predictions in random order.
     fn low_score(&self, at: usize, model: &LocalScores, numbers: &Evaluated) -> Option<String> {
-        let effective = numbers.weighting.as_ref().map(|own| own.effective_records);
-        let independent = self
-            .scores
-            .answers
-            .independent()
-            .min(effective.unwrap_or(f64::INFINITY));
-        if self.scope.score != ACCURACY.name || independent < RECORDS_MIN {
-            return None;
-        }
+        let independent = self.independent(numbers)?;
         let (weights, predicted) = (&self.scores.class_weights, &self.scores.models.get(at)?.predicted);
         let total: f64 = weights.iter().sum();
         let (mut chance, mut variance) = (0.0, 0.0);

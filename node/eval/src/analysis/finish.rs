@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_fl::registry::{ACCURACY, AUROC, MAE, RECALL, RMSE};
 use fieldmark_fl::widening::WIDENED;
 use fieldmark_results::{
-    AnalysisWarning, Baseline, CommandError, Compared, Evaluated, LocalScores, MetricSummary, Overall,
+    AnalysisWarning, Baseline, CommandError, Compared, DataRefusal, Evaluated, LocalScores, MetricSummary,
+    Overall,
 };
 
 use super::{Analysed, Analysis, Labels, RunInfo};
@@ -13,7 +14,7 @@ use crate::LabelMargins;
 use crate::conclusion::{conclude, is_unranked};
 use crate::findings::ModelFindings;
 use crate::label_check::{Allowed, Assessment};
-use crate::metrics::{Measured, MetricResults};
+use crate::metrics::{Measured, MetricResults, Metrics};
 
 /// Fewest rows of a class that may be called the hardest.
 const WORST_MIN: u64 = 5;
@@ -38,8 +39,11 @@ impl Analysis {
     /// The result, without the metrics that the labels do not identify.
     ///
     /// # Errors
-    /// `invalid` if the sample has a site column, but no record has a site.
+    /// `invalid` if the sample has a site column, but no record has a site, or if rows are capped for persons, but none has one.
     pub fn finish(mut self, info: RunInfo) -> Result<Analysed, CommandError> {
+        if self.metrics.as_ref().is_some_and(Metrics::lacks_persons) {
+            return Err(DataRefusal::UncappedRows.into());
+        }
         let allowed = self.check_labels();
         let margins = &allowed.pooled;
         let records = info.records.unwrap_or(self.scores.answers.records() as u64);
@@ -99,6 +103,7 @@ impl Analysis {
             ..Evaluated::default()
         };
         Ok(Analysed {
+            misfit: self.misfit(&numbers),
             result: self.concluded(numbers),
             slices: metrics.slices,
             hidden,

@@ -4,12 +4,12 @@ warnings! {
     /// A reason to doubt local metrics.
     AnalysisWarning {
         ImbalancedLabels
-            => "imbalanced-labels", Serious, Data, "imbalanced labels",
+            => "imbalanced-labels", Serious, Withheld, "imbalanced labels",
             "the labels are imbalanced, so accuracy alone names no winner; choose a ranking metric with --metric";
         HiddenMetrics {
             shown: Vec<String> = vec!["precision".into()],
             reason: String = "the labels are not a random sample: no label is 'legit'".into(),
-        } => "hidden-metrics", Caution, Data, "selected labels",
+        } => "hidden-metrics", Caution, Withheld, "selected labels",
             match shown.as_slice() {
                 [] => format!("the metrics cannot be measured, because {reason}"),
                 names => format!("metrics other than {} cannot be measured, because {reason}", names.join(", ")),
@@ -43,7 +43,7 @@ warnings! {
                 }
             );
         UndefinedMetric { metric: &'static str = "AUROC", is_structured: bool = false }
-            => "undefined-metric", Serious, Data, "undefined metric",
+            => "undefined-metric", Serious, Withheld, "undefined metric",
             format!("{metric} is undefined if {}", match is_structured {
                 true => "nothing is annotated or predicted",
                 false => "the ground truth does not vary, the positive class is absent, or a predicted number is missing",
@@ -60,9 +60,6 @@ warnings! {
         NoPersons { column: String = "patient".into() }
             => "no-persons", Caution, Data, "no persons",
             format!("no record has a person in '{column}', so all records count as independent");
-        UncappedRows
-            => "uncapped-rows", Caution, Data, "rows not capped",
-            "no row has a person, so every row counts in full; evaluate models on a dataset with --person";
         RecordsWithoutSite { column: String = "hospital".into(), count: u64 = 1, all: u64 = 21 }
             => "records-without-site", Caution, Data, "records without a site",
             format!("'{column}' is empty or a missing value such as NA in {count} of {all} records; they count only in pooled results");
@@ -73,29 +70,21 @@ warnings! {
             metric: &'static str = "precision",
             sites: Vec<String> = vec!["north".into()],
             requirement: String = "predictions of the class".into(),
-        } => "sites-without-value", Caution, Data, "sites left out",
+        } => "sites-without-value", Caution, Withheld, "sites left out",
             format!("no {metric} within '{}': a site needs {requirement}", sites.join("', '"));
         UnknownTypes { types: String = "DATE".into() }
             => "unknown-types", Caution, Data, "unknown types",
             format!("--types names {types}, which the data never has");
         SpuriousTypes { model: String = "a".into(), types: String = "MISC".into() }
             => "spurious-types", Caution, Model, "types not in the data",
-            format!("{model} predicts {types}, which the data never has; these predictions count as errors, so select the scored types with \
-                     --types, or rename the data's with --label-map");
+            format!("{model} predicts {types}, which the data never has; these predictions count as errors");
         MissedTypes { model: String = "a".into(), types: String = "LOC".into() }
             => "missed-types", Caution, Model, "types never predicted",
             format!("{model} never predicts {types} with enough confidence; if it lacks these types or names them differently, use --types or \
                      --label-map");
-        UnweightedPrompts { column: String = "sample_weight".into() }
-            => "unapplied-weights-of-prompts", Serious, Data, "prompts not weighted",
-            format!("column '{column}' looks like sample weights, but the results of prompted models are unweighted");
         ToolsNotSent { count: usize = 2, all: usize = 9 }
             => "tools-not-sent", Caution, Data, "tools not sent",
             format!("{count} of {all} conversations define tools, which are not sent to the models; only traffic recorded with \
                  --feedback-context is replayed with its tools");
-        IgnoredTextPair { model: String = "a".into() }
-            => "ignored-text-pair", Serious, Data, "text pair ignored",
-            format!("the data has text pairs, but {model} gets only one text; a Transformers classifier gets both if it is \
-                 imported or evaluated with --text-pair");
     }
 }

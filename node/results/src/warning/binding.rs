@@ -9,7 +9,7 @@ warnings! {
             owner: String = "the model".into(),
             effect: String = "the score is that of its 2 classes".into(),
             advice: String = "If it means a class, add `--label-map neutral=CLASS`".into(),
-        } => "labels-without-class", Caution, Data, "labels that are not classes",
+        } => "labels-without-class", Caution, Withheld, "labels that are not classes",
             format!("{share} have another label ({labels}), which is not a class of {owner}; {effect}{}{advice}", if advice.is_empty() { "" } else { ". " });
         NoMatchingLabel {
             labels: String = "'0', '1'".into(),
@@ -37,15 +37,15 @@ warnings! {
         } => "missing-class", Caution, Model, "a model lacks a class",
             format!("{model} has no class for {labels}, unlike another model, so it is incorrect on {share}");
         UnknownMappedClass { names: String = "'notbook'".into(), advice: String = "; similar classes: 'notebook'".into() }
-            => "unknown-mapped-class", Caution, Data, "label map names no class",
+            => "unknown-mapped-class", Caution, Stored, "label map names no class",
             format!("the label map names {names}, which no model has as a class{advice}");
         RepeatedIdentifier { column: String = "customer_id".into(), most: u64 = 12 }
             => "repeated-identifier", Caution, Private, "repeated identifier",
             format!("column '{column}' looks like an identifier that repeats, in up to {most} records. Records count as independent, so \
                      confidence intervals are too narrow and findings may be false, and in a private task a person with several loses \
-                     more privacy; if it identifies persons, pass --person '{column}'");
+                     more privacy; if it identifies persons, pass {}", crate::advised("--person", &column));
         UnweightedReport { sentence: String = "column 'sample_weight' looks like sample weights, which private tasks do not apply".into() }
-            => "unweighted-report", Caution, Data, "reports are unweighted", sentence;
+            => "unweighted-report", Caution, Stored, "reports are unweighted", sentence;
         BelowChance {
             model: String = "a@1.0.0".into(),
             score: String = "balanced accuracy 0.08 (chance level: 0.50)".into(),

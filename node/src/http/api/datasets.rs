@@ -13,7 +13,7 @@ use fieldmark_node_core::io::{CommandError, Dataset, DatasetSketch, PrivacyComma
 use fieldmark_node_core::privacy::persons::Population;
 use fieldmark_node_core::series::{approval, consent, contributor};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
-use fieldmark_node_data::{DatasetFile, ReadOptions, Roster, TargetKind};
+use fieldmark_node_data::{ColumnHeader, DatasetFile, NO_COLUMN, ReadOptions, Roster, TargetKind};
 use fieldmark_pipeline::binding::{Facts, Identifiers, Purpose, Records, bind};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::Profile;
@@ -78,8 +78,10 @@ const COLUMNS_KEPT_MAX: usize = 1024;
 
 /// The reader's options by name.
 pub(crate) fn options(stated: Map<String, Value>) -> Result<ReadOptions, Failure> {
-    serde_json::from_value(Value::Object(stated))
-        .map_err(|error| Failure::invalid(format!("reading: {error}")))
+    let mut options: ReadOptions = serde_json::from_value(Value::Object(stated))
+        .map_err(|error| Failure::invalid(format!("reading: {error}")))?;
+    options.no_person |= options.person.take_if(|column| column == NO_COLUMN).is_some();
+    Ok(options)
 }
 
 /// How a dataset is read: as stated, else as its last version or another dataset of its source was. `order` is that of the
@@ -97,7 +99,7 @@ async fn reading(
         options(add.reading.clone())?.fresh().inferring(),
         add.path.clone(),
     );
-    let in_place = add.in_place;
+    let (in_place, no_population) = (add.in_place, add.no_population);
     // With persons, records need no ids, unless their corruptions are keyed by them.
     stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
     super::read(handle, move |store| {
@@ -106,12 +108,22 @@ async fn reading(
         let same = same.or_else(|| known.iter().find(|dataset| dataset.source == source));
         // A note that cannot be read says nothing about a new version.
         let Some(known) = same.and_then(|dataset| ReadOptions::of_note(&dataset.reading).ok()) else {
-            return Ok(stated);
+            return match same {
+                Some(_) => Ok(stated),
+                None => first_reading(&path, stated, no_population),
+            };
         };
+        stated.no_person |= known.no_person && stated.person.is_none();
+        stated.no_weight |= known.no_weight;
         // No row of a later version turns classes into numbers.
         stated.infers_roles = known.target == TargetKind::Value;
         // A version without its person column must fail, and not become a dataset of single records.
         stated.person = stated.person.or_else(|| known.person.clone());
+        if stated.no_person && stated.person.is_some() {
+            return Err(Failure::invalid(format!(
+                "the budget of dataset '{name}' is kept for each person, so its rows cannot become independent; omit --person none"
+            )));
+        }
         let needs_no_ids = stated.person.is_some() || known.by_row && stated.id.is_none();
         stated.by_row |= needs_no_ids && stated.corruptions.is_empty();
         let mut known = known.without_absent_columns(&path, &stated);
@@ -128,6 +140,21 @@ async fn reading(
         Ok(next)
     })
     .await
+}
+
+/// How the first version of a dataset is read. Later versions keep its unit, whatever their header names.
+fn first_reading(
+    path: &std::path::Path,
+    mut stated: ReadOptions,
+    no_population: bool,
+) -> Result<ReadOptions, Failure> {
+    let header = ColumnHeader::read_private(path, &stated, &[]);
+    stated.no_person |= no_population && header.person(&stated) != Ok(stated.person.clone());
+    header
+        .settle_private(&mut stated)
+        .map_err(|refusal| refusal.of(path.display()))?;
+    stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
+    Ok(stated)
 }
 
 /// What is noted of a dataset that was read to its end.

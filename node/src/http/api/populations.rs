@@ -35,9 +35,11 @@ pub(super) fn declare(
         return declare_records(node, add, dataset);
     };
     if add.source.is_some() || add.no_population {
-        return Err(Failure::invalid(
-            "the budget of a dataset with persons is its population's; use --population instead of --source or --no-population",
-        ));
+        return Err(Failure::invalid(format!(
+            "column '{}' identifies persons, so the dataset's budget is its population's; use --population instead of --source or \
+             --no-population, or pass --person none if the rows are independent",
+            person_column(dataset).unwrap_or_default()
+        )));
     }
     dataset.source = populations::choose(&node.store, &add.name, add.population.clone())??;
     keeps_persons(node, dataset)?;
@@ -68,7 +70,7 @@ pub(super) fn declare(
     }
     if count == 0 {
         return Err(Failure::invalid(
-            "the person column is empty in every row; name another with --person",
+            "the person column is empty in every row; name another with --person, or pass --person none",
         ));
     }
     dataset.persons = Some(declared);

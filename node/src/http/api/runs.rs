@@ -4,6 +4,7 @@
 mod keep;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -11,14 +12,14 @@ use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::series::consent;
-use fieldmark_node_data::{DatasetFile, LabelMap, ReadOptions};
-use fieldmark_pipeline::{Entrant, Lineage, Run, compare, data};
-use fieldmark_prediction::{output_tensors, predictions, preprocess_images, raw_image_spec};
+use fieldmark_node_data::{DatasetFile, LabelMap};
+use fieldmark_pipeline::{Entrant, Lineage, Run, compare, data, weights};
+use fieldmark_prediction::{Signature, output_tensors, predictions, preprocess_images, raw_image_spec};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::TensorSpec;
 use fieldmark_protocol::task::RELEASES_MAX;
 use fieldmark_results::traffic::Recorded;
-use fieldmark_results::{Evaluated, Sample};
+use fieldmark_results::{CommandError, Evaluated, Sample};
 use fieldmark_tensors::{Tensor, fits, packed, values};
 use futures::{Stream, StreamExt as _};
 use serde_json::{Map, Value};
@@ -209,7 +210,11 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
         Ok(releases.iter().map(id).collect::<Result<Vec<RecordId>, _>>()?)
     })
     .await?;
-    let (file, known) = file(&handle, &dataset, evaluate.path, evaluate.reading).await?;
+    let signatures = ids
+        .iter()
+        .map(|id| handle.runners.signature(*id))
+        .collect::<Result<_, _>>()?;
+    let (file, known) = file(&handle, &dataset, (evaluate.path, evaluate.reading), signatures).await?;
     let releases = Vec::from_iter(ids.iter().filter_map(|id| handle.runners.release(*id).ok()));
     let lineages = lineages(&handle, ids.clone()).await?;
     let mut entrants = Vec::with_capacity(ids.len());
@@ -234,7 +239,11 @@ pub(crate) async fn evaluate(handle: NodeHandle, Json(evaluate): Json<Evaluate>)
     let mut joins = super::read(&handle, |store| Ok(consent::list(store)?)).await?;
     joins.retain(|row| row.dataset == dataset);
     let maps = Vec::from_iter(joins.into_iter().map(|row| row.label_map));
-    let file = file.with_label_map(LabelMap::new(data::map_of_joins(&maps, &models)));
+    let file = match maps.is_empty() {
+        true => file,
+        false => file.with_label_map(LabelMap::new(data::map_of_joins(&maps, &models))),
+    };
+    weights::refuse(&dataset, &file, &models, "the node's evaluations")?;
     let run = Run {
         sample: data::describe(&file, &models, known),
         secret: handle.home.dataset_secret,
@@ -275,8 +284,8 @@ async fn lineages(handle: &NodeHandle, ids: Vec<RecordId>) -> Result<Vec<Lineage
 async fn file(
     handle: &NodeHandle,
     name: &str,
-    path: Option<PathBuf>,
-    reading: Map<String, Value>,
+    (path, reading): (Option<PathBuf>, Map<String, Value>),
+    models: Vec<Arc<Signature>>,
 ) -> Result<(DatasetFile, Sample), Failure> {
     let known = private_eval::find(handle, name);
     let path = match (known, path) {
@@ -297,15 +306,15 @@ async fn file(
             return super::blocking(move || Ok((file, fingerprint::describe(&home, &known)))).await;
         }
     };
-    let reading = ReadOptions {
-        by_row: true,
-        ..datasets::options(reading)?.fresh()
-    };
+    let reading = datasets::options(reading)?.fresh();
     super::blocking(move || {
-        Ok((
-            fieldmark_node_data::open_with(&path, &reading)?,
-            Sample::default(),
-        ))
+        let models = Vec::from_iter(models.iter().map(Arc::as_ref));
+        data::found(&path.to_string_lossy(), reading, &models).map_err(|error| {
+            match error.downcast::<CommandError>() {
+                Ok(error) => error.into(),
+                Err(error) => Failure::invalid(format!("{error:#}")),
+            }
+        })
     })
     .await
 }

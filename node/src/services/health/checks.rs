@@ -12,17 +12,19 @@ use fieldmark_ledger::tasks;
 use fieldmark_node_core::aggregation::committee::{self, KeyError};
 use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::kernel::own_log;
-use fieldmark_node_core::privacy::{populations, spending};
+use fieldmark_node_core::privacy::{datasets, populations, spending};
 use fieldmark_node_core::series::consent::{self, ConsentHealth};
 use fieldmark_node_core::series::contributor::{self, Contribution, State};
 use fieldmark_node_core::series::{approval, restore};
+use fieldmark_node_data::named_person;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
+use fieldmark_results::{advised, shell_quoted};
 
 use super::conditions::{
-    AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, SINGLE_KEYS, SKIPPED,
-    UNCHECKED, UNRECONCILED,
+    AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, ROWS_AS_UNITS, SINGLE_KEYS,
+    SKIPPED, UNCHECKED, UNRECONCILED,
 };
 use super::tally::Tally;
 use crate::home::{Home, Role};
@@ -106,6 +108,35 @@ pub(super) fn accounts(store: &dyn Read, now: u64) -> Result<Vec<HealthProblem>,
         }
     }
     Ok(problems)
+}
+
+/// Checks for datasets that name persons, but were registered with rows as their unit and without a statement.
+pub(super) fn units(store: &dyn Read) -> Result<Vec<HealthProblem>, StoreError> {
+    let problem = |data: datasets::Dataset| {
+        let reading = crate::datasets::reading(&data);
+        if data.persons.is_some() || data.no_population || reading.no_person || data.path.is_empty() {
+            return None;
+        }
+        let columns = data
+            .columns
+            .iter()
+            .chain(data.attributes.iter().flatten())
+            .chain(&reading.id);
+        let column = columns
+            .into_iter()
+            .find_map(|name| named_person(&[name], |_| true).ok()?)?;
+        Some(ROWS_AS_UNITS.problem(format!(
+            "dataset '{}' has the column '{column}', but ε covers single rows; to cover persons, run `fieldmark data add {} {} {}`",
+            data.name,
+            shell_quoted(&data.path),
+            advised("--name", &data.name),
+            advised("--person", &column)
+        )))
+    };
+    Ok(datasets::datasets(store)?
+        .into_iter()
+        .filter_map(problem)
+        .collect())
 }
 
 /// Checks the budgets of populations, by reading all their persons.

@@ -12,7 +12,7 @@ pub(crate) struct Condition {
     pub(super) remedy: &'static str,
 }
 
-pub(crate) const ALL: [Condition; 15] = [
+pub(crate) const ALL: [Condition; 16] = [
     UNRECONCILED,
     CLOCK,
     DISK,
@@ -27,6 +27,7 @@ pub(crate) const ALL: [Condition; 15] = [
     AGGREGATOR,
     SINGLE_KEYS,
     EXPOSED,
+    ROWS_AS_UNITS,
     UNCHECKED,
 ];
 
@@ -110,6 +111,11 @@ pub(super) const EXPOSED: Condition = Condition {
     summary: "a restricted release of an earlier version serves its categories or its sample to anyone",
     remedy: "publish the package again with a higher version, and remove the old release here and at its mirrors with `fieldmark model rm MODEL`. While \
              a window measures it, that needs --force, and new companies then cannot fetch it. What was public may have been copied",
+};
+pub(super) const ROWS_AS_UNITS: Condition = Condition {
+    name: "persons-unprotected",
+    summary: "a dataset names persons, but its budget and its intervals treat each row as independent",
+    remedy: "register it again with --person COLUMN, which keeps its spending, or with --person none if its rows are independent",
 };
 pub(super) const UNCHECKED: Condition = Condition {
     name: "check-failed",

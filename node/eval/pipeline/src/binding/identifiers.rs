@@ -109,7 +109,8 @@ impl Identifiers {
             .map(|(at, name)| (Some(at), name));
         let watched = |(feature, name): (Option<usize>, &String)| Watched::new(name, feature);
         let columns = features.chain(attributes.map(|column| (None, &column.name)));
-        Self::watching(columns.filter(|_| file.reading().person.is_none()).map(watched))
+        let is_open = file.reading().person.is_none() && !file.reading().no_person;
+        Self::watching(columns.filter(|_| is_open).map(watched))
     }
 
     /// For the columns of a log that have no role, each with its index. [`Self::add_row`] then takes its rows.
@@ -188,7 +189,7 @@ impl Identifiers {
     }
 
     /// Reads a file again, for as long as a column may be an identifier. Whoever reads it next reports its errors.
-    pub(super) fn read(file: &DatasetFile) -> Self {
+    pub(crate) fn read(file: &DatasetFile) -> Self {
         let mut identifiers = Self::of(file);
         if identifiers.0.is_empty() {
             return identifiers;
@@ -215,7 +216,7 @@ impl Identifiers {
     }
 
     /// Each such column whose values repeat, with the most records that have one value.
-    pub(super) fn repeated(&self) -> Vec<(String, u64)> {
+    pub(crate) fn repeated(&self) -> Vec<(String, u64)> {
         let repeating = self.0.iter().filter_map(|column| {
             let most = column.counts.values().copied().max().filter(|most| *most > 1)?;
             ((column.is_named || column.has_codes) && column.counts.len() >= VALUES_MIN)

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_node_data::{ReadOptions, alike, boolean};
+use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean};
 use fieldmark_prediction::{CLASS_SEPARATOR, LabelRules, binary_names, similar_classes};
-use fieldmark_results::BindingWarning;
+use fieldmark_results::{BindingWarning, DataRefusal, Refusal};
 
-use super::advice::{Advice, describe_map, is_code, listed, pairs};
+use super::advice::{Advice, describe_map, is_code, listed, map_option, pairs};
 use super::{Binding, Classes, Facts, LabelMapping, Purpose};
+
+/// Most labels that an advised map drops.
+const DROPPED_MAX: usize = 20;
 
 pub(super) struct Labels<'a> {
     facts: &'a Facts<'a>,
@@ -90,12 +93,12 @@ impl<'a> Labels<'a> {
     /// Local scores are refused, and so are the joins that released versions refused.
     pub(super) fn check_any_match(&self, binding: &mut Binding) {
         for (own, mapping) in self.named().filter(|(_, mapping)| self.matches_none(mapping)) {
-            let warning = BindingWarning::NoMatchingLabel {
-                labels: listed(self.facts.labels.keys()),
-                owner: own.owner.clone(),
-                classes: listed(&own.names),
-                advice: self.advice(own, mapping).text + self.numbered_hint(own),
-            };
+            let (labels, owner, classes) = (
+                listed(self.facts.labels.keys()),
+                own.owner.clone(),
+                listed(&own.names),
+            );
+            let advice = self.advice(own, mapping).text + self.numbered_hint(own) + &self.column_hint();
             let is_refused = match self.facts.purpose {
                 Purpose::Local { .. } => true,
                 Purpose::Task {
@@ -104,10 +107,19 @@ impl<'a> Labels<'a> {
                 Purpose::Registration | Purpose::Log(_) => false,
             };
             match is_refused {
-                true => binding
-                    .refusals
-                    .push(fieldmark_results::Warning::from(warning).message),
-                false => binding.warn(warning),
+                true => {
+                    let cause = format!("no label ({labels}) is a class of {owner} ({classes})");
+                    binding.refuse(DataRefusal::NoLabelIsAClass {
+                        cause,
+                        advice: as_clause(&advice),
+                    });
+                }
+                false => binding.warn(BindingWarning::NoMatchingLabel {
+                    labels,
+                    owner,
+                    classes,
+                    advice,
+                }),
             }
         }
         binding.refusals.extend(self.released_refusal());
@@ -116,22 +128,6 @@ impl<'a> Labels<'a> {
     pub(super) fn check_guesses(&self, binding: &mut Binding) {
         for (own, mapping) in self.named().filter(|(_, mapping)| !mapping.guessed.is_empty()) {
             let advice = self.advice(own, mapping).text;
-            // By convention, 1 marks the positive class.
-            if let (
-                Purpose::Local {
-                    positive: Some(positive),
-                    ..
-                },
-                [first, _],
-            ) = (self.facts.purpose, own.names.as_slice())
-                && alike(first, positive)
-                && mapping.guessed.iter().any(|label| boolean(label).is_some())
-            {
-                let refusal = format!(
-                    "ambiguous labels: by position, 0 would be the positive class '{first}'. {advice}"
-                );
-                binding.refusals.push(refusal);
-            }
             binding.warn(BindingWarning::LabelsByPosition {
                 pairs: pairs(mapping, |label, _| mapping.guessed.contains(label)),
                 owner: own.owner.clone(),
@@ -159,11 +155,30 @@ impl<'a> Labels<'a> {
             let has_other_codes =
                 unmatched.iter().any(|label| is_code(label)) && mapping.classes.iter().any(is_doubtful_code);
             if has_other_codes || has_free_class && own.names.len() == 2 {
-                binding.warn(BindingWarning::DoubtfulLabelMatch {
-                    matched: pairs(mapping, |_, _| true),
-                    unmatched: listed(unmatched.iter().copied()),
-                    owner: own.owner.clone(),
-                });
+                let (matched, owner) = (pairs(mapping, |_, _| true), own.owner.clone());
+                let dropped = unmatched.iter().map(|label| ((*label).clone(), String::new()));
+                let stated = self.facts.reading.label_map.entries().clone().into_iter();
+                let dropping = map_option(&stated.chain(dropped.take(DROPPED_MAX)).collect());
+                let unmatched = listed(unmatched.iter().copied());
+                if matches!(self.facts.purpose, Purpose::Local { .. }) {
+                    let advice = as_clause(&self.advice(own, mapping).text);
+                    let advice = format!(
+                        "{advice}; to leave them out, add `{dropping}`{}",
+                        self.column_hint()
+                    );
+                    binding.refuse(DataRefusal::OtherCoding {
+                        owner,
+                        matched,
+                        unmatched,
+                        advice,
+                    });
+                } else {
+                    binding.warn(BindingWarning::DoubtfulLabelMatch {
+                        matched,
+                        unmatched,
+                        owner,
+                    });
+                }
                 return;
             }
         }
@@ -232,21 +247,36 @@ impl<'a> Labels<'a> {
             self.named()
                 .any(|(own, _)| LabelRules::default().class(name, &own.names).is_some())
         };
-        let lists = self.kept.iter().filter_map(|label| self.rules.stated(label));
-        let lists = lists.filter(|names| names.contains(CLASS_SEPARATOR) && !is_class(names));
-        let names = lists
-            .flat_map(|names| names.split(CLASS_SEPARATOR))
-            .map(str::trim);
-        let unknown = BTreeSet::from_iter(names.filter(|name| !is_class(name)));
-        if let Some(name) = unknown.first() {
-            let similar = similar_classes(name, &first.names);
-            binding.warn(BindingWarning::UnknownMappedClass {
-                advice: match similar.is_empty() {
-                    true => String::new(),
-                    false => format!("; classes like '{name}': {}", listed(similar)),
-                },
-                names: listed(unknown),
-            });
+        let unknown = |lists: Vec<&'a str>| {
+            let lists = lists
+                .into_iter()
+                .filter(|names| names.contains(CLASS_SEPARATOR) && !is_class(names));
+            let names = lists
+                .flat_map(|names| names.split(CLASS_SEPARATOR))
+                .map(str::trim);
+            let unknown = BTreeSet::from_iter(names.filter(|name| !is_class(name)));
+            let name = unknown.first()?;
+            let similar = match similar_classes(name, &first.names) {
+                similar if similar.is_empty() => String::new(),
+                similar => format!("; classes like '{name}': {}", listed(similar)),
+            };
+            Some((listed(&unknown), similar))
+        };
+        let refusal = |(names, similar)| DataRefusal::UnknownClassInMap { names, similar };
+        let stated = self.reading.label_map.entries().values().map(String::as_str);
+        binding.map_refusal = unknown(stated.collect()).map(refusal).map(Refusal::from);
+        match (
+            unknown(
+                self.kept
+                    .iter()
+                    .filter_map(|label| self.rules.stated(label))
+                    .collect(),
+            ),
+            self.facts.purpose,
+        ) {
+            (Some(found), Purpose::Local { .. }) => binding.refuse(refusal(found)),
+            (Some((names, advice)), _) => binding.warn(BindingWarning::UnknownMappedClass { names, advice }),
+            (None, _) => {}
         }
     }
 
@@ -269,15 +299,17 @@ impl<'a> Labels<'a> {
         if own.names.is_empty() || own.sets.is_some() {
             return mapping;
         }
-        if let Purpose::Local { positive, .. } = self.facts.purpose {
-            if let Some(names) = positive.and_then(|positive| self.names_around(positive, &own.names)) {
-                mapping.classes = names
-                    .into_iter()
-                    .zip(own.names.iter().map(|class| vec![class.clone()]))
-                    .collect();
-                return mapping;
-            }
-            self.guess(own, &mut mapping);
+        if let Purpose::Local {
+            positive: Some(positive),
+            ..
+        } = self.facts.purpose
+            && let Some(names) = self.names_around(positive, &own.names)
+        {
+            mapping.classes = names
+                .into_iter()
+                .zip(own.names.iter().map(|class| vec![class.clone()]))
+                .collect();
+            return mapping;
         }
         let is_guess = |(label, classes): &(&String, &Vec<String>)| {
             self.current.class(label, &own.names) != classes.first()
@@ -299,26 +331,6 @@ impl<'a> Labels<'a> {
             labels.push(positive.to_owned());
         }
         binary_names(classes, &labels, positive)
-    }
-
-    /// Matches the other labels by position, if that gives each its own class. Programs that were written for 0.5.0 rely on it.
-    fn guess(&self, own: &Classes, mapping: &mut LabelMapping) {
-        let used = BTreeSet::from_iter(mapping.classes.values().flatten());
-        let guess = |label: &&String| {
-            let class = self
-                .rules
-                .by_position(label, &own.names)
-                .filter(|class| !used.contains(class))?;
-            Some(((*label).clone(), vec![class.clone()]))
-        };
-        let has_names = !self.reading.declared_classes().is_empty();
-        let open = self
-            .kept
-            .iter()
-            .filter(|label| !mapping.classes.contains_key(**label));
-        let guesses: Option<BTreeMap<_, _>> = open.map(guess).collect();
-        let guesses = guesses.filter(|_| used.is_empty() || has_names);
-        mapping.classes.extend(guesses.unwrap_or_default());
     }
 
     /// Before version 13, a data contract refuses labels that are mostly codes without a meaning. The majority decides: if all labels
@@ -357,6 +369,17 @@ impl<'a> Labels<'a> {
             ", or select the label that the model predicts as 1 with --positive"
         } else {
             ""
+        }
+    }
+
+    /// For a label column that was found by a name which other columns have too, such as `class`.
+    fn column_hint(&self) -> String {
+        let [column, _] = self.facts.label_column;
+        let is_guessed =
+            self.reading.label.is_none() && LabelGroup::Dataset.has(column) && !alike(column, "label");
+        match is_guessed && matches!(self.facts.purpose, Purpose::Local { .. } | Purpose::Task { .. }) {
+            true => format!(". If '{column}' is not the label, select another column with --label"),
+            false => String::new(),
         }
     }
 
@@ -420,4 +443,15 @@ impl<'a> Labels<'a> {
             _ => format!("{percent:.0}% of the records ({count} of {all})"),
         }
     }
+}
+
+/// A sentence as the continuation of another.
+fn as_clause(sentence: &str) -> String {
+    let mut letters = sentence.chars();
+    letters
+        .next()
+        .iter()
+        .flat_map(|first| first.to_lowercase())
+        .chain(letters)
+        .collect()
 }

@@ -7,7 +7,6 @@ use super::*;
 const LOCAL: Purpose<'static> = Purpose::Local {
     positive: None,
     site: None,
-    weight: None,
 };
 
 /// Binds 100 records of each label to models with these classes.

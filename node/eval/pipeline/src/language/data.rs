@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_node_data::predicate::Predicate;
 use fieldmark_node_data::{
-    PersonKey, RawTable, ReadOptions, RowSource, SliceRule, TableFile, TargetKind, is_gap,
+    PersonKey, RawTable, ReadOptions, RowSource, SliceRule, TableFile, TargetKind, is_gap, may_be_weights,
+    named_person,
 };
 use fieldmark_prompts::{Question, Record, Stated, Task, chat};
 use fieldmark_protocol::PersonId;
@@ -65,10 +66,32 @@ impl Data {
         };
         let registered = (request.dataset.as_deref()).map_or(Ok(None), |name| host.dataset(name))?;
         let person = (options.person.clone()).or_else(|| registered.as_ref()?.options.person.clone());
-        let person = person_column(person, &mut columns, &records)?;
+        let is_open = request.dataset.is_some() && registered.is_none() && options.rows.is_none();
+        let is_read = |name: &str| {
+            prompts.iter().any(|(_, task)| task.reads(name))
+                || options
+                    .label
+                    .iter()
+                    .chain(&options.text)
+                    .any(|stated| stated == name)
+        };
+        let named = match person.is_none() && is_open && !options.no_person {
+            true => named_person(&columns, is_read).map_err(|refusal| refusal.of(&name))?,
+            false => None,
+        };
+        notes.extend(named.as_deref().map(crate::units::note));
+        let ignores_weights =
+            options.no_weight || registered.as_ref().is_some_and(|known| known.options.no_weight);
+        if let Some(column) = columns
+            .iter()
+            .find(|name| may_be_weights(name) && !is_read(name) && !ignores_weights)
+        {
+            return Err(crate::weights::unsupported(&name, column.clone(), "prompted models").into());
+        }
+        let person = person_column(person.or(named), &mut columns, &records)?;
         let mut known = registered.map(|dataset| dataset.sample).unwrap_or_default();
         notes.append(&mut known.notes);
-        let mut warnings = Vec::from_iter(known.warnings.drain(..).chain(unused_weights(&columns)));
+        let mut warnings = std::mem::take(&mut known.warnings);
         let tasks = prompts.iter_mut();
         notes.extend(tasks.filter_map(|(_, task)| task.resolve_targets(&records)));
         let task = match prompts.first() {
@@ -253,14 +276,6 @@ fn read_tasks(
         }
     }
     Ok((prompts, records))
-}
-
-/// Warns of the columns that look like sample weights. A prompt may well read one that is just called `weight`.
-fn unused_weights(columns: &[String]) -> impl Iterator<Item = Warning> {
-    let weights = columns
-        .iter()
-        .filter(|name| fieldmark_node_data::is_likely_weights(name, true));
-    weights.map(|name| AnalysisWarning::UnweightedPrompts { column: name.clone() }.into())
 }
 
 /// Warns of the conversations that define tools.

@@ -1,0 +1,62 @@
+//! The roles that a file's header and a task's models give to its columns, for a join or a check.
+
+use std::path::Path;
+
+use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_node_data::{ColumnHeader, ReadOptions, has_encoded_images};
+use fieldmark_prediction::Signature;
+
+use super::joining::DataChoice;
+use crate::commands::contract::{self, Check};
+
+/// The stated options of a file that is not registered, with its person and its label.
+pub(super) fn of_file(check: &Check<'_>, path: &Path, args: &DataChoice<'_>) -> anyhow::Result<ReadOptions> {
+    let stated = args.options()?;
+    let under_task = contract::reading(args.task, path, stated.clone())?;
+    let (header, mut found) = args
+        .registration
+        .header(path, under_task, &inputs(check.models()));
+    // The models that are still to come may take these columns. Images have no such inputs, and are registered first.
+    if check.is_preliminary && !has_encoded_images(path, &found) {
+        header.state_inputs(&mut found);
+    }
+    settle(&header, path, &mut found)?;
+    Ok(with_roles(stated, found))
+}
+
+/// The columns that models take by name.
+pub(super) fn inputs(models: &[Signature]) -> Vec<String> {
+    models.iter().flat_map(Signature::columns).collect()
+}
+
+/// Gives a private file its roles, and states them, because the node that registers it does not know the models.
+pub(super) fn settle(header: &ColumnHeader, path: &Path, options: &mut ReadOptions) -> anyhow::Result<()> {
+    header
+        .settle_private(options)
+        .map_err(|refusal| refusal.of(path.display()))?;
+    header.state_inputs(options);
+    Ok(())
+}
+
+/// The stated options with the roles that a comparison has found.
+pub(super) fn as_found(stated: ReadOptions, found: &Findings) -> ReadOptions {
+    match found
+        .data
+        .as_ref()
+        .and_then(|data| ReadOptions::of_note(&data.reading).ok())
+    {
+        Some(found) => with_roles(stated, found),
+        None => stated,
+    }
+}
+
+fn with_roles(stated: ReadOptions, found: ReadOptions) -> ReadOptions {
+    ReadOptions {
+        person: found.person,
+        no_person: found.no_person,
+        no_weight: found.no_weight,
+        label: found.label,
+        attributes: found.attributes,
+        ..stated
+    }
+}
