@@ -76,7 +76,7 @@ fn period(text: &str) -> Result<Period, &'static str> {
 }
 
 /// Why a command takes no column in `--weight`.
-pub(crate) const NO_WEIGHTS: &str = "only evaluate and search apply weights. Private tasks cannot use weights, because their privacy guarantee \
+pub(crate) const NO_WEIGHTS: &str = "only evaluate and search apply weights; private tasks cannot use weights, because their privacy guarantee \
     lets every record count at most once; use an unweighted random sample, or ignore the weights with --weight none";
 
 fn no_weights(_: &str) -> Result<String, &'static str> {

@@ -46,7 +46,7 @@ fn json(home: &Path, options: &str) -> Result<Value> {
 }
 
 #[test]
-fn weights_apply_to_models_and_to_their_saved_predictions_or_are_named() -> Result<()> {
+fn weights_apply_to_models_and_to_their_saved_predictions_unless_ignored() -> Result<()> {
     let home = tempfile::tempdir()?;
     write_payments(home.path(), "0")?;
     for source in [
@@ -65,16 +65,9 @@ fn weights_apply_to_models_and_to_their_saved_predictions_or_are_named() -> Resu
         json(home.path(), "--scores saved.csv")?["weighting"]["column"],
         "sample_weight"
     );
-    for source in [
-        "MODEL --dataset payments.csv --attributes sample_weight --predictions unweighted.csv",
-        "--scores unweighted.csv",
-    ] {
-        let notes = json(home.path(), source)?["notes"].to_string();
-        assert!(
-            notes.contains("'sample_weight' looks like sample weights"),
-            "{notes}"
-        );
-    }
+    let found = json(home.path(), "MODEL --dataset payments.csv")?;
+    assert_eq!(found["weighting"]["column"], "sample_weight");
+    assert!(json(home.path(), "MODEL --dataset payments.csv --weight none")?["weighting"].is_null());
     Ok(())
 }
 

@@ -8,6 +8,7 @@ mod evaluate_findings;
 mod evaluate_kinds;
 mod evaluate_language_models;
 mod evaluate_partly_labelled;
+mod evaluate_roles;
 mod evaluate_sites;
 mod evaluate_weights;
 mod explain;

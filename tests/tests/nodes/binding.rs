@@ -126,17 +126,15 @@ fn case(check: Check) -> Case {
     match check {
         Check::MissingValues => case("gaps", "--fill", |command| !command.is_log),
         Check::NoMatchingLabel => case("letters", "a class of", with_classes),
-        Check::LabelsByPosition => case("codes", "by position (0 → cat, 1 → dog)", |command| {
-            command.is_local
-        }),
+        Check::LabelsByPosition => case("codes", "by position", |_| false),
         Check::DoubtfulLabelMatch => case("puppies", "may be coded differently", with_both),
         Check::LabelsWithoutClass => case("mixed", "'owl'), which is not a class of", with_classes),
         Check::MissingClass => case("mixed", "pets@1.0.0 has no class for 'fox'", |command| {
             command.models > 1
         }),
         Check::UnknownMappedClass => case("mapped", "the label map names 'dgo'", with_both),
-        Check::RepeatedIdentifier => case("mixed", "pass --person 'customer_id'", with_columns),
-        Check::UnappliedWeights => case("mixed", "sample weights", with_columns),
+        Check::RepeatedIdentifier => case("mixed", "--person order_id", with_columns),
+        Check::UnappliedWeights => case("weighted", "--weight none", with_columns),
         Check::BelowChance => case("mixed", "scores significantly below chance", |command| {
             command.may_run
         }),
@@ -158,13 +156,12 @@ fn write(network: &Consortium, file: &str) -> Result<&'static str> {
         "mixed" => [["dog", "cat"].repeat(4), vec!["fox", "owl"]].concat(),
         _ => ["cat", "dog"].repeat(5),
     };
-    let is_mixed = file == "mixed";
     let mut text = format!(
         "id,label,x0,x1{}\n",
-        if is_mixed {
-            ",customer_id,sample_weight"
-        } else {
-            ""
+        match file {
+            "mixed" => ",order_id",
+            "weighted" => ",sample_weight",
+            _ => "",
         }
     );
     for (at, label) in labels.iter().cycle().take(400).enumerate() {
@@ -174,10 +171,10 @@ fn write(network: &Consortium, file: &str) -> Result<&'static str> {
         } else {
             format!("0.{at}")
         };
-        let more = if is_mixed {
-            format!(",c{},{}", at / 10, 1 + at % 3)
-        } else {
-            String::new()
+        let more = match file {
+            "mixed" => format!(",c{}", at / 10),
+            "weighted" => format!(",{}", 1 + at % 3),
+            _ => String::new(),
         };
         text += &format!("r{at},{label},{sign}1.{at:03},{second}{more}\n");
     }
@@ -259,7 +256,7 @@ fn create_tasks(network: &Consortium, company: &str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow: runs 14 commands on 6 files, and pads each check for scores below chance"]
+#[ignore = "slow: runs 14 commands on 7 files, and pads each check for scores below chance"]
 fn every_check_of_data_applies_to_every_command() -> Result<()> {
     let (network, [acme, _]) = (Consortium::start()?, COMPANIES);
     create_tasks(&network, acme)?;
@@ -283,8 +280,8 @@ fn every_check_of_data_applies_to_every_command() -> Result<()> {
             }
             let printed = output.json().unwrap_or_default();
             let is_refused = text.contains("{\"error\"") || !printed["refused"].is_null();
-            // A script's join is never refused for its labels.
-            if line.contains(" join ") && is_refused != (file == "gaps") {
+            // A script's join is refused for its header and its options, and never for its labels.
+            if line.contains(" join ") && is_refused != ["gaps", "mapped", "weighted"].contains(&file) {
                 wrong.push(format!("refused is {is_refused} for `{line}`: {text:.3000}"));
             }
             let messages = printed

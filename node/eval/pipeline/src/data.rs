@@ -593,7 +593,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_is_never_the_positive_class_by_position_alone() {
+    fn no_code_is_matched_by_position() {
         let folder = tempfile::tempdir().unwrap();
         let (path, mut model) = (folder.path().join("tickets.csv"), text_model(&[]));
         model.outputs.push(fieldmark_protocol::manifest::Output {
@@ -609,8 +609,8 @@ mod tests {
             Ok::<_, CommandError>(fit)
         };
         for (column, positive, expected) in [
-            ("label", "bug", "ambiguous labels"),
-            ("label", "refund", "by position (0 → bug, 1 → refund)"),
+            ("label", "bug", "--label-map 0=refund,1=bug"),
+            ("label", "refund", "--label-map 0=bug,1=refund"),
             ("is_bug", "bug", "1 → bug"),
         ] {
             std::fs::write(&path, format!("{column},text\n1,It crashes\n0,Money back\n")).unwrap();

@@ -102,12 +102,10 @@ fn a_new_task_guesses_no_code_and_no_label_refuses_it() {
 }
 
 #[test]
-fn local_scores_guess_only_what_released_versions_did() {
-    let guessed = bound("0;1", &["fraud;legit"], &[], LOCAL);
-    assert_eq!(guessed.labels[0].classes["1"], ["legit"]);
-    assert!(codes(&guessed) == ["labels-by-position"] && guessed.warnings[0].is_serious());
+fn local_scores_match_nothing_by_position() {
     assert!(bound("0;1", &["yes;no"], &[], LOCAL).warnings.is_empty());
     for (labels, option) in [
+        ("0;1", "--label-map 0=legit,1=fraud"),
         ("1;2", "--label-map 1=legit,2=fraud"),
         ("N;Y", "--label-map N=legit,Y=fraud"),
     ] {
@@ -117,14 +115,24 @@ fn local_scores_guess_only_what_released_versions_did() {
 }
 
 #[test]
-fn a_partial_match_of_codes_is_serious() {
+fn a_partial_match_of_codes_refuses_local_scores_but_no_task() {
+    let extra = Extra {
+        counts_omissions: true,
+        ..Extra::default()
+    };
     for (labels, classes) in [
         ("1;2", "no;yes"),
         ("0;1;2", "NEGATIVE;POSITIVE"),
         ("1;2;3", "0;1;2"),
         ("ham;junk", "ham;spam"),
     ] {
-        let found = bound(labels, &[classes], &[], LOCAL);
+        let local = bound(labels, &[classes], &[], LOCAL);
+        assert!(
+            local.refusals[0].contains("may be coded differently"),
+            "{local:?}"
+        );
+        let found = bound(labels, &[classes], &[], task(&extra));
+        assert!(found.refusals.is_empty());
         assert_eq!(
             codes(&found),
             ["doubtful-label-match", "labels-without-class"],
@@ -143,12 +151,15 @@ fn a_partial_match_of_codes_is_serious() {
 fn near_names_are_suggested_for_labels_and_for_a_map() {
     let classes = "mountain bike, off-roader;laptop, laptop computer;notebook, notebook computer";
     let found = bound("bike;laptop", &[classes], &[("laptop", "laptop|notbook")], LOCAL);
-    assert_eq!(codes(&found), ["labels-without-class", "unknown-mapped-class"]);
+    assert_eq!(codes(&found), ["labels-without-class"]);
     assert!(
         found.warnings[0]
             .message
             .contains("--label-map 'bike=mountain bike,"),
         "{found:?}"
     );
-    assert!(found.warnings[1].message.ends_with("'notebook'"), "{found:?}");
+    assert!(
+        found.refusals[0].contains("like 'notbook': 'notebook'"),
+        "{found:?}"
+    );
 }
