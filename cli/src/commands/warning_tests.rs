@@ -81,15 +81,23 @@ fn codes_are_unique_and_documented() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/warnings.md");
     let reference = std::fs::read_to_string(path).unwrap();
     let mut codes = BTreeSet::new();
-    for warning in Warning::fixtures() {
-        let severity = json!(warning.severity);
-        let row = format!("| `{}` | {} |", warning.code, severity.as_str().unwrap());
+    for (warning, reason) in Warning::with_reasons() {
+        let [severity, reason] =
+            [json!(warning.severity), json!(reason)].map(|name| name.as_str().unwrap().to_owned());
+        let row = format!("| `{}` | {severity} | {reason} |", warning.code);
         assert!(reference.contains(&row), "{path} lacks {row}");
         assert!(codes.insert(warning.code), "{row} is declared twice");
     }
+    let (refusals, (_, listed)) = (
+        fieldmark_results::Refusal::fixtures(),
+        reference.split_once("## Refusals").unwrap(),
+    );
+    for code in refusals.iter().map(|refusal| refusal.code) {
+        assert!(listed.contains(&format!("| `{code}` |")), "{path} lacks {code}");
+    }
     assert_eq!(
         reference.matches("\n| `").count(),
-        codes.len(),
+        codes.len() + refusals.len(),
         "{path} lists an unknown code"
     );
 }
