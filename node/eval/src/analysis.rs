@@ -191,6 +191,8 @@ pub struct Analysis {
     check: Option<LabelCheck>,
     /// Whether the current record has no row of the file yet. Findings and the label check take one row of each record.
     starts_record: bool,
+    /// See [`Self::with_one_record_per_person`].
+    are_records_persons: bool,
 }
 
 impl Analysis {
@@ -219,9 +221,21 @@ impl Analysis {
             check: (is_comparable && matches!(scope.labels, Labels::Partial | Labels::Confined(_)))
                 .then(|| LabelCheck::new(models)),
             starts_record: false,
+            are_records_persons: false,
             scope,
             sample,
         })
+    }
+
+    /// States, before the first record, that each has a person of its own. They then get the intervals of independent records, which
+    /// are narrower than those that allow for groups.
+    pub fn with_one_record_per_person(&mut self) {
+        let is_capped = self
+            .scope
+            .plan
+            .as_ref()
+            .is_some_and(|plan| plan.caps.person_rows.is_some());
+        self.are_records_persons = !is_capped && matches!(self.scope.labels, Labels::Complete);
     }
 
     /// The code of a label or a predicted class; `None` if labels are not classes, or after too many unknown ones.
@@ -251,7 +265,8 @@ impl Analysis {
     ///
     /// # Errors
     /// `invalid` for too many sites.
-    pub fn begin(&mut self, record: RecordInfo<'_>) -> Result<(), CommandError> {
+    pub fn begin(&mut self, mut record: RecordInfo<'_>) -> Result<(), CommandError> {
+        record.person.take_if(|_| self.are_records_persons);
         self.conditions.iter_mut().for_each(|own| own.begin(record));
         self.starts_record = true;
         self.scores.begin(record);

@@ -135,7 +135,7 @@ fn one_row_for_each_person_loses_no_precision() -> Result<()> {
     desk.write("label,customer_id", |at| format!("{},C{at}", label(at)))?;
     let (found, by_row) = (desk.evaluate("")?, desk.evaluate("--person none")?);
     assert_eq!(found["persons"], 600);
-    assert!((width(&found)? / width(&by_row)? - 1.0).abs() < 0.01, "{found}");
+    assert_eq!(found["models"][0]["metrics"], by_row["models"][0]["metrics"]);
     Ok(())
 }
 

@@ -206,7 +206,9 @@ fn table(found: &Evaluated, metric: &MetricInfo) -> String {
         (_, Some(_)) => "weighted ",
         _ => "",
     };
-    let persons = found.persons.filter(|_| found.weighting.is_none());
+    let persons = found
+        .persons
+        .filter(|persons| *persons != found.records && found.weighting.is_none());
     let title = text::plain(&format!("{qualifier}{} [95% CI]", metrics::title(metric)));
     let mut header = Vec::from_iter(is_ranked.then_some("rank"));
     header.extend(["model", title.as_str()]);

@@ -87,6 +87,9 @@ impl<'s> Scoring<'s> {
             },
         };
         let mut analysis = Analysis::new(scope, sample)?;
+        if crate::units::has_one_record_per_person(file) {
+            analysis.with_one_record_per_person();
+        }
         let has_clean = summary.slices.iter().any(|slice| slice == CLEAN);
         if observer.is_none() || !has_clean || matches!(run.selection, Selection::Marked(_)) {
             analysis.abandon_label_check();

@@ -43,6 +43,14 @@ pub(crate) fn analyse(
         ..Coder::default()
     };
     let mut analysis = Analysis::new(scope, samples.sample.clone())?;
+    let mut persons = BTreeSet::new();
+    if samples
+        .records
+        .iter()
+        .all(|record| record.person.is_some_and(|person| persons.insert(person)))
+    {
+        analysis.with_one_record_per_person();
+    }
     let (mut scores, mut slices, mut observations) = (Vec::new(), Vec::new(), Vec::new());
     let mut previous = None;
     for record in &samples.records {

@@ -3,7 +3,7 @@
 //! Intervals that allow for groups of rows are right whether or not the rows of a group are alike, so one identifier that repeats
 //! needs no decision. Private tasks cannot do the same, because there no value may choose a column.
 
-use fieldmark_node_data::{DatasetFile, ReadOptions, alike, open_with};
+use fieldmark_node_data::{DataError, DatasetFile, ReadOptions, alike, open_with};
 use fieldmark_prediction::Signature;
 use fieldmark_results::{DataRefusal, Refusal, advised};
 
@@ -58,4 +58,23 @@ pub(crate) fn with_repeated(
         }
         .into()
     })
+}
+
+/// Whether a file has a person column in which every record has its own value. Whoever reads it next reports its errors.
+pub(crate) fn has_one_record_per_person(file: &DatasetFile) -> bool {
+    let roster = file
+        .reading()
+        .person
+        .as_ref()
+        .and_then(|_| file.roster(&[0; 32]).ok());
+    let mut is_single = true;
+    let visited = roster
+        .filter(|roster| roster.rows_without_person == 0)
+        .map(|roster| {
+            roster.each(|person| {
+                is_single &= person.count == 1;
+                Ok::<_, DataError>(())
+            })
+        });
+    matches!(visited, Some(Ok(()))) && is_single
 }

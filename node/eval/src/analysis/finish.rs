@@ -82,7 +82,7 @@ impl Analysis {
             sent_to: info.sent_to,
             view_correlation: info.view_correlation,
             records,
-            persons: Some(self.scores.answers.persons() as u64).filter(|persons| *persons > 0),
+            persons: self.persons(),
             weighting: self
                 .sample
                 .weight_column
@@ -120,6 +120,16 @@ impl Analysis {
             .filter(|plan| plan.replaces_mean_score())?;
         let name = plan.ranking?.name;
         metrics.measured.iter().find(|own| own.metric == name)
+    }
+
+    fn persons(&self) -> Option<u64> {
+        let answers = &self.scores.answers;
+        let count = if self.are_records_persons {
+            answers.records()
+        } else {
+            answers.persons()
+        };
+        Some(count as u64).filter(|count| *count > 0)
     }
 
     fn class_rows(&self) -> BTreeMap<String, u64> {
@@ -221,7 +231,10 @@ impl Analysis {
                 false => overall.as_ref().map(|overall| overall.value),
             },
             overall,
-            per_person: leading.per_person.get(at).copied().flatten(),
+            per_person: match self.are_records_persons {
+                true => value(leading).map(|(_, own)| own),
+                false => leading.per_person.get(at).copied().flatten(),
+            },
             balanced: mean(classes.values().copied().map(Some)),
             metrics: parts.metrics.measured.iter().filter_map(value).collect(),
             breakdown: info.breakdown,
@@ -260,7 +273,8 @@ impl Analysis {
             .as_ref()
             .is_some_and(|plan| plan.setting.kind.structured().is_some());
         let of_persons = match (numbers.persons, self.sample.person_column.clone()) {
-            (Some(persons), _) => (persons < minimum).then_some(AnalysisWarning::FewPersons { minimum }),
+            (Some(persons), _) => (persons < minimum && !self.are_records_persons)
+                .then_some(AnalysisWarning::FewPersons { minimum }),
             (None, column) => column
                 .filter(|_| numbers.records > 0)
                 .map(|column| AnalysisWarning::NoPersons { column }),
@@ -269,7 +283,7 @@ impl Analysis {
         let mut warnings = vec![
             of_persons,
             is_unranked(&numbers).then_some(AnalysisWarning::ImbalancedLabels),
-            (is_structured && numbers.persons.is_none() && (1..minimum).contains(&numbers.records))
+            (is_structured && self.scores.answers.persons() == 0 && (1..minimum).contains(&numbers.records))
                 .then_some(AnalysisWarning::FewRecords { minimum }),
             effective
                 .is_some_and(|records| records < minimum as f64)
@@ -290,7 +304,10 @@ impl Analysis {
             self.sample.warn(warning);
         }
         let mut notes = std::mem::take(&mut self.sample.notes);
-        if let (Some(_), without @ 1..) = (numbers.persons, self.scores.answers.records_without_person()) {
+        if let (1.., without @ 1..) = (
+            self.scores.answers.persons(),
+            self.scores.answers.records_without_person(),
+        ) {
             notes.push(format!(
                 "{without} of {} records have no person; they count as independent, and are left out of the score per person",
                 self.scores.answers.records()
