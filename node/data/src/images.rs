@@ -25,7 +25,7 @@ use crate::row::{Buffers, Row};
 use crate::rows::{Rows, TableRows};
 use crate::source::View;
 use crate::survey;
-use crate::table::{Cell, Cells};
+use crate::table::{Cell, Cells, Table};
 
 /// Most bytes of an image as stored.
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
