@@ -28,8 +28,8 @@ scores() {
 
 # The fixture's models are cached for a week, so the clock goes back to when it was made.
 campaign() {
-    date -s "@$(($(stat -c %Y 539495ca/expected/board.json) + 3600))"
-    export FIELDMARK_DATA=/test/539495ca/acme/node
+    date -s "@$(($(stat -c %Y 151ba7ea/expected/board.json) + 3600))"
+    export FIELDMARK_DATA=/test/151ba7ea/acme/node
     fieldmark node run --no-mdns --listen /ip4/127.0.0.1/tcp/0 >node.log 2>&1 &
     until fieldmark status >/dev/null 2>&1; do
         kill -0 $! || { cat node.log; return 1; }
@@ -38,7 +38,7 @@ campaign() {
     fieldmark campaign verify churn-improved --json >verified.json
     kill $! && wait $!
     unset FIELDMARK_DATA
-    same "found['computed']" verified.json 539495ca/expected/campaign-verify.json
+    same "found['computed']" verified.json 151ba7ea/expected/campaign-verify.json
 }
 
 # An escape test compares this length with what prctl returns in the sandbox, which shows little on a CPU without SVE.

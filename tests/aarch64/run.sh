@@ -54,7 +54,7 @@ lay_out() {
     tar --create --absolute-names "$work"/cache/{onnxruntime,torch}-* "$work/main"/{docs/reference/sandbox.md,node/models/package} |
         tar --extract --directory "$to" 2>/dev/null
     cp "$root/tests/aarch64/guest.sh" "$to/test"
-    tar --extract --no-same-owner --file "$root/tests/fixtures/released/539495ca.tar.gz" --directory "$to/test"
+    tar --extract --no-same-owner --file "$root/tests/fixtures/released/151ba7ea.tar.gz" --directory "$to/test"
     cp "$root"/tests/fixtures/explain/{loans,rents}.{onnx,csv} "$to/test"
     cp "$root/tests/fixtures/frameworks/pipeline/model.onnx" "$to/test/pipeline.onnx"
     cp "$root/tests/fixtures/frameworks/pipeline/data.csv" "$to/test/pipeline.csv"

@@ -19,6 +19,8 @@ use serde_json::Value;
 use crate::hosts::released::{FIFTH, SEVENTH, SIXTH, shared, unpacked, wheel};
 use crate::proofs;
 
+mod running;
+
 /// What a version left in an archive of its name.
 struct Release {
     name: &'static str,
@@ -36,7 +38,7 @@ struct Release {
     proof: Option<(&'static str, &'static str)>,
 }
 
-const RELEASES: [Release; 7] = [
+const RELEASES: [Release; 8] = [
     Release {
         name: "bbcf12a",
         folders: ["released", "", ""],
@@ -171,6 +173,27 @@ const RELEASES: [Release; 7] = [
             ("trust list", "trust"),
         ],
         proof: Some(("researcher/public/churn-in-use/board.proof", VERSION_BOARD)),
+    },
+    Release {
+        name: "151ba7ea",
+        folders: ["151ba7ea", "", "node"],
+        company: "acme",
+        table: ("acme/customers.csv", r#""known_source":true"#),
+        common: &[],
+        asked: &[
+            ("audit --verify", "audit"),
+            ("leaderboard churn-in-use", "board"),
+            ("budget", "budget"),
+            ("campaign show churn-improved", "campaign"),
+            ("campaign verify churn-improved", "campaign-verify"),
+            ("consents", "consents"),
+            ("dataset list", "datasets"),
+            ("feedback windows", "windows"),
+            ("list", "held"),
+            ("show churn@1.0.0", "model"),
+            ("trust list", "trust"),
+        ],
+        proof: Some(("researcher/public/churn-in-use/board.proof", "board")),
     },
 ];
 
@@ -479,7 +502,10 @@ fn a_released_backup_is_restored_with_its_identity_and_spending() -> Result<()> 
     is_restored(FIFTH, "only for this tutorial", std::slice::from_ref(&persons))?;
     is_restored(SIXTH, "only for this test", &[persons, served])?;
     let customers = serde_json::json!({"epsilon": 6.0, "limit": 6.0, "source": "customers"});
-    is_restored(SEVENTH, "only for this test", &[customers])
+    is_restored(SEVENTH, "only for this test", &[customers])?;
+    let customers =
+        serde_json::json!({"epsilon": 5.468_747_585_976_521, "limit": 6.0, "source": "customers"});
+    is_restored("151ba7ea", "only for this test", &[customers])
 }
 
 /// Restores the backup of the company `acme` in a release's archive, which has `spent` this much.
