@@ -5,6 +5,7 @@ mod clients;
 mod compress;
 mod evaluate;
 mod evaluate_findings;
+mod evaluate_groups;
 mod evaluate_kinds;
 mod evaluate_language_models;
 mod evaluate_partly_labelled;

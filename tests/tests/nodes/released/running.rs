@@ -127,7 +127,10 @@ fn an_unfinished_campaign_finishes_and_its_dataset_keeps_its_unit_and_budget() -
     ensure!(at(&campaign, "/stage")? == "finished", "{campaign}");
     network.ask("acme", "show churn@1.1.0")?;
     let verified = network.ask("acme", "campaign verify churn-improved")?;
-    ensure!(at(&verified, "/computed")? == at(&verified, "/published")?, "{verified}");
+    ensure!(
+        at(&verified, "/computed")? == at(&verified, "/published")?,
+        "{verified}"
+    );
 
     // Its `customer_id` repeats, but it was registered with one record for each row.
     let (before, budget) = (
