@@ -74,7 +74,7 @@ def mappings(label_map: LabelMap | None, columns: Mapping[str, str] | None) -> l
         for label, classes in (label_map or {}).items()
     }
     pairs = [(name, pair) for name, mapping in (("label-map", labels), ("column", columns)) for pair in (mapping or {}).items()]
-    return ["=".join([f"--{name}", *(re.sub("[,=]", r"\\\g<0>", str(side)) for side in pair)]) for name, pair in pairs]
+    return ["=".join([f"--{name}", *(re.sub(r"[,=\\]", r"\\\g<0>", str(side)) for side in pair)]) for name, pair in pairs]
 
 
 def warned(result: Row) -> Row:

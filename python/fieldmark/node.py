@@ -215,6 +215,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         label: str | None = None,
         slice: str | None = None,
         person: str | None = None,
+        weight: str | None = None,
         inputs: str | Iterable[str] | bool = False,
         where: Mapping[str, Any] | None = None,
         one_model: bool = False,
@@ -229,7 +230,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         column "model". The other arguments are the options of `fieldmark feedback log`; `inputs=True` is `--all-inputs`.
         Without `prediction` and `probabilities`, the column "prediction" is used. `confidence` is a column with the
         probability of the predicted class. If `inputs` is a column with the paths of images, `id` and `time` may be None.
-        `where={"variant": "b"}` selects the rows of one model, and `replace` corrects rows that were logged wrongly.
+        `where={"variant": "b"}` selects the rows of one model, and `replace` corrects rows that were logged wrongly. A column such
+        as "customer_id" names the persons unless `person="none"`, and sample weights are refused unless `weight="none"`.
 
         Repeating a call changes nothing. Invalid rows raise an error that names the first. If the node is stopped,
         the rows are `queued` for it.
@@ -245,7 +247,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             prediction = "prediction"
         named = {"id": id, "time": time, "prediction": prediction, "label": label, "slice": slice, "person": person}
         stated = {**named, "confidence": confidence, "positive": positive, "threshold": threshold, "target": target}
-        words += [word for name, value in stated.items() for word in option(name, value)]
+        words += [word for name, value in stated.items() for word in option(name, value)] + list(option("weight", weight))
         words += [f"--where={column}={value}" for column, value in (where or {}).items()]
         words += ["--one-model"] * one_model + ["--replace"] * replace
         words += ["--all-inputs"] * (inputs is True) + ["--dry-run"] * dry_run + mappings(label_map, columns)
@@ -265,6 +267,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         withdraw: bool = False,
         time: str | None = None,
         label_time: str | None = None,
+        keep_last: bool = False,
         row: str | None = None,
         model: str | None = None,
         dry_run: bool = False,
@@ -279,7 +282,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         the rows of a batch, and `model` names the model if several received the same ids. `label_map` and `columns` are as
         in `evaluate`. `comment` is a column with comments on the ratings, and `withdraw` removes the ratings of all rows.
         `time` is a column with the logged times of the predictions, for ids that recur. Of several labels for one id, the
-        newest by the column `label_time` counts, by default one such as "updated_at".
+        newest by the column `label_time` counts, by default one such as "updated_at". Without such a time, they are refused
+        unless `keep_last` lets the last row count.
 
         Repeating a call changes nothing, and a later label corrects an earlier one. It raises an error if no id matches,
         or if most labels are not classes of the model, unless `force` is set. `dry_run` returns the counts and stores nothing.
@@ -295,7 +299,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         stated = {"id": id, "label": label, "rating": rating, "scale": scale, "row": row, "model": model}
         words = [word for name, value in stated.items() for word in option(name, value)]
         words += [*option("comment", comment), *option("time", time), *option("label-time", label_time)]
-        words += ["--withdraw"] * withdraw
+        words += ["--withdraw"] * withdraw + ["--keep-last"] * keep_last
         words += ["--dry-run"] * dry_run + ["--force"] * force + mappings(label_map, columns)
         with exporting.scratch() as folder:
             outcome = dict(self._ask("feedback", "import", *words, "--", exporting.table(data, folder)))

@@ -170,6 +170,9 @@ pub(crate) struct Import {
     /// Column with the times of the labels; the newest for an id counts [default: one such as updated_at]
     #[arg(long, value_name = "COLUMN")]
     pub(crate) label_time: Option<String>,
+    /// Of different labels for one id that no time orders, take the last row
+    #[arg(long, requires = "label", hide_short_help = true)]
+    pub(crate) keep_last: bool,
     /// Column with the row in a batched request, from 0
     #[arg(long, value_name = "COLUMN")]
     pub(crate) row: Option<String>,

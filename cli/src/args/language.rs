@@ -69,7 +69,8 @@ pub(crate) struct Language {
     /// Compare scores saved by other tools instead of running models
     ///
     /// Accepts promptfoo JSON, Inspect .eval logs, lm-eval samples_*.jsonl, Every Eval Ever samples, files written by
-    /// --predictions, or a table of scores.
+    /// --predictions, or a table of scores. For a table of predictions, --labels lists the models' classes in the order of
+    /// their probabilities, and --label-map translates its labels.
     #[arg(
         long,
         value_name = "FILE",

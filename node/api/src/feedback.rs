@@ -493,6 +493,9 @@ pub struct Enrolment {
     /// In a series that starts with history: when the owner ended this node's part in the first window, in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_until_ms: Option<u64>,
+    /// Whether a log's column such as `customer_id` names its persons by default. Consents from before 0.7.0 keep their unit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub finds_persons: bool,
 }
 
 /// A report for the first window of a series, which the node is about to make.

@@ -23,6 +23,14 @@ pub struct Mapping {
     pub labels: BTreeMap<String, String>,
 }
 
+/// A label map as an option that can be pasted into a shell. A backslash escapes a comma, an equals sign and itself.
+#[must_use]
+pub fn map_option(map: &BTreeMap<String, String>) -> String {
+    let escaped = |name: &str| name.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
+    let entry = |(label, class): (&String, &String)| format!("{}={}", escaped(label), escaped(class));
+    fieldmark_results::advised("--label-map", Vec::from_iter(map.iter().map(entry)).join(","))
+}
+
 impl Mapping {
     /// Whether it changes nothing.
     #[must_use]

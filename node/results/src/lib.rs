@@ -31,7 +31,7 @@ pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, Metric
 pub use outputs::{ConfidenceRange, Confusion, EntityRecall, OutputFindings};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};
-pub use refusal::{DataRefusal, Refusal};
+pub use refusal::{DataRefusal, LogRefusal, Refusal};
 pub use sample::Sample;
 pub use shell::{advised, shell_quoted};
 pub use structured::{Breakdown, Mark, MarkedBox, MarkedPassage, MarkedText, RecordDisplay, TypeMetrics};

@@ -43,8 +43,10 @@ macro_rules! refusals {
 }
 
 mod data;
+mod logs;
 
 pub use data::DataRefusal;
+pub use logs::LogRefusal;
 
 /// Why a command does not compute a number that would be doubtful.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +61,7 @@ impl Refusal {
     /// One example of every refusal.
     #[must_use]
     pub fn fixtures() -> Vec<Self> {
-        [DataRefusal::fixtures()].concat()
+        [DataRefusal::fixtures(), LogRefusal::fixtures()].concat()
     }
 
     /// The error of a command that reads this file or dataset.

@@ -5,6 +5,7 @@
 pub(crate) mod alerts;
 pub(crate) mod chat;
 pub mod classes;
+mod codes;
 pub mod columns;
 pub mod dataset;
 pub mod import;
@@ -17,11 +18,13 @@ use std::time::{Duration, Instant};
 
 use fieldmark_api::feedback::ErasedRequests;
 use fieldmark_node_core::io::{Command, CommandError, Reply, SeriesCommand, ServedCommand};
-use fieldmark_node_core::served::labels::{Given, Matched};
+use fieldmark_node_core::served::labels::Given;
 use fieldmark_node_core::served::migration;
-use fieldmark_prediction::LabelRules;
-use fieldmark_results::traffic::{Feedback, FeedbackOutcome, RecordOutcome, Recorded, ServedModel};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, RecordOutcome, Recorded};
 use fieldmark_spool::{Content, Keys, Spool};
+
+pub use codes::check_codes;
+pub(crate) use codes::{label_of_item, matcher, matching_class};
 
 pub use crate::inference::recordable::{Recordable, Request};
 use crate::services::handle::NodeHandle;
@@ -109,7 +112,10 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
 /// Stores samples and responses.
 pub(crate) async fn record(node: &NodeHandle, recorded: Recorded) -> Result<RecordOutcome, CommandError> {
     let reply = node
-        .command(ServedCommand::Record(recorded, label_of_item))
+        .command(ServedCommand::Record(
+            recorded,
+            matcher(&node.store).map_err(storage)?,
+        ))
         .await?;
     reply.value().ok_or_else(unexpected)
 }
@@ -135,7 +141,7 @@ async fn store_content(
     was_queued: bool,
 ) -> Result<(RecordOutcome, FeedbackOutcome), CommandError> {
     let outcome = if recorded.logged_at_ms.is_some() {
-        let command = ServedCommand::Log(recorded, feedback.clone(), label_of_item);
+        let command = ServedCommand::Log(recorded, feedback.clone(), matcher(&node.store).map_err(storage)?);
         node.command(command).await?.value().ok_or_else(unexpected)?
     } else if recorded == Recorded::default() {
         RecordOutcome::default()
@@ -143,38 +149,6 @@ async fn store_content(
         record(node, recorded).await?
     };
     Ok((outcome, store(node, feedback, was_queued).await?))
-}
-
-/// The class that a label in a `column` means. Unless it is matched `by_name` alone, a code may be stored as the class at its position,
-/// with a flag that makes results warn and that keeps it out of a task from version 13.
-pub(crate) fn matching_class(
-    label: &str,
-    classes: &[String],
-    column: &str,
-    by_name: bool,
-) -> Option<Matched> {
-    let rules = LabelRules::of_column(column);
-    if let Some(class) = rules.class(label, classes) {
-        return Some(class.as_str().into());
-    }
-    Some(Matched {
-        class: rules.by_position(label, classes).filter(|_| !by_name)?.clone(),
-        by_position: true,
-        is_mark: false,
-    })
-}
-
-/// The class or the structured target that a label means to a model, or why it is malformed.
-pub(crate) fn label_of_item(item: &Feedback, model: &ServedModel) -> Result<Option<Matched>, String> {
-    match structured::kind(model).zip(item.label.as_ref()) {
-        Some((info, label)) => Ok(Some(structured::target(info, label)?.as_str().into())),
-        None => Ok(class_of_item(item, &model.labels)),
-    }
-}
-
-fn class_of_item(item: &Feedback, classes: &[String]) -> Option<Matched> {
-    let column = item.column.as_deref().unwrap_or_default();
-    matching_class(item.label.as_ref()?.trim(), classes, column, item.by_name)
 }
 
 /// Stores labels and ratings, after the requests that were served before them.
@@ -196,7 +170,7 @@ async fn store(
     while items.peek().is_some() {
         let given = Given {
             items: items.by_ref().take(LABELS_AT_ONCE).collect(),
-            matcher: label_of_item,
+            matcher: matcher(&node.store).map_err(storage)?,
             was_queued,
         };
         match node.command(ServedCommand::Feedback(given)).await? {

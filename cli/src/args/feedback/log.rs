@@ -46,9 +46,12 @@ pub(crate) struct Log {
     /// Column with the slices, such as sites or languages
     #[arg(long, value_name = "COLUMN")]
     pub(crate) slice: Option<String>,
-    /// Column that identifies persons; only a keyed hash is stored
+    /// Column that identifies persons; only a keyed hash is stored [default: one such as `customer_id`; or pass none]
     #[arg(long, value_name = "COLUMN")]
     pub(crate) person: Option<String>,
+    /// Log the rows although they have sample weights, which results on logs do not apply
+    #[arg(long, value_name = "none", value_parser = [fieldmark_node_data::NO_COLUMN], hide_possible_values = true, hide_short_help = true)]
+    pub(crate) weight: Option<String>,
     /// Columns with the model's inputs, or one with paths of images, so that models can be run on them
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) inputs: Vec<String>,

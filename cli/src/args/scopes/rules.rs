@@ -30,7 +30,7 @@ const FORMAT: &str = "--sheet --encoding --decimal";
 const COLUMNS: &str = "--id --label --text --text-pair";
 const DATA: &str = "--target --attributes --labels --range --fill --size --channels --base --severity-of --label-map --column";
 /// [`DATA`] without the options that also apply to --scores.
-const RECORDS: &str = "--labels --range --fill --size --channels --base --severity-of --label-map --column";
+const RECORDS: &str = "--range --fill --size --channels --base --severity-of --column";
 const WORKBOOKS: [&str; 4] = ["xlsx", "xlsm", "xls", "ods"];
 const ARRAYS: [&str; 3] = ["parquet", "pq", "npz"];
 

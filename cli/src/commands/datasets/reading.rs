@@ -238,15 +238,21 @@ fn table_rows(text: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
     Ok(rows)
 }
 
-/// Parses `a=b,c=d`. A backslash makes the next comma or equals sign part of a name.
+/// Parses `a=b,c=d`. A backslash makes the next comma, equals sign or backslash part of a name.
 fn pairs(flag: &str, expected: &str, texts: &[String]) -> Result<BTreeMap<String, String>, Failure> {
-    let name = |text: &str| text.trim().replace("\\,", ",").replace("\\=", "=");
+    let name = |text: &str| {
+        let parts = text
+            .trim()
+            .split("\\\\")
+            .map(|part| part.replace("\\,", ",").replace("\\=", "="));
+        Vec::from_iter(parts).join("\\")
+    };
     let mut pairs = BTreeMap::new();
     for pair in texts.iter().flat_map(|text| split_unescaped(text, ',')) {
         let invalid = |why: String| Failure::usage(format!("invalid {flag} '{pair}': {why}"));
         let Ok([from, to]) = <[&str; 2]>::try_from(split_unescaped(pair, '=')) else {
             return Err(invalid(format!(
-                "expected {expected}; write \\, or \\= for these characters in a name"
+                "expected {expected}; write \\, or \\= or \\\\ for these characters in a name"
             )));
         };
         if let Some(other) = pairs
@@ -260,9 +266,13 @@ fn pairs(flag: &str, expected: &str, texts: &[String]) -> Result<BTreeMap<String
 }
 
 fn split_unescaped(text: &str, delimiter: char) -> Vec<&str> {
-    let mut previous = delimiter;
-    text.split(|c: char| std::mem::replace(&mut previous, c) != '\\' && c == delimiter)
-        .collect()
+    let mut is_escaped = false;
+    let splits = |c: char| {
+        let splits = !is_escaped && c == delimiter;
+        is_escaped = !is_escaped && c == '\\';
+        splits
+    };
+    text.split(splits).collect()
 }
 
 /// Whether nothing is stated.
@@ -371,6 +381,73 @@ mod tests {
         assert_eq!(parse(r"1=a, 2=a,<\=50K=b\, c,open=").unwrap(), expected);
         for wrong in ["1", "1,2=a", "<=50K=b", "1=a,1=b"] {
             assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn printed_options_come_back_through_a_shell_and_the_parser() {
+        use clap::Parser as _;
+        use fieldmark_results::advised;
+
+        #[derive(clap::Parser)]
+        struct Line {
+            #[command(flatten)]
+            reading: Reading,
+        }
+        let alphabet = Vec::from_iter("ab1-\\\\,='\" $`;&*?~#!(){}[]<>é語".chars());
+        let mut state = 125_u64;
+        let mut next = |bound: usize| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
+            usize::try_from(state >> 33).unwrap() % bound
+        };
+        let mut name = || {
+            let name = String::from_iter((0..=next(6)).map(|_| alphabet[next(alphabet.len())]));
+            // Readers trim names.
+            Some(name.trim())
+                .filter(|name| !name.is_empty())
+                .unwrap_or("\\")
+                .to_owned()
+        };
+        let cases = Vec::from_iter((0..300).map(|_| {
+            (
+                name(),
+                BTreeMap::from([(name(), name()), (name(), String::new())]),
+            )
+        }));
+        let line = |(person, map): &(String, _)| {
+            format!(
+                "printf '%s\\0' fieldmark {} {}; echo\n",
+                advised("--person", person),
+                fieldmark_node_data::map_option(map)
+            )
+        };
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(
+            folder.path().join("advice.sh"),
+            String::from_iter(cases.iter().map(line)),
+        )
+        .unwrap();
+        let output = std::process::Command::new("sh")
+            .arg("advice.sh")
+            .current_dir(folder.path())
+            .output()
+            .unwrap();
+        let lines = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(lines.lines().count(), cases.len());
+        for (words, (person, map)) in lines.lines().zip(cases) {
+            let read = options(
+                &Line::try_parse_from(words.split_terminator('\0'))
+                    .unwrap()
+                    .reading,
+            )
+            .unwrap();
+            assert_eq!(
+                (read.person, read.mapping.labels),
+                (Some(person), map),
+                "{words:?}"
+            );
         }
     }
 

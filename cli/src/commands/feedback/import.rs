@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use fieldmark_api::feedback::{Feedback, FeedbackOutcome};
 use fieldmark_node::home::Home;
+use fieldmark_node::services::traffic::check_codes;
 use fieldmark_node::services::traffic::import::{self, Columns};
 use fieldmark_node_core::served::{self, labels::Preview};
 use fieldmark_node_data::{ReadOptions, boolean};
@@ -48,6 +49,7 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         withdraws: args.withdraw,
         time: args.time.clone(),
         label_time: args.label_time.clone(),
+        keeps_last: args.keep_last,
         row: args.row.clone(),
         model: args.model.clone(),
     };
@@ -197,7 +199,7 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
             .iter()
             .any(|item| !item.by_name && item.label.as_deref().is_some_and(is_code))
     {
-        out.note("Numbers and booleans that are not classes are read as class indices, unless the column is named after a class. Use --label-map to state their meaning.");
+        out.note("Numbers and booleans that are not classes are not scored, unless they are the model's own codes or the column is named after a class. Use --label-map to state their meaning.");
     }
     if is_queued && args.dry_run {
         out.note("The node is not running, so requests that it has not stored yet count as unknown.");
@@ -208,27 +210,36 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
         models.retain(|model| {
             preview.classes.is_empty() || model.labels.iter().all(|class| preview.classes.contains(class))
         });
-        for model in models {
-            let labels = items.iter().filter_map(|item| item.label.as_ref());
-            if args
-                .model
+        models.retain(|model| {
+            args.model
                 .as_ref()
-                .is_none_or(|name| served::report::is_named(&model, name))
-                && let Some(warning) = crate::commands::contract::unnamed_classes(&model, labels)
-            {
+                .is_none_or(|name| served::report::is_named(model, name))
+        });
+        for model in &models {
+            let labels = items.iter().filter_map(|item| item.label.as_ref());
+            if let Some(warning) = crate::commands::contract::unnamed_classes(model, labels) {
                 out.warning(&warning);
             }
         }
-        Ok(preview)
+        Ok((preview, models))
     });
-    let preview = match preview {
+    let (preview, mut models) = match preview {
         // A node that has never run has no store.
         Err(_) if is_queued && !args.dry_run => {
             items.iter_mut().for_each(import::restore_integer_id);
-            Preview::default()
+            Default::default()
         }
         preview => preview?,
     };
+    // The labels must fit one of the classifiers whose requests they reach.
+    models.retain(|model| !(args.force || preview.classes.is_empty() || model.labels.is_empty()));
+    let refusals: Option<Vec<_>> = models
+        .iter()
+        .map(|model| check_codes(model, items).err())
+        .collect();
+    if let Some(refusal) = refusals.unwrap_or_default().first() {
+        return Err(refusal.of(args.file.display()).into());
+    }
     if preview.matched * 2 >= preview.labels || args.force {
         return Ok(preview);
     }

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use fieldmark_node::home::Home;
 use fieldmark_node::services::traffic::log::table::{LogReader, Progress, Source};
 use fieldmark_node::services::traffic::log::{Fields, LogOutcome, ModelOptions, Syntax, Target};
-use fieldmark_node_data::ReadOptions;
+use fieldmark_node_data::{NO_COLUMN, ReadOptions};
 use fieldmark_protocol::machine::Read;
 use fieldmark_results::Sample;
 use fieldmark_spool::{Content, Spool};
@@ -132,6 +132,8 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
         reading: ReadOptions {
             sheet: args.sheet.clone(),
             encoding: args.encoding.clone(),
+            no_person: args.person.as_deref() == Some(NO_COLUMN),
+            no_weight: args.weight.is_some(),
             ..ReadOptions::default()
         },
         columns: Fields {
@@ -143,7 +145,7 @@ fn open(home: &Home, args: &Log) -> anyhow::Result<LogReader> {
             confidence: args.confidence.clone(),
             label: args.label.clone(),
             slice: args.slice.clone(),
-            person: args.person.clone(),
+            person: args.person.clone().filter(|column| column != NO_COLUMN),
             inputs: args.inputs.clone(),
         },
         has_all_inputs: args.all_inputs,

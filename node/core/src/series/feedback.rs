@@ -226,6 +226,7 @@ fn new_enrolment(ctx: &Context<'_>, view: &TaskView, joining: &Joining) -> Resul
     };
     Ok(Enrolment {
         history_until_ms,
+        finds_persons: before.as_ref().is_none_or(|before| before.finds_persons),
         operator: view.author,
         name: view.task.name.clone(),
         release: (view.task.statistics.releases.first().copied()).unwrap_or(RecordId::new([0; 32])),

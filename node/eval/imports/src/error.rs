@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use fieldmark_node_data::DataError;
+use fieldmark_results::Refusal;
 
 use crate::format::Format;
 use crate::table::TableProblem;
@@ -21,6 +22,8 @@ pub enum ScoresError {
     },
     #[error(transparent)]
     Table(#[from] DataError),
+    #[error("{0}")]
+    Refused(Refusal),
     #[error("{path}: {problem}")]
     Content {
         path: PathBuf,
@@ -203,6 +206,12 @@ pub enum ScoresError {
         second: PathBuf,
         second_has: String,
     },
+}
+
+impl From<Refusal> for ScoresError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
 }
 
 impl ScoresError {

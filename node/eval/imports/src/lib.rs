@@ -35,7 +35,7 @@ use std::path::PathBuf;
 
 use fieldmark_eval::Samples;
 use fieldmark_node_data::{ReadOptions, TargetKind};
-use fieldmark_results::SampleWarning;
+use fieldmark_results::{LogRefusal, Refusal};
 
 pub use error::ScoresError;
 pub use format::Format;
@@ -55,7 +55,7 @@ pub struct Options {
     pub metric: Option<String>,
     /// The worst and the best possible score; by default inferred where that is unambiguous.
     pub scale: Option<Scale>,
-    /// How tables are read: `label`, `id`, `person`, `attributes`, `encoding` and `sheet`. `id` may name several columns, separated
+    /// How tables are read: `label`, `id`, `person`, `attributes`, `labels`, `mapping`, `encoding` and `sheet`. `id` may name several columns, separated
     /// by commas.
     pub reading: ReadOptions,
     /// For [`read`]: the columns of tables that hold predictions. By default their names or values decide.
@@ -99,6 +99,15 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
     if format != Format::Table && !options.predictions.is_empty() {
         return Err(ScoresError::NotATable);
     }
+    let reading = &options.reading;
+    for (option, is_unused) in [
+        ("--label-map", reading.mapping.labels.is_empty()),
+        ("--labels", reading.labels.is_empty()),
+    ] {
+        if format != Format::Table && !is_unused {
+            return Err(Refusal::from(LogRefusal::OnlyForTables { option }).into());
+        }
+    }
     let mut samples = whole(read, options.scale)?;
     if !options.reading.attributes.is_empty() && !matches!(format, Format::Table | Format::Predictions) {
         let note = "--attributes has no effect: it applies only to tables and predictions files.";
@@ -112,13 +121,19 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
         );
         samples.sample.notes.push(note);
     }
-    // The weights of one file apply to all, also to those that were saved without.
-    if samples.sample.weight_column.is_some() {
-        let warnings = &mut samples.sample.warnings;
-        warnings.retain(|warning| !warning.code.starts_with("unapplied-weights"));
+    // The weights and persons of one file apply to all, also to those that were saved without.
+    let sample = &mut samples.sample;
+    if sample.weight_column.is_some() {
+        sample
+            .warnings
+            .retain(|warning| !warning.code.starts_with("unapplied-weights"));
     }
-    if options.reading.person.is_some() && samples.sample.person_column.is_none() {
-        samples.sample.warn(SampleWarning::UnusedPersonColumn);
+    if sample.person_column.is_some() {
+        sample
+            .warnings
+            .retain(|warning| warning.code != "repeated-identifier");
+    } else if let Some(column) = reading.person.clone() {
+        return Err(Refusal::from(LogRefusal::NoPersonColumn { column }).into());
     }
     if format != Format::Predictions {
         samples.metric = metric::common(&samples.metric).to_owned();

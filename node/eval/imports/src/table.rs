@@ -14,10 +14,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use fieldmark_node_data::{
-    PathOptions, ReadOptions, RowKind, TableFile, looks_like_weights, unapplied_weights,
-};
-use fieldmark_results::Sample;
+use fieldmark_node_data::{PathOptions, ReadOptions, RowKind, TableFile};
+use fieldmark_results::{BindingWarning, Sample};
 use serde_json::Value;
 
 use crate::error::{ScoresError, list};
@@ -26,6 +24,7 @@ use crate::run::FileRuns;
 use crate::{Format, Options, parallel, predictions};
 
 mod cell;
+mod classes;
 mod columns;
 mod keys;
 mod named;
@@ -35,10 +34,11 @@ mod probabilities;
 mod problem;
 pub(crate) mod raw;
 mod runs;
+mod sampling;
 mod scored;
 mod truth;
 
-use columns::{Column, names_of};
+use columns::{Column, Profile, names_of};
 use keys::Keys;
 use names::{Role, plain};
 pub use problem::TableProblem;
@@ -195,12 +195,14 @@ struct Table {
     stated: Vec<usize>,
     /// Whether the models are only the columns that are named as predictions.
     names_predictions: bool,
-    /// The columns that `--person`, `--weight` and `--site` name.
+    /// The columns of persons, weights and sites.
     person: Option<Column>,
     weight: Option<Column>,
     site: Option<Column>,
     /// The description of its rows, without the notes.
     sample: Sample,
+    /// The labels that were emptied, because they are not classes.
+    left_out: Option<BindingWarning>,
     /// The metric whose rows were kept, if a column names the metric of each row.
     metric: Option<String>,
     notes: Vec<String>,
@@ -219,6 +221,7 @@ impl Table {
             .assign_sampling(options)
             .and_then(|()| table.assign_stated(options))
             .and_then(|()| table.assign_roles(&options.reading))
+            .and_then(|()| classes::map_labels(&mut table, &options.reading))
             .map_err(|problem| table.error(problem))?;
         table.drop_summary_rows();
         table.keep_one_metric(metric)?;
@@ -226,6 +229,7 @@ impl Table {
         truth::drop_decimal_zeros(&mut table);
         probabilities::unpack(&mut table);
         table.count_cells();
+        classes::leave_out_others(&mut table, &options.reading.labels);
         named::assign_roles(&mut table, options).map_err(|problem| table.error(problem))?;
         probabilities::assign_roles(&mut table, options);
         Ok(table)
@@ -248,51 +252,21 @@ impl Table {
             weight: None,
             site: None,
             sample: Sample::default(),
+            left_out: None,
             metric: None,
             notes: Vec::new(),
         }
     }
 
     fn count_cells(&mut self) {
+        for column in &mut self.columns {
+            column.cells = Profile::default();
+        }
         for row in &self.rows {
             for column in &mut self.columns {
                 column.cells.add(column.cell(row));
             }
         }
-    }
-
-    /// Finds the columns of persons, weights and sites. Neither they nor one that looks like weights hold the scores of a model.
-    fn assign_sampling(&mut self, options: &Options) -> Result<(), TableProblem> {
-        for column in self
-            .columns
-            .iter_mut()
-            .filter(|column| looks_like_weights(&column.name))
-        {
-            (column.role, column.metric) = (Role::Detail, None);
-            if options.weight.is_none() {
-                self.sample.warn(unapplied_weights(&column.name));
-            }
-        }
-        self.weight = self.reserve("--weight", options.weight.as_deref())?;
-        self.person = self.reserve("--person", options.reading.person.as_deref())?;
-        self.site = self.reserve("--site", options.site.as_deref())?;
-        let name = |column: &Column| column.name.clone();
-        self.sample.weight_column = self.weight.as_ref().map(name);
-        self.sample.person_column = self.person.as_ref().map(name);
-        self.sample.site_column = self.site.as_ref().map(name);
-        // Each site may number its records from the start.
-        if let Some(site) = self.site.as_ref().and_then(|site| self.columns.get_mut(site.at)) {
-            site.role = Role::Group;
-        }
-        Ok(())
-    }
-
-    fn reserve(&mut self, flag: &'static str, name: Option<&str>) -> Result<Option<Column>, TableProblem> {
-        let at = name.map(|name| self.position(flag, name)).transpose()?;
-        Ok(at.and_then(|at| self.columns.get_mut(at)).map(|column| {
-            (column.role, column.metric) = (Role::Sampling, None);
-            column.clone()
-        }))
     }
 
     /// Finds the columns that `--attributes` and `--prediction` name. A column has one role.
@@ -341,6 +315,8 @@ impl Table {
                 column.role = Role::Target;
             } else if self.ids.contains(&column.at) && column.role != Role::Text {
                 column.role = Role::Id;
+            } else if self.person.as_ref().is_some_and(|person| person.at == column.at) {
+                column.role = Role::Sampling;
             }
         }
         Ok(())
@@ -410,13 +386,15 @@ impl Table {
                         known: vec![found.metric().to_owned()],
                     })
                 }
-                _ => Ok(Content::Predictions(found)),
+                _ => match classes::check_predicted(self, &found, &options.reading) {
+                    Ok(()) => Ok(Content::Predictions(found)),
+                    Err(problem) => Err(self.error(problem)),
+                },
             };
         }
         let requested = options.metric.as_deref().filter(|_| self.metric.is_none());
-        let mut scores = scored::find(self, requested, options.scale)?;
-        scores.warning =
-            truth::check(self, &scores.columns, options).map_err(|problem| self.error(problem))?;
+        let scores = scored::find(self, requested, options.scale)?;
+        truth::check(self, &scores.columns, options).map_err(|problem| self.error(problem))?;
         Ok(Content::Scores(scores))
     }
 
@@ -439,6 +417,14 @@ impl Table {
         let mut targets: Vec<&Column> = self.all(Role::Target).filter(is_filled).collect();
         targets.sort_by_key(|column| (self.label != Some(column.at), plain(&column.name) == "answer"));
         targets
+    }
+
+    /// The column with the ground truth, if only one may be it.
+    fn ground_truth(&self) -> Option<&Column> {
+        match self.targets().as_slice() {
+            [first, others @ ..] if others.is_empty() || self.label.is_some() => Some(*first),
+            _ => None,
+        }
     }
 
     /// The column that a flag names.

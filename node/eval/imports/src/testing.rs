@@ -37,7 +37,15 @@ pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, Strin
         ..Options::default()
     };
     (options.reading.label, options.reading.id) = (flag("--label"), flag("--id"));
+    options.reading.no_weight = options.weight.take_if(|name| name == "none").is_some();
     options.reading.person = flag("--person");
+    options.reading.no_person = options.reading.person.take_if(|name| name == "none").is_some();
+    options.reading.labels = names("--labels");
+    let entries = names("--label-map");
+    let entries = entries.iter().filter_map(|entry| entry.split_once('='));
+    options.reading.mapping.labels = entries
+        .map(|(label, class)| (label.into(), class.into()))
+        .collect();
     options.reading.attributes = names("--attributes");
     let prefix = format!("{}/", folder.path().display());
     let mut samples =

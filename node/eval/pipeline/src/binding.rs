@@ -21,6 +21,7 @@ mod assumptions;
 mod identifiers;
 mod labels;
 mod maps;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +30,7 @@ pub use assumptions::Assumptions;
 pub use identifiers::Identifiers;
 use labels::Labels;
 pub use maps::{complete_map, inherited_map};
+pub use stored::check_codes;
 
 /// Declares [`Check`], so that no variant is missing from [`Check::ALL`].
 macro_rules! checks {
@@ -334,17 +336,16 @@ pub fn bind(facts: &Facts<'_>) -> Binding {
     binding
 }
 
-/// Adds the warnings about a table of scores, which has no models to be bound to. A predictions file brings those of its run.
-pub(crate) fn bind_scores(samples: &mut fieldmark_eval::Samples) {
-    let site = samples.sample.site_column.clone();
-    let known = samples.sample.warnings.clone();
-    for (column, most) in Identifiers::of_scores(samples).repeated() {
-        let is_site = site.as_deref().is_some_and(|site| alike(site, &column));
-        let warning = Warning::from(BindingWarning::RepeatedIdentifier { column, most });
-        if !is_site && known.iter().all(|own| own.code != warning.code) {
-            samples.sample.warn(warning);
-        }
-    }
+/// The columns of a table of scores that look like identifiers and repeat, apart from its sites.
+pub(crate) fn repeated_in_scores(samples: &fieldmark_eval::Samples) -> Vec<String> {
+    let site = samples.sample.site_column.as_deref();
+    let columns = Identifiers::of_scores(samples)
+        .repeated()
+        .into_iter()
+        .map(|(column, _)| column);
+    columns
+        .filter(|column| !site.is_some_and(|site| alike(site, column)))
+        .collect()
 }
 
 /// Binds the labels of requests to one model. Of `count` labels, some were stored as the classes in `mapped`, and `unknown` are

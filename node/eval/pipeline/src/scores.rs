@@ -7,7 +7,7 @@ use fieldmark_eval::Samples;
 use fieldmark_fl::registry::{Definition, Kind, Needs};
 use fieldmark_imports::{Options, ScoresError, TableProblem};
 use fieldmark_node_data::whole_number;
-use fieldmark_results::{CommandError, MetricOptions};
+use fieldmark_results::{CommandError, DataRefusal, MetricOptions, Refusal, advised};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
 
 use crate::evaluate::Request;
@@ -34,10 +34,14 @@ pub(crate) fn read(
         needs_outputs: metrics.threshold.is_some() || metric.is_some_and(needs_outputs),
         ..options.clone()
     };
-    let mut samples = match metric {
-        Some(metric) => read_for(metric, files, &options)?,
-        None => fieldmark_imports::read(files, &options)?,
+    let name = match files {
+        [only] => only.display().to_string(),
+        several => format!("{} files", several.len()),
     };
+    let mut samples = read_with_unit(&name, options, |options| match metric {
+        Some(metric) => read_for(metric, files, options),
+        None => Ok(fieldmark_imports::read(files, options)?),
+    })?;
     // Otherwise `--metric` has selected or named a per-record score.
     metrics.metric = metrics
         .metric
@@ -54,7 +58,6 @@ pub(crate) fn read(
         whole.unwrap_or(&name).to_owned()
     });
     structured::check_mean(&samples.metric)?;
-    crate::binding::bind_scores(&mut samples);
     spinner.finish_and_clear();
     // The run that wrote a predictions file may have stopped at an unlabelled row.
     if samples.sample.unlabelled > samples.unlabelled.len() as u64 {
@@ -68,22 +71,63 @@ pub(crate) fn read(
         records.retain(|_| places.next().is_some_and(|at| selection.contains(at)));
     }
     samples.sample.notes.extend(selection.note());
-    let name = match files {
-        [only] => only.display().to_string(),
-        several => format!("{} files", several.len()),
-    };
-    if let Some(column) = &samples.sample.weight_column {
-        // A predictions file may bring weights and sites without the flags.
-        weights::check_options(&Request {
-            weight: Some(column.clone()),
-            site: samples.sample.site_column.clone(),
-            ..request.clone()
-        })?;
-        if samples.records.iter().all(|record| record.weight == Some(0.0)) {
-            return Err(weights::all_zero(&name, column).into());
-        }
-    }
+    check_weights(&name, &samples, request)?;
     Ok((name, samples, metrics))
+}
+
+/// Reads the files, and again with an identifier that repeats as the unit, if there is exactly one and no column of persons.
+fn read_with_unit(
+    name: &str,
+    mut options: Options,
+    read: impl Fn(&Options) -> anyhow::Result<Samples>,
+) -> anyhow::Result<Samples> {
+    let samples = read(&options)?;
+    let columns = match options.reading.no_person {
+        true => Vec::new(),
+        false => crate::binding::repeated_in_scores(&samples),
+    };
+    let column = match columns.as_slice() {
+        [] => return Ok(samples),
+        [column] => column,
+        _ => {
+            return Err(Refusal::from(DataRefusal::SeveralPersons { columns })
+                .of(name)
+                .into());
+        }
+    };
+    drop(samples);
+    options.reading.person = Some(column.clone());
+    let mut samples = read(&options)?;
+    samples.sample.notes.push(format!(
+        "The identifier in '{column}' repeats, so its rows count as one unit in confidence intervals. If they are independent, pass \
+         --person none. To state this unit, pass {}",
+        advised("--person", column)
+    ));
+    Ok(samples)
+}
+
+/// Refuses weights that cannot be applied. A file may bring weights and sites without the flags.
+fn check_weights(name: &str, samples: &Samples, request: &Request) -> anyhow::Result<()> {
+    let Some(column) = samples.sample.weight_column.clone() else {
+        return Ok(());
+    };
+    let checked = weights::check_options(&Request {
+        weight: Some(column.clone()),
+        site: samples.sample.site_column.clone(),
+        ..request.clone()
+    });
+    match checked {
+        Err(_) if request.weight.is_none() => {
+            let what = "results by site or with capped rows";
+            Err(Refusal::from(DataRefusal::UnsupportedWeights { column, what })
+                .of(name)
+                .into())
+        }
+        Ok(()) if samples.records.iter().all(|record| record.weight == Some(0.0)) => {
+            Err(weights::all_zero(name, &column).into())
+        }
+        checked => Ok(checked?),
+    }
 }
 
 /// Whether a metric is computed from probabilities or predicted numbers, which must not be averaged as if they were scores.
@@ -125,6 +169,7 @@ fn may_be_outputs(error: &ScoresError, called: &str) -> bool {
         Some(
             TableProblem::ProbabilitiesOrScores { .. }
             | TableProblem::UnmatchedProbabilities { .. }
+            | TableProblem::UnstatedClasses(_)
             | TableProblem::OneClass(_)
             | TableProblem::MixedColumns { .. }
             | TableProblem::Cell { .. },

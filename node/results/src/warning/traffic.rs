@@ -4,7 +4,7 @@ warnings! {
     /// A reason to doubt a result on stored requests.
     TrafficWarning {
         SampledLog { column: String = "sample_weight".into() }
-            => "sampled-log", Serious, Data, "sampled log",
+            => "sampled-log", Serious, Stored, "sampled log",
             format!("the log has sample weights in column '{column}', but the results are unweighted");
         UnmatchedLabels { count: u64 = 12, default: String = "legit".into() }
             => "unmatched-labels", Caution, Data, "unmatched labels",

@@ -59,7 +59,8 @@ fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<served::lab
         label: Some(label.clone()),
         ..Feedback::default()
     };
-    let matched = model.map_or(Ok(None), |model| traffic::label_of_item(&item, &model));
+    let matcher = traffic::matcher(store)?;
+    let matched = model.map_or(Ok(None), |model| matcher(&item, &model));
     Ok(matched
         .map_err(Failure::invalid)?
         .unwrap_or_else(|| label.as_str().into()))

@@ -1,7 +1,7 @@
 //! Labels and ratings from a table, for `feedback import`.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
 
 use fieldmark_node_core::io::CommandError;
@@ -14,7 +14,7 @@ use fieldmark_node_data::{
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, satisfaction};
-use fieldmark_results::{LogWarning, Sample};
+use fieldmark_results::{LogRefusal, Refusal, Sample};
 use fieldmark_spool::{Keys, Spool};
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
@@ -69,6 +69,8 @@ pub struct Columns {
     pub time: Option<String>,
     /// The column with the times at which the labels were given; by default one with a name such as `updated_at`.
     pub label_time: Option<String>,
+    /// Whether the last row counts, of different labels for one request that no time orders.
+    pub keeps_last: bool,
     /// The column with the rows of batched requests.
     pub row: Option<String>,
     /// The name of the model that all the feedback is for.
@@ -90,13 +92,19 @@ pub struct Imported {
 
 impl Imported {
     /// Takes the items, each with its time in each of the `columns`. Of different labels for one request, the newest stays.
-    fn take_newest(&mut self, mut rows: Vec<(Feedback, Vec<Option<u64>>)>, columns: &[&String]) {
+    fn take_newest(
+        &mut self,
+        mut rows: Vec<(Feedback, Vec<Option<u64>>)>,
+        columns: &[&String],
+        keeps_last: bool,
+    ) -> Result<(), Refusal> {
         rows.sort_by(|(_, one), (_, other)| one.cmp(other));
         let mut newest = HashMap::with_capacity(rows.len());
-        let mut conflicting = HashSet::new();
+        let mut conflicting = BTreeSet::new();
         let mut outdated = HashSet::new();
         let mut decisive = None;
         let mut undated = 0;
+        let mut skipped = 0;
         for (at, (item, times)) in rows
             .iter()
             .enumerate()
@@ -105,33 +113,49 @@ impl Imported {
         {
             let request = (item.id.as_str(), item.row, item.predicted_at_ms);
             let (label, latest) = *newest.entry(request).or_insert((&item.label, times));
-            if *label == item.label {
+            if label
+                .as_ref()
+                .zip(item.label.as_ref())
+                .is_some_and(|(one, other)| is_same_label(one, other))
+            {
                 continue;
             }
             if let Some(column) = times.iter().zip(latest).position(|(own, other)| own != other) {
                 decisive = columns.get(column);
-                outdated.insert(at);
+                skipped += 1;
                 undated += usize::from(times.get(column) == Some(&None));
             } else {
                 conflicting.insert(request);
             }
+            outdated.insert(at);
         }
         if let Some(column) = decisive {
             self.sample.notes.push(format!(
-                "of different labels for one request, the newest by column '{column}' counts ({} skipped, {undated} of them without a time)",
-                outdated.len()
+                "of different labels for one request, the newest by column '{column}' counts ({skipped} skipped, {undated} of them without a time)"
             ));
         }
-        if !conflicting.is_empty() {
-            self.sample.warn(LogWarning::ConflictingLabels {
-                requests: conflicting.len() as u64,
-            });
+        if let Some((id, ..)) = conflicting.first() {
+            let (requests, id) = (conflicting.len(), (*id).to_owned());
+            if !keeps_last {
+                return Err(LogRefusal::ConflictingLabels { requests, id }.into());
+            }
+            self.sample.notes.push(format!(
+                "{requests} requests have different labels, of which the last row counts"
+            ));
         }
         for (at, (mut item, _)) in rows.into_iter().enumerate() {
             item.label.take_if(|_| outdated.contains(&at));
             self.items.extend(item.check().is_ok().then_some(item));
         }
+        Ok(())
     }
+}
+
+/// Exports spell one label as `Fraud` and `fraud`, or as `1` and `1.0`.
+fn is_same_label(one: &str, other: &str) -> bool {
+    whole_number(one)
+        .unwrap_or(one)
+        .eq_ignore_ascii_case(whole_number(other).unwrap_or(other))
 }
 
 /// The columns that may say when a label was given, the likeliest first. Only their names count, so that no row decides for another.
@@ -266,7 +290,7 @@ fn read_options(columns: &Columns, reading: ReadOptions) -> ReadOptions {
 /// Reads a table. A word for a missing value, such as `NA`, is a label only if `is_class` says so.
 ///
 /// # Errors
-/// The file cannot be read, lacks a column, or has a rating or a row number that is invalid. The error names the row.
+/// The file cannot be read, lacks a column, has conflicting labels, or has a rating or a row number that is invalid.
 pub fn read(
     path: &Path,
     columns: &Columns,
@@ -334,7 +358,9 @@ pub fn read(
             Err(why) => imported.outcome.add_rejected(&item.id, why),
         }
     }
-    imported.take_newest(items, &time_columns);
+    imported
+        .take_newest(items, &time_columns, columns.keeps_last)
+        .map_err(|refusal| refusal.of(file))?;
     Ok(imported)
 }
 
@@ -388,7 +414,7 @@ pub fn prepare(
                 preview.matched += usize::from(
                     models
                         .iter()
-                        .any(|model| super::class_of_item(item, &model.labels).is_some()),
+                        .any(|model| matches!(super::label_of_item(item, model), Ok(Some(_)))),
                 );
             }
             preview.classes = models.into_iter().flat_map(|model| model.labels).collect();
@@ -578,7 +604,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_label_counts_and_a_tie_is_reported() {
+    fn the_newest_label_counts_and_a_tie_is_refused() {
         let read = |column: &str, columns: &Columns| {
             let content = format!(
                 "ticket,category,{column}\na,bug,2025-03-02\na,other,2025-03-01\nb,other,\nb,bug,2025-03-01\n"
@@ -594,11 +620,21 @@ mod tests {
                 "{column}"
             );
         }
-        let tie = LogWarning::ConflictingLabels { requests: 2 };
-        assert_eq!(
-            read("stand", &labels()),
-            ("bug other other bug".to_owned(), vec![tie.into()])
+        let tie = imported(
+            "a.csv",
+            "ticket,category\na,Bug\na,bug\nb,bug\nb,other\n",
+            &labels(),
+        )
+        .unwrap_err();
+        assert!(
+            tie.contains("'b' (1 in all)") && tie.ends_with("--keep-last"),
+            "{tie}"
         );
+        let last = Columns {
+            keeps_last: true,
+            ..labels()
+        };
+        assert_eq!(read("stand", &last), ("other bug".to_owned(), vec![]));
         let stated = Columns {
             label_time: Some("stand".into()),
             ..labels()

@@ -8,6 +8,7 @@ mod images;
 pub mod json;
 mod known;
 mod outputs;
+mod persons;
 mod scores;
 mod survey;
 pub mod table;
@@ -265,7 +266,7 @@ impl Upload {
         row: &Fields<Cow<'_, str>>,
         place: BatchRow,
         content: &mut Content,
-        consistency: &mut Consistency,
+        consistency: Option<&mut Consistency>,
     ) -> Result<usize, String> {
         let (model, mapping) = (&layout.outputs.model, &self.options.mapping);
         let written = layout.id(&row.id)?;
@@ -298,7 +299,9 @@ impl Upload {
             .id(request, &model.title(), place.row, Occasion::Logged { at_ms });
         let texts = 2 * request.len() + output.answer.len() + row.label.as_deref().map_or(0, str::len);
         let bytes = size_of::<Sample>() + texts + input.len() + size_of_val(output.probabilities.as_slice());
-        consistency.add(&layout.outputs, &output);
+        if let Some(consistency) = consistency {
+            consistency.add(&layout.outputs, &output);
+        }
         content.recorded.samples.push(Sample {
             id,
             model: model.id,

@@ -8,9 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fieldmark_eval::{Answer, Probabilities};
-use fieldmark_node_data::{
-    VALID_WEIGHT, alike, looks_like_weights, sample_weight, unapplied_weights, whole_number,
-};
+use fieldmark_node_data::{VALID_WEIGHT, alike, named_person, named_weights, sample_weight, whole_number};
 use fieldmark_results::{Sample, SampleWarning};
 use fieldmark_tables::ParquetReader;
 use serde::de::{Deserialize as _, IgnoredAny};
@@ -165,20 +163,31 @@ impl<'p> Runs<'p> {
             stated.or(description.and(place(stored)))
         };
         places.description = description;
-        places.weight = find(self.options.weight.as_ref(), WEIGHT);
-        places.person = find(self.options.reading.person.as_ref(), PERSON);
+        let reading = &self.options.reading;
+        let is_attribute = |name: &str| reading.attributes.iter().any(|own| alike(own, name));
+        let refused = |refusal| ScoresError::table(self.path, TableProblem::Refused(refusal));
+        if !reading.no_weight {
+            places.weight = find(self.options.weight.as_ref(), WEIGHT);
+            if places.weight.is_none() && self.options.weight.is_none() {
+                places.weight = named_weights(names, is_attribute)
+                    .map_err(refused)?
+                    .and_then(|name| place(&name));
+            }
+        }
+        if !reading.no_person {
+            places.person = find(reading.person.as_ref(), PERSON);
+            if places.person.is_none() && reading.person.is_none() {
+                let named =
+                    named_person(names, |name| name == PERSON || is_attribute(name)).map_err(refused)?;
+                places.person = place(named.as_deref().unwrap_or(PERSON));
+            }
+        }
         places.site = find(self.options.site.as_ref(), SITE);
         places.has_literal_sites = has_nulls(self.path) || places.site == description.and(place(SITE));
         let name = |place: Option<usize>| names.get(place?).cloned();
         self.sample.weight_column = name(places.weight);
         self.sample.person_column = name(places.person);
         self.sample.site_column = name(places.site);
-        for unused in names
-            .iter()
-            .filter(|name| places.weight.is_none() && looks_like_weights(name))
-        {
-            self.sample.warn(unapplied_weights(unused));
-        }
         self.names = names.to_vec();
         self.find_attributes(&mut places)?;
         Ok(Some(places))
@@ -196,7 +205,10 @@ impl<'p> Runs<'p> {
         }
         let taken = [places.weight, places.person, places.site, places.description];
         let is_added = |(at, name): &(usize, String)| {
-            !(name.is_empty() || COLUMNS.contains(&name.as_str()) || taken.contains(&Some(*at)))
+            !(name.is_empty()
+                || COLUMNS.contains(&name.as_str())
+                || [PERSON, WEIGHT].contains(&name.as_str())
+                || taken.contains(&Some(*at)))
         };
         (places.attributes, self.attributes) =
             self.names.iter().cloned().enumerate().filter(is_added).unzip();
@@ -505,7 +517,7 @@ impl<'p> Runs<'p> {
         } = self.options;
         let read = &self.sample;
         let mut sample = self.stored.clone();
-        // For a file without persons, `--person` only gets a warning.
+        // For a file without persons, another file may have them.
         let person = read.person_column.as_ref().and(reading.person.as_ref());
         sample.person_column = name(
             "--person",

@@ -353,16 +353,20 @@ fn the_sample_is_read_back_without_flags() {
 }
 
 #[test]
-fn further_columns_of_a_file_without_a_description_need_their_flags() {
+fn the_weights_and_persons_of_a_file_without_a_description_are_found_by_name() {
     let file = format!(
         "{},sample_weight,person\n1,a,x,1,,,x,accuracy,,1,50,ada\n",
         COLUMNS[..10].join(",")
     );
     let read = |flags| testing::read(&[("old.csv", &file)], flags).unwrap();
-    let plain = read("");
-    assert_eq!(codes(&plain), ["unapplied-weights"]);
+    let plain = read("--weight none --person none");
     assert_eq!((plain.records[0].weight, plain.records[0].person), (None, None));
     let stated = read("--weight sample_weight --person person");
     assert!(codes(&stated).is_empty() && stated.records[0].person.is_some());
     assert_eq!(stated.records[0].weight, Some(50.0));
+    assert_eq!(read(""), stated);
+    let renamed = file.replace(",person", ",patientID");
+    let read = |flags| testing::read(&[("old.csv", &renamed)], flags);
+    assert_eq!(read("").unwrap().records, stated.records);
+    assert!(read("--person ward").unwrap_err().contains("no column 'ward'"));
 }

@@ -1,6 +1,6 @@
 //! Tables that hold predictions beside the ground truth, and how they are told from tables of scores if no name decides.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use fieldmark_node_data::whole_number;
 
@@ -10,14 +10,11 @@ use super::names::{Role, is_bare_prediction, plain};
 use super::probabilities::{Distribution, is_fraction};
 use super::{Table, TableProblem};
 use crate::Options;
-use crate::error::list;
 use crate::predictions::ABSOLUTE_ERROR;
 
 /// With more distinct whole numbers, labels are amounts, unless a model predicts this fraction of them exactly.
 const NUMERIC_CLASSES_MAX: usize = 50;
 const EXACT_SHARE_MIN: f64 = 0.25;
-/// With fewer rows, a model may miss a class that it has.
-const UNPREDICTED_ROWS_MIN: usize = 20;
 
 /// The column with the ground truth, and how predictions are compared with it.
 pub(super) struct Target<'t> {
@@ -118,46 +115,6 @@ impl Predicted<'_> {
         }
     }
 
-    /// Names the frequent labels that no model ever predicts. The table does not say whether the models have these classes.
-    pub(super) fn unpredicted_note(&self, table: &Table) -> Option<String> {
-        let (target, mut rows) = (&self.target, BTreeMap::<&str, usize>::new());
-        let has_classes = !self.is_regression && target.values.len() <= NUMERIC_CLASSES_MAX;
-        if !has_classes
-            || is_binary(target.column)
-            || self.columns.iter().any(|c| c.role == Role::Probability)
-        {
-            return None;
-        }
-        let cells = table
-            .rows
-            .iter()
-            .flat_map(|row| self.columns.iter().map(|column| column.cell(row)));
-        let predicted: HashSet<String> = HashSet::<&str>::from_iter(cells)
-            .iter()
-            .map(|cell| target.spelling(cell))
-            .collect();
-        for label in table
-            .rows
-            .iter()
-            .map(|row| target.column.cell(row))
-            .filter(|label| !label.is_empty())
-        {
-            *rows.entry(label).or_default() += 1;
-        }
-        let labelled: usize = rows.values().sum();
-        rows.retain(|label, count| {
-            *count >= UNPREDICTED_ROWS_MIN && !predicted.contains(&target.spelling(label))
-        });
-        let percent = 100.0 * rows.values().sum::<usize>() as f64 / labelled as f64;
-        (!rows.is_empty()).then(|| {
-            format!(
-                "{percent:.0}% of the records have a label that no model predicts ({}), and count as errors. If the models have no such \
-                 class, remove these rows to score them on their own classes.",
-                list(&Vec::from_iter(rows.into_keys().map(str::to_owned)))
-            )
-        })
-    }
-
     /// Of `response` and `prediction`, only the second is compared.
     fn with_one_per_model(mut self, table: &Table) -> Result<Self, TableProblem> {
         let is_long = table.with(Role::Model).is_some();
@@ -202,6 +159,11 @@ impl<'t> Target<'t> {
         classes
     }
 
+    /// The number of its distinct values.
+    pub(super) fn distinct(&self) -> usize {
+        self.values.len()
+    }
+
     /// Whether most cells of a column are classes of the ground truth.
     pub(super) fn is_predicted_by(&self, table: &Table, column: &'t Column) -> bool {
         self.agreement(table, column).is_mostly_known()
@@ -218,7 +180,7 @@ impl<'t> Target<'t> {
     }
 
     /// A value without what does not change its meaning: case, Unicode form, a full stop, and the `.0` that pandas adds beside missing values.
-    fn spelling(&self, cell: &str) -> String {
+    pub(super) fn spelling(&self, cell: &str) -> String {
         match whole_number(cell) {
             Some(whole) => whole.to_owned(),
             None if self.is_case_sensitive => comparable(cell),

@@ -1,14 +1,14 @@
 //! Columns of predicted probabilities: which model and which class each belongs to.
 //!
-//! A class in a column's name decides. Otherwise the columns are matched to the sorted classes by position, and a single column is
-//! that of the positive class. Such a match is stated, and checked against the predicted class of every row.
+//! A class in a column's name decides, and then the order of `--labels`. Otherwise a single column is that of the positive class, and
+//! several are matched to the sorted classes only if the predicted classes or a convention confirm that order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fieldmark_eval::Probabilities;
 use fieldmark_node_data::{alike, is_opposite};
-use fieldmark_results::{Sample, SampleWarning};
+use fieldmark_results::{LogRefusal, Sample, SampleWarning};
 use serde_json::Value;
 
 use super::cell::Cell;
@@ -124,9 +124,8 @@ pub(super) fn assign_roles(table: &mut Table, options: &Options) {
     let is_metric =
         |c: &Column| c.may_be_scores() && (is_binary(c) || !is_in("score scores", &plain(c.metric_name())));
     let has_metrics = table.metric.is_some() || table.all(Role::Metric).any(is_metric);
-    let column = match table.targets().as_slice() {
-        [first, others @ ..] if others.is_empty() || table.label.is_some() => *first,
-        _ => return,
+    let Some(column) = table.ground_truth() else {
+        return;
     };
     if options.metric.is_some()
         || options.is_regression()
@@ -264,7 +263,7 @@ pub(super) fn bare(words: &[String]) -> String {
 }
 
 /// A name as its model and its class: `new` and `fraud` for `new_p_fraud`. If it has no class, its last word takes that place.
-fn split(column: &Column, classes: &[String]) -> (String, String) {
+pub(super) fn split(column: &Column, classes: &[String]) -> (String, String) {
     let mut name = words(&column.name);
     // `p0` is `p_0`.
     let last = name.pop().unwrap_or_default();
@@ -320,6 +319,23 @@ pub(super) fn separation(
     (sum_inside - inside * sum / all) / (variance * inside * (1.0 - inside / all)).sqrt()
 }
 
+/// Whether some columns sum to 1 in every row. Allows for rounding to two decimals.
+pub(super) fn sum_to_one(table: &Table, columns: &[&Column]) -> bool {
+    let mut rows = table.rows.iter().filter_map(|row| values(columns, row));
+    rows.all(|values| (values.iter().sum::<f32>() - 1.0).abs() <= 0.006 * columns.len() as f32)
+}
+
+/// The class that a word of a column's name means. Beside flags in `is_fraud`, `fraud` is true and `legit` false.
+pub(super) fn class_named<'c>(target: &Target<'_>, classes: &'c [String], word: &str) -> Option<&'c String> {
+    let topic = bare(&words(&target.column.name));
+    let word = match is_binary(target.column) && !topic.is_empty() {
+        true if alike(word, &topic) => "1",
+        true if is_opposite(word, &topic) => "0",
+        _ => word,
+    };
+    classes.iter().find(|class| target.is_correct(word, class))
+}
+
 /// Matches columns to the classes of a table.
 struct Matcher<'m, 't> {
     table: &'t Table,
@@ -340,7 +356,7 @@ impl<'t> Matcher<'_, 't> {
         }
         let mut groups = Vec::new();
         for (name, columns) in by_model {
-            if self.classes.len() > 2 || columns.len() > 1 && self.sum_to_one(&columns) {
+            if self.classes.len() > 2 || columns.len() > 1 && sum_to_one(self.table, &columns) {
                 groups.push((name, columns));
             } else {
                 groups.extend(
@@ -354,23 +370,8 @@ impl<'t> Matcher<'_, 't> {
         groups
     }
 
-    /// Allows for rounding to two decimals.
-    fn sum_to_one(&self, columns: &[&Column]) -> bool {
-        let mut rows = self.table.rows.iter().filter_map(|row| values(columns, row));
-        rows.all(|values| (values.iter().sum::<f32>() - 1.0).abs() <= 0.006 * columns.len() as f32)
-    }
-
-    /// The class that a word of a column's name means. Beside flags in `is_fraud`, `fraud` is true and `legit` false.
     fn class_named(&self, word: &str) -> Option<&String> {
-        let topic = bare(&words(&self.target.column.name));
-        let word = match is_binary(self.target.column) && !topic.is_empty() {
-            true if alike(word, &topic) => "1",
-            true if is_opposite(word, &topic) => "0",
-            _ => word,
-        };
-        self.classes
-            .iter()
-            .find(|class| self.target.is_correct(word, class))
+        class_named(self.target, &self.classes, word)
     }
 
     /// The classes in the order of [`Distribution::classes`], if the names of the columns state them.
@@ -407,16 +408,26 @@ impl<'t> Matcher<'_, 't> {
         others.chain([last]).cloned().collect()
     }
 
-    /// Of two classes, the one that is positive by convention, or else by `--positive`.
-    fn positive(&self) -> Option<&String> {
+    /// The classes of `--labels` as the table spells them; empty without it.
+    fn stated(&self) -> Vec<String> {
+        let stated = self.options.reading.labels.iter();
+        stated
+            .map(|class| self.class_named(class).unwrap_or(class).clone())
+            .collect()
+    }
+
+    /// Of two classes, the one that is positive by convention.
+    fn usual_positive(&self) -> Option<&String> {
         let is_positive = |class: &&String| {
             self.classes
                 .iter()
                 .any(|other| is_opposite(other, class) || other == "-1" && other != *class)
                 || is_binary(self.target.column) && Cell::of(class) == Cell::Score(1.0)
         };
-        let usual = self.classes.iter().find(is_positive);
-        usual.or_else(|| self.class_named(self.options.positive.as_deref()?))
+        self.classes
+            .iter()
+            .find(is_positive)
+            .filter(|_| self.classes.len() == 2)
     }
 
     fn unmatched(&self, columns: &[&Column], reason: &'static str) -> TableProblem {
@@ -441,9 +452,12 @@ impl<'t> Matcher<'_, 't> {
                 return Err(self.table.invalid_cell(column, row, "a probability from 0 to 1"));
             }
         }
-        let named = self.by_name(columns);
-        let width = named.as_ref().unwrap_or(&self.classes).len();
-        if width != columns.len().max(2) || width > 2 && !self.sum_to_one(columns) {
+        let stated = Some(self.stated()).filter(|stated| !stated.is_empty());
+        // The 1 in `probs[1]` is a position, even if it is also a class.
+        let is_list = columns.iter().all(|column| column.name.ends_with(']'));
+        let named = self.by_name(columns).filter(|_| !is_list || stated.is_none());
+        let width = named.as_ref().or(stated.as_ref()).unwrap_or(&self.classes).len();
+        if width != columns.len().max(2) || width > 2 && !sum_to_one(self.table, columns) {
             return Err(self.unmatched(columns, "each class needs one column, and they must sum to 1"));
         }
         let mut found = Distribution {
@@ -458,7 +472,7 @@ impl<'t> Matcher<'_, 't> {
             self.match_by_position(&mut found)?;
         } else if columns.len() > 1 && found.classes.iter().all(|class| number(class).is_some()) {
             // A number in a name may be a position or a rank.
-            found.sample.scores_by_position = columns.iter().all(|column| column.name.ends_with(']'));
+            found.sample.scores_by_position = is_list;
             if found.has_prediction() {
                 self.follow_predictions(&mut found)?;
             }
@@ -471,37 +485,52 @@ impl<'t> Matcher<'_, 't> {
         found
             .columns
             .sort_by_key(|column| split(column, &[]).1.parse::<usize>().ok());
-        let is_single = found.columns.len() == 1;
-        let positive = self.positive().filter(|_| is_single);
-        found.classes = positive
-            .map_or_else(|| self.classes.clone(), |class| self.ending_with(class))
-            .into();
+        let (stated, is_single) = (self.stated(), found.columns.len() == 1);
+        let positive = self
+            .usual_positive()
+            .or_else(|| self.class_named(self.options.positive.as_deref()?));
+        found.classes = match positive {
+            _ if !stated.is_empty() => stated.as_slice().into(),
+            Some(class) if is_single => self.ending_with(class).into(),
+            _ => self.classes.as_slice().into(),
+        };
         if found.has_prediction() {
             self.follow_predictions(found)?;
-        } else if !is_single {
-            found.sample.warn(SampleWarning::AssumedClassOrder {
-                columns: names_of(&found.columns),
-                classes: self.classes.clone(),
-            });
-        } else if positive.is_none() {
-            return Err(self.unmatched(
-                &found.columns,
-                "neither the name nor --positive says which class they belong to",
-            ));
+        } else if stated.is_empty() {
+            if is_single && positive.is_none() {
+                return Err(self.unmatched(
+                    &found.columns,
+                    "neither the name nor --positive says which class they belong to",
+                ));
+            }
+            self.check_assumed(found)
+                .map_err(|refusal| TableProblem::UnstatedClasses(refusal.into()))?;
         }
         found.sample.scores_by_position = !found.classes.is_empty();
-        for (column, class) in found.columns.iter().rev().zip(found.classes.iter().rev()) {
-            let is_class = |label: &str| self.target.is_correct(class, label);
-            if !found.has_prediction()
-                && separation(self.table, column, self.target.column, is_class) < -SEPARATION_MIN
-            {
-                found.sample.warn(SampleWarning::InvertedProbabilities {
-                    column: column.name.clone(),
-                    class: class.clone(),
-                });
-            }
-        }
         Ok(())
+    }
+
+    /// Refuses an order that no convention fixes, or that the labels contradict. Sorting and convention agree on `no` and `yes`.
+    fn check_assumed(&self, found: &Distribution<'t>) -> Result<(), LogRefusal> {
+        let unstated = || LogRefusal::UnstatedClassOrder {
+            columns: names_of(&found.columns),
+            classes: self.classes.clone(),
+        };
+        let ([other, class], Some(column)) = (&*found.classes, found.columns.last()) else {
+            return Err(unstated());
+        };
+        if found.columns.len() > 1 && self.usual_positive() != Some(class) {
+            return Err(unstated());
+        }
+        let is_class = |label: &str| self.target.is_correct(class, label);
+        match separation(self.table, column, self.target.column, is_class) < -SEPARATION_MIN {
+            true => Err(LogRefusal::InvertedProbabilities {
+                column: column.name.clone(),
+                class: class.clone(),
+                other: other.clone(),
+            }),
+            false => Ok(()),
+        }
     }
 
     /// Keeps the reading that the predicted classes confirm: the assumed order, the reverse of two classes, or a confidence.
@@ -598,6 +627,11 @@ impl Distribution<'_> {
             .zip(values)
             .min_by(|(_, one), (_, other)| other.total_cmp(one));
         likeliest.map_or("", |(class, _)| class)
+    }
+
+    /// Whether the probabilities are used. Every label is then one of their classes.
+    pub(super) fn has_classes(&self) -> bool {
+        !self.classes.is_empty()
     }
 
     fn has_prediction(&self) -> bool {

@@ -1,24 +1,32 @@
 //! Why the columns or rows of a table cannot be interpreted.
 
+use fieldmark_results::{LogRefusal, Refusal, advised};
+
 use crate::error::list;
 
 /// What is ambiguous or invalid in a table, with the fix.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TableProblem {
+    /// Only an option can say what a column or a label means.
+    #[error("{0}")]
+    Refused(Refusal),
+    /// Only an option can say which class a column of probabilities belongs to.
+    #[error("{0}")]
+    UnstatedClasses(Refusal),
     /// Numbers from 0 to 1 beside a ground truth with two classes.
     #[error(
-        "{} could hold predicted probabilities or scores. Use `--label {}` to compare probabilities with the ground truth in \
+        "{} could hold predicted probabilities or scores. Use `{}` to compare probabilities with the ground truth in \
          `{target}`, or `--metric score` to read scores",
         list(columns),
-        argument(target)
+        advised("--label", target)
     )]
     ProbabilitiesOrScores { columns: Vec<String>, target: String },
     /// A table of scores has a column that looks like labels.
     #[error(
-        "`{0}` looks like the ground truth, and the other columns like predictions or probabilities. Use `--label {label}` to \
+        "`{0}` looks like the ground truth, and the other columns like predictions or probabilities. Use `{label}` to \
          compare them with it, or `--metric score` if the table holds per-record scores",
-        label = argument(.0)
+        label = advised("--label", .0)
     )]
     UnstatedTarget(String),
     /// Probabilities beside labels that are all the same.
@@ -36,7 +44,7 @@ pub enum TableProblem {
     NoOutputs(Vec<String>),
     /// Probabilities whose classes are unknown.
     #[error(
-        "the probabilities in {} cannot be matched to the classes: {reason}. Name each column after its class, as in `p_{class}`",
+        "the probabilities in {} cannot be matched to the classes: {reason}. Name each column after its class, as in `p_{class}`, or list the models' classes in order with --labels",
         list(columns)
     )]
     UnmatchedProbabilities {
@@ -46,11 +54,11 @@ pub enum TableProblem {
     },
     /// Columns hold the same kind of values as the ground truth.
     #[error(
-        "{} could hold answers (predictions) or scores. Use `--label {}` to compare predictions with the ground \
-         truth in `{target}`, or `--metric {}` to read scores",
+        "{} could hold answers (predictions) or scores. Use `{}` to compare predictions with the ground \
+         truth in `{target}`, or `{}` to read scores",
         list(columns),
-        argument(target),
-        argument(metric)
+        advised("--label", target),
+        advised("--metric", metric)
     )]
     PredictionsOrScores {
         columns: Vec<String>,
@@ -60,9 +68,9 @@ pub enum TableProblem {
     /// Numbers that may encode predictions, but cannot be compared with the ground truth.
     #[error(
         "{} could hold {kind} or scores. If they are {kind}, replace them with the predicted values of `{target}` and \
-         use `--label {}`. If they are scores, use `--metric {metric}`",
+         use `{}`. If they are scores, use `--metric {metric}`",
         list(columns),
-        argument(target)
+        advised("--label", target)
     )]
     EncodedOrScores {
         columns: Vec<String>,
@@ -106,7 +114,7 @@ pub enum TableProblem {
     NoTarget(Vec<String>),
     /// Predictions of which none is a label.
     #[error(
-        "no value in {} is a class of `{target}`. Write predictions as the labels are written, or use `--target value` for regression",
+        "no value in {} is a class of `{target}`. Translate the labels with --label-map, or use `--target value` for regression",
         list(columns)
     )]
     NoClasses { columns: Vec<String>, target: String },
@@ -146,9 +154,9 @@ pub enum TableProblem {
     },
     /// One id for different records.
     #[error(
-        "rows with the id `{id}` differ in `{column}`, so the id does not identify a record. Use `--id {}` to \
+        "rows with the id `{id}` differ in `{column}`, so the id does not identify a record. Use `{}` to \
          identify records by both",
-        argument(&format!("{column},{id_column}"))
+        advised("--id", format!("{column},{id_column}"))
     )]
     ReusedId {
         id: String,
@@ -157,9 +165,9 @@ pub enum TableProblem {
     },
     /// Rows with one id may be repetitions, or not.
     #[error(
-        "rows with the id `{id}` differ in `{column}`, so they could be different records or repetitions. Use `--id {}` \
-         for different records, or `--id {}` to average repetitions. If `{column}` names the model, rename it to `model`",
-        argument(&format!("{column},{id_column}")), argument(id_column)
+        "rows with the id `{id}` differ in `{column}`, so they could be different records or repetitions. Use `{}` \
+         for different records, or `{}` to average repetitions. If `{column}` names the model, rename it to `model`",
+        advised("--id", format!("{column},{id_column}")), advised("--id", id_column)
     )]
     RecordsOrRepetitions {
         id: String,
@@ -178,10 +186,8 @@ pub enum TableProblem {
     },
 }
 
-/// A name as it is typed in a shell.
-fn argument(name: &str) -> String {
-    match name.chars().all(|c| c.is_alphanumeric() || "_-.,@".contains(c)) {
-        true => name.to_owned(),
-        false => format!("\"{name}\""),
+impl From<LogRefusal> for TableProblem {
+    fn from(refusal: LogRefusal) -> Self {
+        Self::Refused(refusal.into())
     }
 }

@@ -2,7 +2,7 @@
 
 use fieldmark_eval::Answer;
 use fieldmark_node_data::{VALID_WEIGHT, sample_weight};
-use fieldmark_results::Sample;
+use fieldmark_results::{Sample, advised};
 
 use super::cell::Cell;
 use super::columns::{Column, names_of};
@@ -48,7 +48,7 @@ impl<'t> Content<'t> {
             let is_of_record = match (self, column.role) {
                 (_, Role::Task | Role::Group | Role::Attribute) => true,
                 (Self::Predictions(_), Role::Other | Role::Detail) => true,
-                (Self::Predictions(_), Role::OtherId | Role::Setting | Role::Repetition) => {
+                (_, Role::OtherId) | (Self::Predictions(_), Role::Setting | Role::Repetition) => {
                     !keys.used.contains(&column.at)
                 }
                 (Self::Scores(_), Role::Detail) => {
@@ -254,11 +254,7 @@ pub(super) fn of(
 
 fn sample(table: &Table, content: &Content<'_>) -> Sample {
     let mut sample = table.sample.clone();
-    if let Content::Scores(Scores {
-        warning: Some(warning),
-        ..
-    }) = content
-    {
+    if let (Content::Predictions(_), Some(warning)) = (content, &table.left_out) {
         sample.warn(warning.clone());
     }
     for distribution in content.distributions() {
@@ -318,8 +314,9 @@ fn scores_note(table: &Table, scores: &Scores<'_>) -> Option<String> {
     let rest = match table.targets().first() {
         Some(target) if table.label.is_some() => format!(", and are not compared with `{}`", target.name),
         Some(target) if is_binary(target) => format!(
-            ", and are not compared with `{0}`. If they are predicted classes, use `--label {0}`",
-            target.name
+            ", and are not compared with `{}`. If they are predicted classes, use `{}`",
+            target.name,
+            advised("--label", &target.name)
         ),
         None if scores.columns.len() > 1 && scores.columns.iter().all(may_be_outputs) => {
             let note =
@@ -343,7 +340,6 @@ fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Ve
         Content::Predictions(predicted) => {
             if predicted.columns.iter().any(|c| c.role != Role::Probability) {
                 notes.push(predictions_note(predicted));
-                notes.extend(predicted.unpredicted_note(table));
             }
             let has_gaps = |c: &&Column| c.role == Role::Probability && c.cells.scores < table.rows.len();
             let needed = match predicted.columns.iter().all(has_gaps) {

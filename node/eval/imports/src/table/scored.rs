@@ -1,7 +1,5 @@
 //! Which columns of a table hold the scores that are compared, and whether they are models or metrics.
 
-use fieldmark_results::SampleWarning;
-
 use super::columns::{Column, magnitude, names_of};
 use super::names::{Role, is_bare_prediction, is_generic, plain};
 use super::{Table, TableProblem, generic_metric};
@@ -17,7 +15,6 @@ pub(super) struct Scores<'t> {
     /// Metrics that were not chosen.
     pub(super) alternatives: Vec<&'t Column>,
     pub(super) note: Option<String>,
-    pub(super) warning: Option<SampleWarning>,
 }
 
 /// Finds the scores. `requested` selects a metric, or names it if the columns are models.
@@ -81,7 +78,6 @@ pub(super) fn find<'t>(
         columns,
         alternatives: Vec::new(),
         note: None,
-        warning: None,
     })
 }
 
@@ -114,7 +110,6 @@ fn by_metric<'t>(
         metric: Some(chosen),
         alternatives,
         note,
-        warning: None,
     })
 }
 

@@ -670,7 +670,15 @@ fn a_weight_column_is_not_a_model() {
     let (weighted, unweighted) = (table(rows, "--weight wt"), table(rows, ""));
     assert_eq!([&weighted.models, &unweighted.models], [&["a", "b"]; 2]);
     assert_eq!(weighted.records[1].weight, Some(0.5));
-    assert_eq!(codes(&unweighted), ["unapplied-weights"]);
+    let named = rows.replace("wt", "Sample.Weight");
+    assert_eq!(table(&named, "").records, weighted.records);
+    let ignored = table(&named, "--weight none");
+    assert!(ignored.records[1].weight.is_none() && codes(&ignored).is_empty());
+    assert_refused(
+        &rows.replace("wt", "survey_weight"),
+        "",
+        &["--weight none", "--weight survey_weight"],
+    );
     for (rows, expected) in [
         ("id,a,b,wt\n1,1,0,1\n2,0,1,-2\n", "record `2` is `-2`"),
         ("id,model,score,wt\n1,a,1,1\n1,b,0,2\n", "another weight"),
@@ -678,4 +686,37 @@ fn a_weight_column_is_not_a_model() {
         let error = tables(&[("scores.csv", rows)], "--weight wt").unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn a_column_that_is_named_as_a_person_is_the_unit() {
+    let rows = |name: &str| format!("id,{name},a 1,c1,1 2,c1,1 3,c2,0 4,c3,1");
+    for name in ["customer_id", "patientID"] {
+        let read = table(&rows(name), "");
+        assert_eq!(read, table(&rows(name), &format!("--person {name}")));
+        assert!(read.records[0].person.is_some() && read.records[0].person == read.records[1].person);
+        assert_eq!(table(&rows(name), "--person none").sample.person_column, None);
+    }
+    assert_refused(&rows("student"), "", &["--person none", "--person student"]);
+    assert_refused("customer_id,account_id,a 1,1,1", "", &["--person account_id"]);
+    assert_read(
+        "id,teacher,student 1,1,0 2,1,1",
+        "",
+        "student 50, teacher 100 of 2",
+    );
+}
+
+#[test]
+fn persons_with_one_record_each_identify_the_records() {
+    let files = [
+        ("a.csv", "customer_id,label,y_pred 7,x,x 8,y,y"),
+        ("b.csv", "customer_id,label,y_pred 8,y,y 7,x,y"),
+    ];
+    let read = tables(&files, "").unwrap();
+    assert_eq!((&*read.records[0].id, read.records.len()), ("7", 2));
+    assert_read(
+        "user_id,model,score 1,a,1 1,a,0 1,b,1 1,b,1",
+        "",
+        "a 50, b 100 of 2",
+    );
 }

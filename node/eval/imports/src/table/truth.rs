@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use fieldmark_node_data::{is_gap, whole_number};
-use fieldmark_results::SampleWarning;
+use fieldmark_results::LogRefusal;
 
 use super::columns::{Column, names_of};
 use super::names::{Role, is_bare_prediction, is_in, plain, words};
@@ -65,16 +65,12 @@ pub(super) fn drop_decimal_zeros(table: &mut Table) {
     }
 }
 
-/// Refuses to average these columns if they are a ground truth or the models' outputs, and warns if they may be.
-pub(super) fn check(
-    table: &Table,
-    scores: &[&Column],
-    options: &Options,
-) -> Result<Option<SampleWarning>, TableProblem> {
+/// Refuses to average these columns if they are a ground truth or the models' outputs, or may be. `--metric score` states that they are not.
+pub(super) fn check(table: &Table, scores: &[&Column], options: &Options) -> Result<(), TableProblem> {
     let requested = options.metric.as_deref().map(plain);
     let is_selected = |column: &&Column| Some(plain(column.metric_name())) == requested;
     if table.metric.is_some() || scores.iter().all(is_selected) {
-        return Ok(None);
+        return Ok(());
     }
     let unknown = |column: &&Column| {
         matches!(column.role, Role::Other | Role::Prediction) && !is_bare_prediction(&column.name)
@@ -90,17 +86,18 @@ pub(super) fn check(
         && table.targets().is_empty()
         && scores.len() > 1
         && scores.iter().all(|column| is_binary(column));
-    let possible = match likely {
-        Some(column) if !are_stated => return Err(TableProblem::UnstatedTarget(column.name.clone())),
-        _ if options.needs_outputs || counts_classes => {
-            return Err(TableProblem::NoOutputs(names_of(scores)));
-        }
-        _ if are_stated => likely.filter(|column| scores.contains(column)),
-        _ => candidates.find(|column| separates(table, column, scores)),
-    };
-    Ok(possible.map(|column| SampleWarning::PossibleGroundTruth {
-        column: column.name.clone(),
-    }))
+    match likely {
+        Some(column) if !are_stated => Err(TableProblem::UnstatedTarget(column.name.clone())),
+        _ if options.needs_outputs || counts_classes => Err(TableProblem::NoOutputs(names_of(scores))),
+        _ if are_stated => Ok(()),
+        _ => match candidates.find(|column| separates(table, column, scores)) {
+            Some(column) => Err(LogRefusal::PossibleGroundTruth {
+                column: column.name.clone(),
+            }
+            .into()),
+            None => Ok(()),
+        },
+    }
 }
 
 /// Whether the rows of a record agree in this column, as they do in their label but not in their scores.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use fieldmark_node_data::map_option;
 use fieldmark_node_data::{boolean, cell_number};
 use fieldmark_prediction::{LabelRules, similar_classes};
 
@@ -77,21 +78,6 @@ impl Advice {
             )
         };
         Self { maps, text }
-    }
-}
-
-/// A label map as an option, quoted for a shell.
-#[must_use]
-pub fn map_option(map: &BTreeMap<String, String>) -> String {
-    let escaped = |name: &str| name.replace(',', "\\,").replace('=', "\\=");
-    let entry = |(label, class): (&String, &String)| format!("{}={}", escaped(label), escaped(class));
-    let word = Vec::from_iter(map.iter().map(entry)).join(",");
-    match word
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "-_.=,".contains(c))
-    {
-        true => format!("--label-map {word}"),
-        false => format!("--label-map '{}'", word.replace('\'', "'\\''")),
     }
 }
 

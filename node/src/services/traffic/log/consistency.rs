@@ -6,8 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_results::{LogWarning, Sample};
+use fieldmark_results::{LogRefusal, LogWarning, Refusal, Sample};
 
+use super::Syntax;
 use super::outputs::{Outputs, RowOutput};
 
 /// The most rows of each of two classes that are compared.
@@ -32,7 +33,8 @@ const SORTED_ROWS_MIN: usize = 50;
 /// A disagreement, with its likely cause and the fix.
 #[derive(Debug)]
 struct Contradiction {
-    message: String,
+    evidence: String,
+    advice: String,
     /// Whether it is clear enough to refuse the log.
     is_clear: bool,
 }
@@ -86,29 +88,70 @@ impl Consistency {
         }
     }
 
-    /// The description of the scores so far.
+    /// Whether further rows would not be compared.
+    pub(super) fn is_full(&self, outputs: &Outputs) -> bool {
+        match outputs.model.labels.len() {
+            // Without a predicted class, there is nothing to contradict.
+            _ if outputs.predicted.is_none() => self.rows >= 2 * CLASS_ROWS_MAX,
+            2 => self.binary.iter().all(|rows| rows.len() >= CLASS_ROWS_MAX),
+            classes => self.rows * classes >= VALUES_MAX,
+        }
+    }
+
+    /// The description of the scores.
     ///
     /// # Errors
-    /// A clear contradiction, if it `may_refuse`.
-    pub(super) fn sample(&self, outputs: &Outputs, may_refuse: bool) -> Result<Sample, String> {
+    /// A clear contradiction, or any one in a match by position; a file's only column of probabilities may be a confidence.
+    pub(super) fn sample(&self, outputs: &Outputs) -> Result<Sample, Refusal> {
         let mut sample = outputs.sample(self.rows > 0, self.by_position > 0);
         let found = match outputs.model.labels.len() {
             2 => self.of_two_classes(outputs),
             _ => self.of_many_classes(outputs),
         };
         match found {
-            Some(found) if found.is_clear && may_refuse => return Err(found.message),
-            Some(found) if found.is_clear || self.by_position >= ROWS_MIN => {
-                sample.warn(LogWarning::MisorderedScores {
-                    evidence: found.message,
-                })
+            Some(Contradiction {
+                evidence,
+                advice,
+                is_clear,
+            }) if is_clear || self.by_position >= ROWS_MIN => {
+                return Err(LogRefusal::MisorderedScores { evidence, advice }.into());
             }
-            Some(found) => sample.warn(LogWarning::DoubtfulScores {
-                evidence: found.message,
+            Some(Contradiction { evidence, advice, .. }) => sample.warn(LogWarning::DoubtfulScores {
+                evidence: format!("{evidence}; {advice}"),
             }),
             None => {}
         }
+        if let Some(class) = self.possible_confidence(outputs) {
+            // One request may well hold only alarms.
+            if outputs.syntax == Syntax::Flags && outputs.predicted.is_none() && !outputs.is_positive_stated {
+                return Err(LogRefusal::PossibleConfidence {
+                    class: class.to_owned(),
+                }
+                .into());
+            }
+            let [prediction, confidence] = outputs.syntax.options(["prediction", "confidence"]);
+            sample.warn(LogWarning::DoubtfulScores {
+                evidence: format!(
+                    "every probability of '{class}' is at least 0.5. If the column holds the probability of the predicted class, \
+                     pass that class as {prediction} and the column as {confidence}"
+                ),
+            });
+        }
         Ok(sample)
+    }
+
+    /// The class of the only probability, if its column does not name it and it is never below 0.5.
+    fn possible_confidence<'o>(&self, outputs: &'o Outputs) -> Option<&'o str> {
+        let [others, own] = &self.binary;
+        let is_suspect = outputs.has_unnamed_probability
+            && self.by_position == 0
+            && own.len() + others.len() >= ROWS_MIN
+            && highest(others) <= lowest(own)
+            && lowest(own).min(lowest(others)) >= 0.5;
+        outputs
+            .single_class()
+            .filter(|_| is_suspect)
+            .map(|class| name(outputs, class))
     }
 
     fn is_sorted(&self) -> bool {
@@ -125,66 +168,67 @@ impl Consistency {
     }
 
     fn another_order(&self, outputs: &Outputs) -> String {
-        let [classes] = outputs.syntax.options(["classes"]);
+        let [classes, prediction, probabilities] =
+            outputs.syntax.options(["classes", "prediction", "probabilities"]);
         match self.is_sorted() {
-true => "The probabilities are probably sorted by rank: log them in the order of the classes, or with their names. If that is their order, log the predicted class too".to_owned(),
-false => format!("The probabilities are probably in another order: give that order with {classes}, or name each column after its class"),
-}
+            true => format!(
+                "they are probably sorted by rank: log them in the order of {classes}, or with their names. If that is their order, \
+                 log the predicted class too, as {prediction}"
+            ),
+            false => format!(
+                "they are probably in another order: give that order with {classes}, or name each column after its class. If other \
+                 rules decide the class, omit {probabilities}"
+            ),
+        }
     }
 
     fn of_two_classes(&self, outputs: &Outputs) -> Option<Contradiction> {
         let [others, own] = &self.binary;
-        let [prediction, confidence, probabilities, positive, classes] =
+        let [confidence, probabilities, positive, classes] =
             outputs
                 .syntax
-                .options(["prediction", "confidence", "probabilities", "positive", "classes"]);
+                .options(["confidence", "probabilities", "positive", "classes"]);
         let scored = outputs.single_class().unwrap_or(1);
         let (class, other) = (name(outputs, scored), name(outputs, 1 - scored));
         let is_large = own.len() + others.len() >= ROWS_MIN;
         if highest(others) <= lowest(own) {
-            let is_unnamed =
-                outputs.has_unnamed_probability && outputs.single_class().is_some() && self.by_position == 0;
-            let is_suspect = is_large && is_unnamed && lowest(own).min(lowest(others)) >= 0.5;
-            return is_suspect.then(|| Contradiction {
-                message: format!(
-                    "every probability of '{class}' is at least 0.5. If the column holds the probability of the predicted class, \
-                     pass that class as {prediction} and the column as {confidence}"
-                ),
-                is_clear: false,
-            });
+            return None;
         }
         // Replacing p by 1 − p in the rows of one class would let a threshold separate the classes.
         let is_folded = lowest(own) + lowest(others) >= 1.0 - ROUNDING
             || outputs.has_confidence && highest(own) + highest(others) <= 1.0 + ROUNDING;
         let concordance = concordance(own, others);
         let is_reversed = concordance < CONCORDANCE_REVERSED;
-        let cause = match (is_folded, is_reversed) {
+        let advice = match (is_folded, is_reversed) {
             (false, _) if !self.is_weak(concordance) => return None,
             _ if self.by_position > 0 => self.another_order(outputs),
             _ if outputs.has_confidence => {
                 format!(
-                    "The column may hold the probability of one class: pass it as {probabilities}, and name its class with {positive}"
+                    "the column may hold the probability of one class: pass it as {probabilities}, and name its class with {positive}"
                 )
             }
             (true, _) if highest(own) <= lowest(others) => format!(
-                "If the column holds the probability of '{other}', name that class with {positive}; if it holds that of the \
+                "if the column holds the probability of '{other}', name that class with {positive}; if it holds that of the \
                  predicted class, pass it as {confidence} instead of {probabilities}"
             ),
             (true, _) => format!(
-                "The column probably holds the probability of the predicted class: pass it as {confidence} instead of \
+                "the column probably holds the probability of the predicted class: pass it as {confidence} instead of \
                           {probabilities}"
             ),
             (false, true) if outputs.single_class().is_some() => format!(
-                "The column probably holds the probability of '{other}': name it after that class, or name the class with \
+                "the column probably holds the probability of '{other}': name it after that class, or name the class with \
                  {positive}. For a list, give its order with {classes}"
             ),
             (false, true) => self.another_order(outputs),
-            (false, false) => "Check that both columns come from the same model".to_owned(),
+            (false, false) => {
+                format!("check that both columns come from the same model, or omit {probabilities}")
+            }
         };
         Some(Contradiction {
-            message: format!(
+            advice,
+            evidence: format!(
                 "the probabilities contradict the predicted classes: '{other}' is predicted with a probability of '{class}' of up \
-                 to {:.3}, and '{class}' with as little as {:.3}. {cause}",
+                 to {:.3}, and '{class}' with as little as {:.3}",
                 highest(others),
                 lowest(own)
             ),
@@ -234,7 +278,8 @@ false => format!("The probabilities are probably in another order: give that ord
                 .then(|| "the probabilities of every row are in descending order".to_owned())?
         };
         Some(Contradiction {
-            message: format!("{evidence}. {}", self.another_order(outputs)),
+            evidence,
+            advice: self.another_order(outputs),
             is_clear,
         })
     }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::{BatchRow, Mapping, Members};
+use fieldmark_node_data::{BatchRow, Mapping, Members, named_person};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Threshold;
 use fieldmark_results::traffic::LogSource;
@@ -18,7 +18,7 @@ use super::consistency::Consistency;
 use super::{Fields, Known, Layout, LogOutcome, ModelOptions, Syntax, Target, Upload};
 use crate::home::Home;
 use crate::services::handle::NodeHandle;
-use crate::support::{blocking, invalid};
+use crate::support::{blocking, invalid, storage};
 
 /// The largest body.
 pub const BYTES_MAX: usize = 16 << 20;
@@ -80,7 +80,8 @@ pub async fn store(node: &NodeHandle, body: Bytes) -> Result<LogOutcome, Command
 pub fn parse(home: &Home, store: &dyn Read, body: &[u8]) -> Result<Content, CommandError> {
     let (options, rows) = envelope(body).map_err(invalid)?;
     let known = Known::find(home, Some(store), &options.name)?;
-    content(&Upload::new(home, options, known), &rows).map_err(invalid)
+    let series = super::persons::series_by_request(store, &options.name, &known).map_err(storage)?;
+    content(&Upload::new(home, options, known), &rows, series.is_none()).map_err(invalid)
 }
 
 pub(super) fn envelope(body: &[u8]) -> Result<(ModelOptions, Vec<&RawValue>), String> {
@@ -127,20 +128,26 @@ pub(super) fn envelope(body: &[u8]) -> Result<(ModelOptions, Vec<&RawValue>), St
     Ok((options, body.predictions))
 }
 
-pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, String> {
+/// `finds_persons`: whether an input such as `customer_id` is the person of a row that states none.
+pub(super) fn content(upload: &Upload, rows: &[&RawValue], finds_persons: bool) -> Result<Content, String> {
     let (mut content, mut layouts, mut bytes) = (None, Vec::<Layout>::new(), 0);
     let is_structured = matches!(
         super::outputs::target(&upload.options, &upload.known),
         Target::Structured(_)
     );
     let mut consistency = Consistency::default();
+    let mut persons = Vec::new();
     let mut add = |row: &RawValue| {
-        let (names, cells) = fields(row, is_structured)?;
+        let (names, mut cells) = fields(row, is_structured)?;
         if layouts.len() < LAYOUTS_MAX && layouts.iter().all(|layout| layout.names != names) {
             layouts.push(upload.layout(names.clone(), None)?);
+            persons.push(person_among(&names.inputs));
         }
-        let layout = layouts.iter().find(|layout| layout.names == names);
-        let layout = layout.ok_or_else(|| {
+        let layout = layouts
+            .iter()
+            .zip(&persons)
+            .find(|(layout, _)| layout.names == names);
+        let (layout, person) = layout.ok_or_else(|| {
             format!("the rows have more than {LAYOUTS_MAX} sets of keys; send null for a missing input")
         })?;
         if layouts
@@ -149,12 +156,15 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
         {
             return Err("its classes differ from those of row 1; state them with \"classes\"".to_owned());
         }
+        if finds_persons && cells.person.is_none() {
+            cells.person = person.clone()?.and_then(|at| cells.inputs.get(at)).cloned();
+        }
         bytes += upload.add(
             layout,
             &cells,
             BatchRow::SINGLE,
             content.get_or_insert_with(|| upload.content(layout)),
-            &mut consistency,
+            Some(&mut consistency),
         )?;
         (bytes <= CONTENT_BYTES_MAX)
             .then_some(())
@@ -166,7 +176,9 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
     let mut content = content.unwrap_or_default();
     if let Some(Layout { outputs, .. }) = layouts.first() {
         let mut source = LogSource {
-            sample: consistency.sample(outputs, true)?,
+            sample: consistency
+                .sample(outputs)
+                .map_err(|refusal| refusal.to_string())?,
             ..LogSource::default()
         };
         let has_persons = content.recorded.samples.iter().any(|row| row.person.is_some());
@@ -174,6 +186,14 @@ pub(super) fn content(upload: &Upload, rows: &[&RawValue]) -> Result<Content, St
         content.recorded.sources.insert(0, source);
     }
     Ok(content)
+}
+
+/// The place of the input that is named as a person's identifier.
+fn person_among(inputs: &[String]) -> Result<Option<usize>, String> {
+    let several =
+        |_| "several inputs may identify its person; state it with \"person\", which may be empty".to_owned();
+    let named = named_person(inputs, |_| true).map_err(several)?;
+    Ok(inputs.iter().position(|name| Some(name) == named.as_ref()))
 }
 
 /// The keys of a row as the names of columns, and its cells.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use fieldmark_node_data::{Mapping, boolean, cell_number, is_gap};
+use fieldmark_node_data::{Mapping, boolean, cell_number, is_gap, map_option};
 use fieldmark_prediction::Decoder;
 use fieldmark_protocol::release::Threshold;
 use fieldmark_results::traffic::{Feedback, ServedModel, ServedOutput, TEXT_BYTES_MAX};
@@ -12,6 +12,7 @@ use fieldmark_results::{LogWarning, Sample};
 use super::known::Known;
 use super::scores::{self, ScoreList};
 use super::{Fields, ModelOptions, Syntax, Target, annotated};
+use crate::services::traffic::codes::label_or_position;
 use crate::services::traffic::{classes, label_of_item, matching_class, structured};
 
 /// The most classes of a model that is not a release.
@@ -49,8 +50,8 @@ pub(super) struct Outputs {
     unnamed: Vec<String>,
     /// The classes in the order of the model's outputs; empty if that is not known.
     pub(super) order: Vec<usize>,
-    /// Whether that order comes from the options, rather than from the model.
-    is_order_stated: bool,
+    /// Whether the options name the positive class.
+    pub(super) is_positive_stated: bool,
     pub(super) syntax: Syntax,
     positive: Option<usize>,
     threshold: Option<Threshold>,
@@ -107,7 +108,7 @@ impl Outputs {
             has_confidence: names.confidence.is_some(),
             scored: Vec::new(),
             unnamed: Vec::new(),
-            is_order_stated: !options.classes.is_empty(),
+            is_positive_stated: options.positive.is_some(),
             syntax: options.syntax,
             order,
             positive,
@@ -201,18 +202,8 @@ impl Outputs {
             ..Sample::default()
         };
         let classes = listed(&sample.score_classes);
-        // Numbered columns have an order, as a list has.
-        if self.unnamed.iter().any(|name| !name.contains(char::is_numeric)) {
-            sample.warn(LogWarning::ColumnsByPosition {
-                columns: listed(&self.unnamed),
-                classes,
-            });
-        } else if by_position && self.is_order_stated && self.predicted.is_none() {
-            let evidence = format!(
-                "the logged probabilities are read by position, as {classes}, and nothing confirms that order; log the predicted class too, or the names of the classes"
-            );
-            sample.warn(LogWarning::DoubtfulScores { evidence });
-        } else if by_position {
+        // The order is that of the options, or of the model's outputs.
+        if by_position {
             sample.notes.push(format!(
                 "the logged probabilities do not name their classes, and are read by position, as {classes}"
             ));
@@ -318,13 +309,11 @@ impl Outputs {
             by_name: !mapping.labels.is_empty(),
             ..Feedback::default()
         };
-        // By position, 1 could be `legit`.
-        let is_doubtful = || match (labels.as_slice(), self.positive) {
-            ([_, second], Some(positive)) => positive == 0 || classes::is_negative(second),
-            ([_, second], None) => self.order == [1, 0] || classes::is_negative(second),
-            _ => false,
-        };
-        if label_of_item(&item, &self.model)?.is_some_and(|found| found.by_position && is_doubtful()) {
+        // The codes of a file are checked together, but a request may have only this row.
+        if label_of_item(&item, &self.model)?.is_none()
+            && self.syntax == Syntax::Json
+            && label_or_position(&item, &self.model)?.is_some()
+        {
             return Err(self.unknown_label(cell, mapping));
         }
         Ok(Some(item))
@@ -707,13 +696,7 @@ pub(super) fn map_options(cell: &str, mapping: &Mapping, labels: &[String]) -> S
     if labels.len() != 2 || is_fraction || !(1..=128).contains(&cell.len()) || mapping.label(cell).is_some() {
         return String::new();
     }
-    let escaped = |name: &str| {
-        name.replace(',', "\\,")
-            .replace('=', "\\=")
-            .replace('\'', "'\\''")
-    };
-    // With the equals sign, a value such as -1 is not taken for an option.
-    let option = |class: &String| format!("`--label-map='{}={}'`", escaped(cell), escaped(class));
+    let option = |class: &String| format!("`{}`", map_option(&[(cell.to_owned(), class.clone())].into()));
     format!(
         ", by adding {}",
         Vec::from_iter(labels.iter().map(option)).join(" or ")

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_node_data::{TableStream, cell_number, is_gap, is_likely_weights, whole_number};
-use fieldmark_results::TrafficWarning;
+use fieldmark_node_data::{TableStream, cell_number, is_gap, named_weights, whole_number};
 use fieldmark_results::traffic::LogSource;
+use fieldmark_results::{DataRefusal, LogRefusal, Refusal};
 
 use super::outputs::listed;
+use super::table::Source;
 
 /// The keys with which responses and their metadata name a model.
 pub(super) const MODEL_KEYS: [&str; 10] = [
@@ -100,7 +101,7 @@ impl Surveyed {
             Meaning::Model
         } else if stems().any(|stem| AMBIGUOUS_NAMES.contains(&stem)) {
             Meaning::ModelOrFeature
-        } else if is_likely_weights(name, is_input) || key == "sampleweight" {
+        } else if named_weights(&[name], |_| is_input) != Ok(None) || key == "sampleweight" {
             Meaning::Weight
         } else {
             let mut ends = SAMPLING.iter().filter_map(|word| key.strip_prefix(word));
@@ -145,9 +146,8 @@ pub(super) fn describe(
     columns: Vec<Surveyed>,
     name: &str,
     earlier: &[LogSource],
-    is_one_model: bool,
-) -> Result<LogSource, String> {
-    const OTHERWISE: &str = "If they are one model, pass --one-model. Nothing was logged";
+    stated: &Source<'_>,
+) -> Result<LogSource, Refusal> {
     let mut source = LogSource::default();
     for Surveyed {
         name: column,
@@ -156,35 +156,51 @@ pub(super) fn describe(
         ..
     } in columns
     {
-        let values = Vec::from_iter(values);
+        let (values, name) = (Vec::from_iter(values), name.to_owned());
         match (meaning, values.as_slice()) {
             (_, []) => {}
-            (Meaning::Weight | Meaning::Rate, [only]) => source
-                .weights
-                .extend(cell_number(only).map(|weight| (column, weight))),
-            (Meaning::Weight | Meaning::Rate, _) => source.sample.warn(TrafficWarning::SampledLog { column }),
+            (Meaning::Weight | Meaning::Rate, _) if stated.reading.no_weight => source.sample.notes.push(format!(
+                "the weights in the log's column '{column}' are ignored, so results describe the logged rows and not their population"
+            )),
+            (Meaning::Weight | Meaning::Rate, [only]) => source.weights.extend(cell_number(only).map(|weight| (column, weight))),
+            (Meaning::Weight | Meaning::Rate, _) => {
+                let what = "results on logs";
+                return Err(DataRefusal::UnsupportedWeights { column, what }.into());
+            }
             (Meaning::ModelOrFeature, _) if values.len() > MODELS_MAX => {}
-            _ if is_one_model => source.sample.notes.push(format!(
+            _ if stated.is_one_model => source.sample.notes.push(format!(
                 "all values of the log's column '{column}' count as one model"
             )),
             (_, [only]) => {
                 let mut known = earlier.iter().filter_map(|source| source.models.get(&column));
-                if let Some(other) = known.find(|other| *other != only) {
-                    return Err(format!(
-                        "the column '{column}' names the model '{only}', but earlier logs named '{other}'; log this one as another version, such as '{name}@{only}'. {OTHERWISE}"
-                    ));
+                if let Some(earlier) = known.find(|other| *other != only).cloned() {
+                    let value = only.clone();
+                    return Err(LogRefusal::OtherModel { column, value, earlier, name }.into());
                 }
                 source.models.insert(column, only.clone());
             }
             (_, [first, ..]) => {
-                return Err(format!(
-                    "the column '{column}' names several models ({}); log each by itself, such as '{name}@{first}' with --where '{column}={first}'. {OTHERWISE}",
-                    listed(&values)
-                ));
+                let first = first.clone();
+                return Err(LogRefusal::SeveralModels { column, values: listed(&values), name, first }.into());
             }
         }
+    }
+    if !stated.reading.no_weight {
+        earlier.iter().try_for_each(|other| check_rates(&source, other))?;
     }
     let names = Vec::from_iter(source.models.values().cloned());
     source.sample.answered_by = (!names.is_empty()).then(|| names.join(", "));
     Ok(source)
+}
+
+/// Refuses a log that was sampled at another rate than an earlier one. One without such a column was not sampled.
+fn check_rates(source: &LogSource, other: &LogSource) -> Result<(), LogRefusal> {
+    for column in source.weights.keys().chain(other.weights.keys()) {
+        let [own, earlier] = [source, other].map(|log| log.weights.get(column).copied().unwrap_or(1.0));
+        if own.total_cmp(&earlier).is_ne() {
+            let column = column.clone();
+            return Err(LogRefusal::OtherSamplingRate { column, earlier, own });
+        }
+    }
+    Ok(())
 }

@@ -8,16 +8,17 @@ use fieldmark_node_data::{
 };
 use fieldmark_pipeline::binding::{Identifiers, bind_log_columns};
 use fieldmark_protocol::machine::Read;
-use fieldmark_results::Sample;
 use fieldmark_results::traffic::{LISTED_MAX, LogSource, ServedModel};
+use fieldmark_results::{Refusal, Sample, advised};
 use fieldmark_spool::Content;
 use serde::Serialize;
 
 use super::consistency::Consistency;
 use super::scores::NAME_LISTS;
 use super::survey::{self, MODEL_KEYS, Surveyed};
-use super::{Fields, Known, Layout, ModelOptions, Upload, outputs};
+use super::{Fields, Known, Layout, ModelOptions, Upload, outputs, persons};
 use crate::home::Home;
+use crate::services::traffic::check_codes;
 use crate::support::invalid;
 
 /// The most rows of a batch.
@@ -29,6 +30,7 @@ const BATCH_BYTES: usize = 8 << 20;
 #[derive(Debug)]
 pub struct Source<'a> {
     pub path: &'a Path,
+    /// Its format, and the statements that it has no persons or weights.
     pub reading: ReadOptions,
     pub columns: Fields<String>,
     /// Whether the inputs are the columns that the model takes by name, or else all that have no other role.
@@ -40,6 +42,37 @@ pub struct Source<'a> {
 }
 
 impl Source<'_> {
+    /// Takes the persons from a column that is named so, unless the options or an earlier consent decide. Returns a note on that.
+    fn find_person(
+        &mut self,
+        table: &TableStream,
+        store: Option<&dyn Read>,
+        options: &ModelOptions,
+        known: &Known,
+    ) -> anyhow::Result<Option<String>> {
+        if self.columns.person.is_some() || self.reading.no_person {
+            return Ok(None);
+        }
+        let taken = Vec::from_iter(known.signature.iter().flat_map(|signature| signature.columns()));
+        let is_input =
+            |name: &str| self.has_all_inputs && taken.is_empty() || taken.iter().any(|own| alike(own, name));
+        let found = persons::column(table.names(), &self.columns, is_input);
+        let series = store
+            .map(|store| persons::series_by_request(store, &options.name, known))
+            .transpose()?;
+        if let Some(series) = series.flatten() {
+            return Ok(found.ok().flatten().map(|column| {
+                let option = advised("--person", column);
+                format!("the series '{series}' was joined by request and keeps that unit; to name persons, log with {option}")
+            }));
+        }
+        self.columns.person = found.map_err(|refusal| refusal.of(self.path.display()))?;
+        let note = |column| {
+            format!("column '{column}' identifies the persons; if it does not, log with --person none")
+        };
+        Ok(self.columns.person.as_ref().map(note))
+    }
+
     fn read_options(&self, options: &ModelOptions) -> ReadOptions {
         let names = &self.columns;
         let mut paths = PathOptions::new(RowKind::Predictions, names.names());
@@ -125,7 +158,6 @@ pub struct LogReader {
     upload: Upload,
     layout: Layout,
     is_finished: bool,
-    consistency: Consistency,
     filter: Vec<(usize, String)>,
     /// What the other columns say.
     surveyed: LogSource,
@@ -143,7 +175,7 @@ impl LogReader {
     pub fn open(
         home: &Home,
         store: Option<&dyn Read>,
-        source: Source<'_>,
+        mut source: Source<'_>,
         mut options: ModelOptions,
     ) -> anyhow::Result<Self> {
         let mut known = Known::find(home, store, &options.name)?;
@@ -152,6 +184,7 @@ impl LogReader {
         }
         let reading = source.read_options(&options);
         let table = TableFile::new(source.path, &reading).stream()?;
+        let note = source.find_person(&table, store, &options, &known)?;
         let mut names = source.columns.clone();
         if source.has_all_inputs {
             names.inputs = all_inputs(&table, &names, &known);
@@ -181,20 +214,22 @@ impl LogReader {
             images.ids = store.and_then(|_| super::RequestIds::open(home));
         }
         let mut reader = Self {
-            identifiers: identifiers(&table, &columns),
+            identifiers: identifiers(&table, &columns, source.reading.no_person),
             layout,
             table,
             columns,
             upload,
             is_finished: false,
-            consistency: Consistency::default(),
             filter,
             surveyed: LogSource::default(),
             sample: Sample::default(),
             progress: Progress::default(),
         };
         reader.surveyed = reader.survey(store, &source, &reading)?;
+        let scores = reader.check_scores(source.path, &reading)?;
+        reader.surveyed.sample.merge(scores);
         reader.surveyed.sample.person_column = source.columns.person;
+        reader.surveyed.sample.notes.extend(note);
         Ok(reader)
     }
 
@@ -222,23 +257,57 @@ impl LogReader {
         let mut columns = Vec::from_iter(
             others.filter_map(|(name, at)| Surveyed::new(name, at, self.columns.inputs.contains(&at))),
         );
-        if columns.is_empty() {
-            return Ok(LogSource::default());
-        }
-        let mut table = TableFile::new(source.path, reading).stream()?;
-        while let Some(row) = table.advance() {
-            match row {
-                Ok(_) if self.is_selected(&table) => columns.iter_mut().for_each(|column| column.add(&table)),
-                // Logging reports it, after the rows before it.
-                Err(error) if !error.is_of_row() => break,
-                _ => {}
-            }
+        if !columns.is_empty() {
+            self.read_ahead(source.path, reading, |table| {
+                columns.iter_mut().for_each(|column| column.add(table));
+                true
+            })?;
         }
         let earlier = match store.filter(|_| !self.upload.options.replaces) {
             Some(store) => sources::of_model(store, &self.model().id)?,
             None => Vec::new(),
         };
-        Ok(survey::describe(columns, &self.model().name, &earlier, source.is_one_model).map_err(invalid)?)
+        Ok(survey::describe(columns, &self.model().name, &earlier, source).map_err(refused)?)
+    }
+
+    /// Describes the probabilities, and refuses those that contradict the predicted classes.
+    fn check_scores(&self, path: &Path, reading: &ReadOptions) -> anyhow::Result<Sample> {
+        let (outputs, names) = (&self.layout.outputs, &self.layout.names);
+        let mut consistency = Consistency::default();
+        if outputs.predicted.is_none() || !names.probabilities.is_empty() || names.confidence.is_some() {
+            let columns = Fields {
+                inputs: Vec::new(),
+                ..self.columns.clone()
+            };
+            self.read_ahead(path, reading, |table| {
+                if let Ok(row) =
+                    outputs.read(&columns.map(|at| table.text(*at)), &self.upload.options.mapping)
+                {
+                    consistency.add(outputs, &row);
+                }
+                !consistency.is_full(outputs)
+            })?;
+        }
+        Ok(consistency.sample(outputs).map_err(refused)?)
+    }
+
+    /// Passes the selected rows to `take` while it returns true, before any is stored.
+    fn read_ahead(
+        &self,
+        path: &Path,
+        reading: &ReadOptions,
+        mut take: impl FnMut(&TableStream) -> bool,
+    ) -> anyhow::Result<()> {
+        let mut table = TableFile::new(path, reading).stream()?;
+        while let Some(row) = table.advance() {
+            match row {
+                Ok(_) if self.is_selected(&table) && !take(&table) => break,
+                // Logging reports it, after the rows before it.
+                Err(error) if !error.is_of_row() => break,
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     fn is_selected(&self, table: &TableStream) -> bool {
@@ -293,8 +362,8 @@ impl LogReader {
     /// The next valid rows; `None` at the end.
     ///
     /// # Errors
-    /// The file is damaged, or most rows of the first batch are invalid, or its probabilities contradict its predicted classes.
-    /// That suggests a wrong option.
+    /// The file is damaged, or most rows of the first batch are invalid, or its labels are codes without a meaning. That
+    /// suggests a wrong option.
     pub fn next_batch(&mut self) -> anyhow::Result<Option<Content>> {
         let (mut content, mut bytes, is_first) =
             (self.upload.content(&self.layout), 0, self.progress.rows == 0);
@@ -333,12 +402,7 @@ impl LogReader {
         if is_first {
             self.check_first(&content)?;
         }
-        // Later batches only add to the warnings, so that a log is never cut short by what its other rows hold.
-        let scores = self.consistency.sample(&self.layout.outputs, is_first);
         let mut source = self.surveyed.clone();
-        source
-            .sample
-            .merge(scores.map_err(|why| invalid(format!("{why}. Nothing was logged")))?);
         for warning in bind_log_columns(&self.identifiers).warnings {
             source.sample.warn(warning);
         }
@@ -350,6 +414,7 @@ impl LogReader {
     /// Refuses a first batch of which most rows are invalid, or have a label without a class.
     fn check_first(&self, content: &Content) -> anyhow::Result<()> {
         let (outputs, rows) = (&self.layout.outputs, self.progress.rows);
+        check_codes(&outputs.model, &content.feedback).map_err(refused)?;
         let unmatched = Vec::from_iter(content.feedback.iter().filter_map(|item| outputs.unmatched(item)));
         let unusable = self.progress.rejected + unmatched.len() as u64;
         let of_label = || Some(outputs.unknown_label(unmatched.first()?, &self.upload.options.mapping));
@@ -377,18 +442,22 @@ impl LogReader {
             &self.columns.map(|at| self.table.text(*at)),
             self.table.batch_row(),
             content,
-            &mut self.consistency,
+            None,
         )
     }
 }
 
-/// The columns that may identify persons: the inputs and those without a role, unless the log names its persons.
-fn identifiers(table: &TableStream, columns: &Fields<usize>) -> Identifiers {
+fn refused(refusal: Refusal) -> fieldmark_results::CommandError {
+    invalid(format!("nothing was logged, because {refusal}"))
+}
+
+/// The columns that may identify persons: the inputs and those without a role, unless the log names its persons or has none.
+fn identifiers(table: &TableStream, columns: &Fields<usize>, has_none: bool) -> Identifiers {
     let mut roles = Vec::new();
     columns.map(|at| roles.push(*at));
     let is_free = |at: &usize| !roles.contains(at) || columns.inputs.contains(at) && *at != columns.id;
     let names = table.names().iter().enumerate();
-    Identifiers::of_log(names.filter(|(at, _)| columns.person.is_none() && is_free(at)))
+    Identifiers::of_log(names.filter(|(at, _)| columns.person.is_none() && !has_none && is_free(at)))
 }
 
 /// Names each path after its last key, so that `response.p_fraud` means what a column `p_fraud` does. Paths that end with the same

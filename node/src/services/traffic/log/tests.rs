@@ -17,7 +17,7 @@ fn parse(body: &str, known: Known) -> Result<Content, String> {
         persons: PersonKey::new(&[1; 32]),
         at_ms: AT_MS,
     };
-    json::content(&upload, &rows)
+    json::content(&upload, &rows, true)
 }
 
 fn body(mut options: Value, mut row: Value) -> String {
@@ -120,6 +120,7 @@ fn outputs_are_read_or_refused_but_never_guessed() {
         [{}, { "probabilities": { "a": 0.75, "b": 0.75 } }, "add up to 1.500"],
         [{ "classes": ["fraud", "legit"] }, { "prediction": 1 }, "the prediction '1' is not a class"],
         [{ "classes": ["fraud", "legit"] }, { "prediction": "fraud", "label": 1 }, "the label '1' is not a class"],
+        [{ "classes": ["cat", "dog"] }, { "prediction": "dog", "label": 1 }, "the label '1' is not a class"],
         [{ "classes": ["cat", "dog"] }, { "prediction": "dog", "label": "owl" }, "cat/dog → dog []"],
         [{ "target": "value" }, { "prediction": "1,250" }, "is not a number"],
         [{}, { "probability": 0.5, "lable": 1 }, "row 1: unknown field `lable`"],
@@ -136,9 +137,9 @@ fn an_unknown_label_gets_options_to_paste() {
     let options = |cell: &str| outputs::map_options(cell, &Mapping::default(), &classes);
     assert_eq!(
         options("paid"),
-        ", by adding `--label-map='paid=not fraud'` or `--label-map='paid=fraud'`"
+        ", by adding `--label-map 'paid=not fraud'` or `--label-map paid=fraud`"
     );
-    assert!(options("it's a,b").ends_with(r"`--label-map='it'\''s a\,b=fraud'`"));
+    assert!(options("it's a,b").ends_with(r"`--label-map 'it'\''s a\,b=fraud'`"));
     assert_eq!(options("0.75"), "");
     let row = json!({ "prediction": "fraud", "label": 1 });
     let found = outcome(
@@ -296,4 +297,24 @@ fn a_later_log_reads_its_probability_as_that_of_the_kept_positive_class() {
         ..Known::default()
     };
     assert_eq!(outcome(&body(json!({}), row), known), "0/1 → 0 [0.75, 0.25]");
+}
+
+#[test]
+fn an_input_that_is_named_as_a_person_is_the_person_of_its_row() {
+    let person = |mut row: Value| {
+        row["probability"] = json!(0.5);
+        parse(&body(json!({}), row), Known::default()).map(|content| content.recorded.samples[0].person)
+    };
+    let stated = person(json!({ "person": "c1" }));
+    assert!(matches!(stated, Ok(Some(_))));
+    assert_eq!(
+        person(json!({ "inputs": { "customer_id": "c1", "student": "no" } })),
+        stated
+    );
+    assert_eq!(
+        person(json!({ "inputs": { "customer_id": "c1" }, "person": "" })),
+        Ok(None)
+    );
+    let several = person(json!({ "inputs": { "customer_id": "c1", "account_id": "a1" } }));
+    assert!(several.unwrap_err().contains("\"person\""));
 }

@@ -89,9 +89,23 @@ fn a_match_by_position_is_stated_and_follows_the_predicted_class() {
     }
     let confidence = read("label,prediction,score 1,1,0.9 0,0,0.8 0,1,0.6", "--label label");
     assert_eq!(of_class(&confidence.unwrap(), "1"), "90 20 60");
-    let listed = read("label;probs b;[0.1,0.7,0.2] a;[0.5,0.3,0.2] c;[0.1,0.1,0.8]", "").unwrap();
-    assert_noted(&listed, "matched by position to `a`, `b`, `c`");
-    assert_eq!(codes(&listed), ["assumed-class-order"]);
+    let listed = "label;probs b;[0.1,0.7,0.2] a;[0.5,0.3,0.2] c;[0.1,0.1,0.8]";
+    assert!(read(listed, "").unwrap_err().ends_with("--labels a,b,c"));
+    assert_noted(
+        &read(listed, "--labels a,b,c").unwrap(),
+        "matched by position to `a`, `b`, `c`",
+    );
+    assert_eq!(
+        of_class(&read(listed, "--labels c,a,b").unwrap(), "a"),
+        "70 30 10"
+    );
+    let usual = read("label;probs yes;[0.1,0.9] no;[0.8,0.2]", "").unwrap();
+    assert_eq!(of_class(&usual, "yes"), "90 20");
+    assert!(
+        read("label;probs fraud;[0.1,0.9] legit;[0.8,0.2]", "")
+            .unwrap_err()
+            .contains("--labels")
+    );
     let by_rank = "label;prediction;probs b;b;[0.7,0.2,0.1] a;a;[0.5,0.3,0.2] c;c;[0.8,0.1,0.1]";
     assert_eq!(codes(&read(by_rank, "").unwrap()), ["ignored-probabilities"]);
     let numbered = "label;prediction;probs 1;1;[0.7,0.3] 0;0;[0.6,0.4] 0;0;[0.8,0.2]";
@@ -108,8 +122,18 @@ fn the_class_of_an_unnamed_probability_is_not_guessed() {
         summary(&read(&rows, "--label label --positive cat").unwrap()),
         "new 100, old 100 of 40"
     );
-    let inverted = read(&rows, "--label label --positive dog").unwrap();
-    assert_eq!(codes(&inverted), ["inverted-probabilities"; 2]);
+    let inverted = read(&rows, "--label label --positive dog").unwrap_err();
+    assert!(
+        inverted.contains("`--labels dog,cat` if it belongs to 'cat'"),
+        "{inverted}"
+    );
+    for (order, expected) in [
+        ("dog,cat", "new 100, old 100 of 40"),
+        ("cat,dog", "new 0, old 0 of 40"),
+    ] {
+        let flags = format!("--label label --positive dog --labels {order}");
+        assert_eq!(summary(&read(&rows, &flags).unwrap()), expected);
+    }
 }
 
 #[test]
@@ -145,10 +169,9 @@ fn a_ground_truth_is_not_ranked_whatever_its_name() {
             .unwrap_err()
             .contains("--label")
     );
-    for (classes, flags) in [(["0", "1"], "--metric score"), (["cat", "dog"], "")] {
-        let found = read(&classified("Tier,a,b", classes), flags).unwrap();
-        assert_eq!(codes(&found), ["possible-ground-truth"]);
-    }
+    let possible = classified("Tier,a,b", ["cat", "dog"]);
+    assert!(read(&possible, "").unwrap_err().ends_with("--label Tier"));
+    assert_eq!(read(&possible, "--metric score").unwrap().models, ["a", "b"]);
     assert_eq!(
         summary(&read("id,outcome 1,pass 2,fail", "").unwrap()),
         "outcome 50 of 2"

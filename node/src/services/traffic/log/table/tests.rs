@@ -47,7 +47,11 @@ impl Owner {
         };
         let source = Source {
             path: &path,
-            reading: ReadOptions::default(),
+            reading: ReadOptions {
+                no_person: option("no-person").is_some(),
+                no_weight: option("no-weight").is_some(),
+                ..ReadOptions::default()
+            },
             columns: Fields {
                 id: "id".into(),
                 time: "time".into(),
@@ -163,12 +167,14 @@ async fn scores_are_matched_by_name_wherever_a_log_has_names() {
         )
         .await
         .unwrap();
-    assert_eq!(owner.codes("unnamed"), ["score-columns-by-position"]);
     owner
         .log("list", &[json!({ "p": [0.75, 0.25] })], "classes=a,b scores=p")
         .await
         .unwrap();
-    assert_eq!(owner.codes("list"), ["doubtful-scores"]);
+    for name in ["unnamed", "list"] {
+        assert_eq!(owner.stored(name)[0].probabilities, [0.75, 0.25]);
+        assert!(owner.sample(name).scores_by_position && owner.codes(name).is_empty());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,7 +212,7 @@ async fn a_log_of_two_models_is_refused_and_can_be_split() {
     }
     let nested = [1, 2].map(|version| json!({ "out": { "p": 0.5, "model_version": version } }));
     let why = owner.log("m", &nested, "scores=out.p").await.unwrap_err();
-    assert!(why.contains("--where 'out.model_version=1'"), "{why}");
+    assert!(why.contains("--where out.model_version=1"), "{why}");
 
     let rows = ["a", "b", "b"].map(|model| json!({ "p": 0.5, "variant": model }));
     owner.log("m@a", &rows, "scores=p variant=a").await.unwrap();
@@ -231,27 +237,77 @@ async fn a_log_of_two_models_is_refused_and_can_be_split() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unequal_weights_are_remembered_until_their_rows_are_replaced() {
+async fn unequal_weights_are_refused_within_a_log_and_between_logs() {
     let owner = Owner::new();
     let rows = [1, 20].map(|weight| json!({ "id": weight, "p": 0.5, "sample_weight": weight }));
-    owner.log("one", &rows, "scores=p").await.unwrap();
-    assert_eq!(owner.codes("one"), ["sampled-log"]);
+    assert!(
+        owner
+            .log("one", &rows, "scores=p")
+            .await
+            .unwrap_err()
+            .ends_with("--weight none")
+    );
+    owner.log("one", &rows, "scores=p no-weight").await.unwrap();
+    assert!(owner.sample("one").notes[0].contains("are ignored"));
     let later = sources::sample(&owner.node.store, &owner.model("one").id, now_ms()..u64::MAX);
     assert_eq!(later.unwrap(), Sample::default());
-    owner
-        .log(
-            "one",
-            &[1, 20].map(|id| json!({ "id": id, "p": 0.5 })),
-            "scores=p replace",
-        )
-        .await
-        .unwrap();
-    assert!(owner.codes("one").is_empty());
 
     owner.log("two", &rows[1..], "scores=p").await.unwrap();
     assert!(owner.codes("two").is_empty());
-    owner.log("two", &rows[..1], "scores=p").await.unwrap();
+    for other in [rows[0].clone(), json!({ "p": 0.5 })] {
+        let why = owner.log("two", &[other], "scores=p").await.unwrap_err();
+        assert!(why.contains("is 1 in this log and 20 in an earlier one"), "{why}");
+    }
+    owner.log("two", &rows[..1], "scores=p no-weight").await.unwrap();
     assert_eq!(owner.codes("two"), ["sampled-log"]);
+    let parcels = [1, 20].map(|weight| json!({ "p": 0.5, "weight": weight }));
+    owner.log("parcels", &parcels, "scores=p").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_header_names_the_persons() {
+    let owner = Owner::new();
+    let rows = |column: &str| ["c1", "c1", "c2"].map(|person| json!({ "p": 0.25, column: person }));
+    let persons = |name| {
+        std::collections::BTreeSet::from_iter(owner.stored(name).iter().filter_map(|kept| kept.person)).len()
+    };
+    owner.log("named", &rows("CustomerID"), "scores=p").await.unwrap();
+    owner
+        .log("none", &rows("CustomerID"), "scores=p no-person")
+        .await
+        .unwrap();
+    owner.log("other", &rows("order_id"), "scores=p").await.unwrap();
+    assert_eq!(["named", "none", "other"].map(persons), [2, 0, 0]);
+    let why = owner.log("bare", &rows("student"), "scores=p").await.unwrap_err();
+    assert!(why.ends_with("--person student"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doubtful_codes_and_probabilities_are_refused_before_anything_is_stored() {
+    let owner = Owner::new();
+    let mut sparse = vec![json!({ "guess": "cat", "label": null }); 10];
+    sparse.extend([0, 1].map(|code| json!({ "guess": "cat", "label": code })));
+    let why = owner
+        .log("m", &sparse, "classes=cat,dog prediction=guess label=label")
+        .await;
+    assert!(why.unwrap_err().contains("`--label-map 0=cat,1=dog`"));
+
+    let confident = vec![json!({ "p": 0.75 }); 20];
+    assert!(
+        owner
+            .log("m", &confident, "scores=p")
+            .await
+            .unwrap_err()
+            .ends_with("--positive 1")
+    );
+
+    // The second class, and with it the contradiction, comes only after the first batch.
+    let mut late = vec![json!({ "top": "a", "p": [0.25, 0.75] }); BATCH_ROWS];
+    late.extend(vec![json!({ "top": "b", "p": [0.75, 0.25] }); 10]);
+    let why = owner.log("m", &late, "classes=a,b scores=p prediction=top").await;
+    assert!(why.unwrap_err().contains("in another order"));
+    assert!(served::traffic::models(&owner.node.store).unwrap().is_empty());
+    owner.log("m", &confident, "scores=p positive=1").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
