@@ -49,9 +49,10 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::KeepIdentifiers => {
             "write each person's identifier as before or, if these are other persons, pass --distinct-persons"
         }
-        Remedy::KeepIdColumn { column } => {
-            &format!("keep that column, and pass --id '{column}' without --in-place")
-        }
+        Remedy::KeepIdColumn { column } => &format!(
+            "keep that column, and pass {} without --in-place",
+            fieldmark_results::advised("--id", column)
+        ),
         Remedy::RenewUnderName { dataset } => {
             &format!("run `fieldmark data add FILE --name {dataset} --new-budget`")
         }
@@ -59,7 +60,8 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
             "if none of these records was in a version with an earlier budget, pass --distinct-records; otherwise export only the new ones"
         }
         Remedy::NamePersons { column } => &format!(
-            "add the data with --person '{column}' or, to give its records a separate budget, with --no-population"
+            "add the data with {} or, to give its records a separate budget, with --no-population",
+            fieldmark_results::advised("--person", column)
         ),
         Remedy::AnswerSeries => "pass --joined SERIES=DATASET or --not-joined SERIES for each",
         Remedy::ForceReconcile => "pass --force to reconcile anyway",

@@ -308,7 +308,8 @@ impl Client {
     fn unreachable(&self, error: &ureq::Error) -> anyhow::Error {
         let (address, data) = (self.endpoint.address, self.data.display());
         let message = format!(
-            "the node for {data} is not responding at {address}: {error}; start it with `fieldmark node run --home {data}`"
+            "the node for {data} is not responding at {address}: {error}; start it with `fieldmark node run {}`",
+            fieldmark_results::advised("--home", data.to_string())
         );
         Failure::new("no-node", message).into()
     }

@@ -132,10 +132,10 @@ pub(super) fn unnamed_classes<'l>(
     let label = is_numbered.then(|| labels.find(|label| !label.is_empty() && boolean(label).is_none()))??;
     Some(format!(
         "{} has the classes {}, but gets labels such as '{label}'. Map them with `--label-map POSITIVE=1,NEGATIVE=0`, using your \
-         own two names. If another served model needs the names, import the labels a second time with that map and `--model {}`",
+         own two names. If another served model needs the names, import the labels a second time with that map and `{}`",
         model.title(),
         text::joined(&model.labels),
-        model.name
+        fieldmark_results::advised("--model", &model.name)
     ))
 }
 

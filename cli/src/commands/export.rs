@@ -284,7 +284,7 @@ fn large(args: &Export, bytes: u64) -> String {
     format!(
         "a model of {} is large for phones: {cost}. Run `fieldmark model compress {} --dataset D` to compare smaller variants",
         text::bytes(bytes),
-        args.reference
+        fieldmark_results::shell_quoted(&args.reference)
     )
 }
 

@@ -95,7 +95,8 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
             if let Some(folder) = &args.out {
                 let folder = folder.display();
                 line.push_str(&format!(
-                    "; an editable copy is in {folder} (validate it with `fieldmark check {folder}`)"
+                    "; an editable copy is in {folder} (validate it with `fieldmark check {}`)",
+                    fieldmark_results::shell_quoted(&folder.to_string())
                 ));
             }
             line
@@ -122,8 +123,9 @@ fn head_warning(folder: &Path) -> String {
     let folder = folder.display();
     format!(
         "this model has a head that only Fieldmark applies. If transformers, sentence-transformers or ONNX Runtime loads {folder}, \
-         it returns the backbone's outputs and labels, without an error. Use `fieldmark serve {folder}`, `fieldmark run {folder}` \
-         or Fieldmark's Python module"
+         it returns the backbone's outputs and labels, without an error. Use `fieldmark serve {word}`, `fieldmark run {word}` \
+         or Fieldmark's Python module",
+        word = fieldmark_results::shell_quoted(&folder.to_string())
     )
 }
 

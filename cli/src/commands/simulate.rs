@@ -203,7 +203,7 @@ fn one(args: &Simulate, scenario: &Path, path: &Path, out: &Output) -> anyhow::R
     let message = format!(
         "{} invariants were violated; replay with `fieldmark simulate {} --seed {}`",
         report.violations.len(),
-        scenario.display(),
+        fieldmark_results::shell_quoted(&scenario.to_string_lossy()),
         args.seed
     );
     Err(Failure::new("violated", message).into())

@@ -176,7 +176,7 @@ pub enum DataError {
     },
     /// Two columns could be the label.
     #[error("{}: ambiguous label column: '{first}' and '{second}' both look like labels, and they differ in {location}; select \
-     one with --label '{first}' or --label '{second}'", path.display())]
+     one with {} or {}", path.display(), fieldmark_results::advised("--label", first), fieldmark_results::advised("--label", second))]
     AmbiguousLabel {
         path: PathBuf,
         first: Box<str>,

@@ -124,7 +124,7 @@ pub use label_names::{
 };
 pub use layout::Layout;
 pub use limits::{FEATURES_MAX, GROUPS_MAX, LABELS_MAX, ROWS_MAX};
-pub use mapping::{LabelMap, Mapping, boolean, column_names, is_boolean_word, map_option};
+pub use mapping::{LabelMap, Mapping, boolean, column_names, is_boolean_word, map_option, pairs_option};
 pub use matrix::Matrix;
 pub use media_sizes::{ASPECT_RATIO_MAX, FileAllowance, MediaUsage, SizeLimits};
 pub use named_roles::ColumnHeader;

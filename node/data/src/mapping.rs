@@ -23,12 +23,22 @@ pub struct Mapping {
     pub labels: BTreeMap<String, String>,
 }
 
-/// A label map as an option that can be pasted into a shell. A backslash escapes a comma, an equals sign and itself.
+/// A label map as an option that can be pasted into a shell.
 #[must_use]
 pub fn map_option(map: &BTreeMap<String, String>) -> String {
+    pairs_option(
+        "--label-map",
+        map.iter().map(|(label, class)| (label.as_str(), class.as_str())),
+    )
+}
+
+/// An option with pairs such as `a=b,c=d`. A backslash escapes a comma, an equals sign and itself.
+pub fn pairs_option<'p>(option: &str, pairs: impl IntoIterator<Item = (&'p str, &'p str)>) -> String {
     let escaped = |name: &str| name.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
-    let entry = |(label, class): (&String, &String)| format!("{}={}", escaped(label), escaped(class));
-    fieldmark_results::advised("--label-map", Vec::from_iter(map.iter().map(entry)).join(","))
+    let entries = pairs
+        .into_iter()
+        .map(|(from, to)| format!("{}={}", escaped(from), escaped(to)));
+    fieldmark_results::advised(option, Vec::from_iter(entries).join(","))
 }
 
 impl Mapping {

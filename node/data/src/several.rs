@@ -46,8 +46,8 @@ pub(crate) fn proposed(path: &Path, options: &ReadOptions, error: DataError) -> 
         return error;
     }
     let detail = format!(
-        "column 'label' not found; for multi-label data, list all label columns: --label '{}'",
-        flags.join(",")
+        "column 'label' not found; for multi-label data, list all label columns: {}",
+        fieldmark_results::advised("--label", flags.join(","))
     );
     DataError::options(path, detail)
 }

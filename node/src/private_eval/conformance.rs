@@ -153,7 +153,8 @@ impl Findings {
             .collect();
         for name in &missing {
             errors.push(format!(
-                "column '{name}' is missing; if it has another name, map it with --column THEIRS={name}"
+                "column '{name}' is missing; if it has another name, map it with {}",
+                fieldmark_node_data::pairs_option("--column", [("THEIRS", &**name)])
             ));
         }
         if let Some(schema) = Declared::of(data).schema.filter(|_| missing.is_empty()) {

@@ -224,8 +224,9 @@ impl Trusted<'_> {
         match (prompt.and_then(SignedPrompt::answer_column), file.label()) {
             (Some(answer), Some(label)) if !alike(answer, label) => Err(invalid(format!(
                 "the challenge's labels are in the column '{answer}', but dataset '{}' has them in '{label}'; add it again with \
-                 `fieldmark data add --label '{answer}'`",
-                self.dataset.name
+                 `fieldmark data add {}`",
+                self.dataset.name,
+                fieldmark_results::advised("--label", answer)
             ))),
             _ => Ok(()),
         }

@@ -189,7 +189,10 @@ pub(crate) fn readers(layout: &Layout, schema: &DatasetSchema) -> Result<Vec<Col
             Cells::Categories(categories) => categories.as_slice(),
         };
         ColumnReader::new(schema, name, categories).ok_or_else(|| {
-            invalid(format!("the data contract's column '{name}' is missing or ambiguous; map one column to it with --column THEIRS={name}"))
+            invalid(format!(
+                "the data contract's column '{name}' is missing or ambiguous; map one column to it with {}",
+                fieldmark_node_data::pairs_option("--column", [("THEIRS", &**name)])
+            ))
         })
     };
     layout.columns().iter().map(reader).collect()

@@ -1,6 +1,6 @@
 //! House rules that no other tool checks: every Rust file opens with `//!` and stays below 800 lines, and public items are
 //! documented. `missing_docs` would ask the same of every field, whose name and type mostly say enough. The core names no
-//! command or flag, and decides about reports from declarations.
+//! command or flag, and decides about reports from declarations. Messages do not quote options by hand.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,6 +24,7 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
         let shown = file.strip_prefix(workspace.root()).unwrap_or(file);
         let mut found = breaches_of(&text);
         found.extend(commands_in_core(shown, &text));
+        found.extend(quoted_by_hand(shown, &text));
         found.extend(counts_in_decisions(shown, &text));
         for breach in found {
             eprintln!("house: {}: {breach}", shown.display());
@@ -90,6 +91,29 @@ fn commands_in_core(path: &Path, text: &str) -> Vec<String> {
     production(path, "node/core/src", text)
         .filter(|line| names(line))
         .map(|line| format!("names a command or flag; return a `Remedy` instead: {line}"))
+        .collect()
+}
+
+/// Lines that put quotes around an option's value, which a value with a quote breaks. A message that begins with the option only repeats
+/// what was typed.
+fn quoted_by_hand(path: &Path, text: &str) -> Vec<String> {
+    let advises = |line: &&str| {
+        line.match_indices("--").any(|(at, _)| {
+            let (before, option) = line.split_at(at);
+            let value = option.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '-');
+            let is_echo = before.ends_with('"') || before.ends_with("invalid ");
+            !is_echo
+                && [" '{", "='{", " \\\"{", "=\\\"{"]
+                    .iter()
+                    .any(|start| value.starts_with(start))
+        })
+    };
+    let lines = ["cli", "node"]
+        .into_iter()
+        .flat_map(|folder| production(path, folder, text));
+    lines
+        .filter(advises)
+        .map(|line| format!("quotes an option by hand; use `advised` instead: {line}"))
         .collect()
 }
 
@@ -182,6 +206,25 @@ mod tests {
             assert_eq!(count("cli/src/a.rs", text), 0);
         }
         assert_eq!(count("node/core/src/a.rs", "// --force\nmod tests {\n--force"), 0);
+    }
+
+    #[test]
+    fn advised_options_are_not_quoted_by_hand() {
+        let count = |text| quoted_by_hand(Path::new("node/data/src/a.rs"), text).len();
+        for text in [
+            "\"pass --person '{column}'\"",
+            "\"add `--label-map='{}'`\"",
+            r#""or --slice \"{slice}\"""#,
+        ] {
+            assert_eq!(count(text), 1, "{text}");
+        }
+        for text in [
+            "\"pass {}\", advised(\"--person\", column)",
+            "\"invalid --size '{text}'\"",
+            "\"--budget {cost}\"",
+        ] {
+            assert_eq!(count(text), 0, "{text}");
+        }
     }
 
     #[test]

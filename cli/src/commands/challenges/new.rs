@@ -115,7 +115,8 @@ pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<(
             };
             format!(
                 "wrote {path}, {content}. Fill in {committee}the descriptions, then run:\n  \
-             fieldmark challenge plan {path}\n  fieldmark challenge create {path}"
+             fieldmark challenge plan {file}\n  fieldmark challenge create {file}",
+                file = fieldmark_results::shell_quoted(&path.to_string())
             )
         },
     )

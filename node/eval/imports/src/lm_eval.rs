@@ -170,7 +170,8 @@ impl Reading<'_> {
         }
         if let Some(other) = self.other_filters.first() {
             notes.push(format!(
-                "Responses are parsed with the filter `{filter}`. Use `--metric {metric},{other}` to select another."
+                "Responses are parsed with the filter `{filter}`. Use `{}` to select another.",
+                fieldmark_results::advised("--metric", format!("{metric},{other}"))
             ));
         }
         let name = FileName::of(self.path);

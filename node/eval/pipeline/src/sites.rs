@@ -90,8 +90,9 @@ impl SiteColumn {
         {
             return Err(invalid(format!(
                 "{dataset}: column '{name}' given in {option} is a feature of this dataset, and {} takes all features in their \
-                 order; add the dataset again with --attributes '{name}', or pass the path of its file",
-                model.title
+                 order; add the dataset again with {}, or pass the path of its file",
+                model.title,
+                fieldmark_results::advised("--attributes", &name)
             )));
         }
         let name = name.to_owned();

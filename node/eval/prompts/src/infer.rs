@@ -259,8 +259,10 @@ impl<'a> Data<'a> {
             )));
         }
         let note = format!(
-            "assuming '{target}' contains translations of '{source}'; use --text {target} --label {source} to reverse the \
-             direction"
+            "assuming '{target}' contains translations of '{source}'; use {} {} to reverse the \
+             direction",
+            fieldmark_results::advised("--text", target),
+            fieldmark_results::advised("--label", source)
         );
         let asked = Asked {
             text: source,

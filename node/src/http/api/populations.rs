@@ -140,7 +140,7 @@ fn keeps_persons(node: &NodeHandle, new: &Dataset) -> Result<(), Failure> {
     });
     other.map_or(Ok(()), |(name, column)| {
         Err(Failure::invalid(format!(
-            "dataset '{name}' has the same content with --person '{column}'; with another column, its persons would get a second budget"
+            "dataset '{name}' has the same content with {}; with another column, its persons would get a second budget", fieldmark_results::advised("--person", column)
         )))
     })
 }

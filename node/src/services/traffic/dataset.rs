@@ -81,7 +81,8 @@ pub(crate) fn no_traffic<'n>(name: &str, known: impl Iterator<Item = &'n str>) -
     let known: Vec<&str> = known.take(LISTED_MAX).collect();
     match known.as_slice() {
         [] => format!(
-            "no requests to '{name}' are stored; record them with `fieldmark serve {name} --feedback`, or add a prediction log with `fieldmark feedback log`"
+            "no requests to '{name}' are stored; record them with `fieldmark serve {} --feedback`, or add a prediction log with `fieldmark feedback log`",
+            fieldmark_results::shell_quoted(name)
         ),
         known => format!(
             "no requests to '{name}' are stored (models with requests: {})",
@@ -269,7 +270,7 @@ impl Selection {
             .and_then(|model| model.kind.as_ref())
             .filter(|_| found.requests.is_empty())
         {
-            return Err(CommandError::usage(format!("{kind} requests cannot be used as a dataset; score the served predictions with `fieldmark feedback show {name}`, and compare rivals in a series")).into());
+            return Err(CommandError::usage(format!("{kind} requests cannot be used as a dataset; score the served predictions with `fieldmark feedback show {}`, and compare rivals in a series", fieldmark_results::shell_quoted(name))).into());
         }
         if has_queued && found.requests.is_empty() {
             let message = format!("no labelled requests to '{name}' are stored yet: {QUEUED}");
@@ -366,7 +367,7 @@ fn selected_labels(model: &ServedModel, check: &CheckedLabels) -> CommandError {
         "models cannot be evaluated on the requests to {}, because {}. Set the label options with `fieldmark feedback show {} --save`",
         model.title(),
         check.finding.as_deref().unwrap_or_default(),
-        model.name
+        fieldmark_results::shell_quoted(&model.name)
     );
     CommandError::new("insufficient-data", message)
 }

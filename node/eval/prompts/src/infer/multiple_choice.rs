@@ -104,7 +104,7 @@ impl<'a> Data<'a> {
         }
         Err(self.unclear(format!(
             "'{answer}' holds the letters of choices, but no choices were found; put a list in a column 'choices', or use columns A, \
-             B, …; if the letters are class labels, pass --label {answer}"
+             B, …; if the letters are class labels, pass {}", fieldmark_results::advised("--label", answer)
         )))
     }
 
