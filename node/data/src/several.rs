@@ -209,7 +209,7 @@ mod tests {
         let rows = "record_id,text,toxic,Insult\n1,a quiet evening,0,0\n2,you silly goose,1,1\n3,a plain threat,1,0\n";
         std::fs::write(&path, rows).unwrap();
         let error = open_with(&path, &ReadOptions::default()).unwrap_err().to_string();
-        assert!(error.contains("--label 'toxic,Insult'"), "{error}");
+        assert!(error.contains("--label toxic,Insult"), "{error}");
         let options = ReadOptions {
             label: Some("toxic,insult".to_owned()),
             ..ReadOptions::default()

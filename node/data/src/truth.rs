@@ -158,7 +158,7 @@ mod tests {
         );
         let error = opened(text, &options).unwrap_err().to_string();
         assert!(
-            error.contains("line 3; select one with --label 'label' or --label 'Target'"),
+            error.contains("line 3; select one with --label label or --label Target"),
             "{error}"
         );
         let stated = ReadOptions {

@@ -229,7 +229,8 @@ impl Table {
         truth::drop_decimal_zeros(&mut table);
         probabilities::unpack(&mut table);
         table.count_cells();
-        classes::leave_out_others(&mut table, &options.reading.labels);
+        classes::leave_out_others(&mut table, &options.reading.labels)
+            .map_err(|problem| table.error(problem))?;
         named::assign_roles(&mut table, options).map_err(|problem| table.error(problem))?;
         probabilities::assign_roles(&mut table, options);
         Ok(table)

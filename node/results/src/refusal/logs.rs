@@ -17,6 +17,10 @@ refusals! {
         } => "unpredicted-labels",
             format!("{share} have a label that no model predicts ({labels}), and the table does not say whether that is a class"),
             format!("count them as errors with `{kept}`, or leave them out with `{dropped}`");
+        NoListedLabel { labels: String = "'0', '1'".into() }
+            => "no-listed-label",
+            format!("no label ({labels}) is among the classes in --labels"),
+            "translate the labels with --label-map, or correct --labels";
         UnstatedClassOrder { columns: Vec<String> = vec!["p0".into(), "p1".into()], classes: Vec<String> = vec!["cat".into(), "dog".into()] }
             => "unstated-class-order",
             format!("the probabilities in '{}' do not name their classes, and no predicted class shows their order", columns.join("', '")),

@@ -143,12 +143,13 @@ fn a_confidence_gives_the_auroc_and_is_refused_as_a_probability() -> Result<()> 
         table += &format!("c{id},2025-03-01,{row},{}\n", 1 + id / 100);
     }
     fs::write(folder.path().join("t.csv"), table)?;
-    let log = "log churn t.csv --id id --time t --prediction class --label outcome --positive 1";
+    let log =
+        "log churn t.csv --id id --time t --prediction class --label outcome --positive 1 --weight none";
     let refused = run(&format!("{log} --probabilities score"))?.success();
     ensure!(refused.is_err_and(|why| format!("{why:#}").contains("--confidence")));
     let logged = run(&format!("{log} --confidence score"))?.success()?.json()?;
     assert_eq!(count(&logged, "/stored")?, 200);
-    ensure!(text(&logged, "/warnings/0")?.contains("sample weights in column 'sample_weight'"));
+    ensure!(text(&logged, "/sample/notes/0")?.contains("'sample_weight' are ignored"));
     let shown = run("show churn --metric auroc")?.success()?.json()?;
     ensure!(
         (number(&shown, "/models/0/metrics/auroc/value")? - 0.75).abs() < 1e-6,

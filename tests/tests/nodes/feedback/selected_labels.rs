@@ -69,17 +69,15 @@ fn unmatched_chargebacks_and_sampled_logs_pass_no_check() -> Result<()> {
         .replace("\np", "\ns")
         .replace("0.9\n", "0.9,1,1\n")
         .replace("0.1\n", "0.1,0,20\n");
-    store(
-        "log sampled --time at --prediction p_fraud --label outcome",
-        sampled,
-    )?;
-    for limit in ["", "--metric recall --min 0.9"] {
-        let checked = run(&format!("feedback check sampled {limit}"))?;
-        ensure!(
-            checked.code == Some(9) && checked.json()?["warnings"][0]["code"] == "sampled-log",
-            "{checked:?}"
-        );
-    }
+    let log = "log sampled --time at --prediction p_fraud --label outcome";
+    let refused = store(log, sampled.clone())
+        .err()
+        .map(|error| format!("{error:#}"));
+    ensure!(refused.is_some_and(|why| why.contains("--weight none")));
+    ensure!(run("feedback check sampled")?.code != Some(0));
+    store(&format!("{log} --weight none"), sampled)?;
+    let shown = run("feedback show sampled")?.json()?.to_string();
+    ensure!(shown.contains("'sample_weight' are ignored"), "{shown}");
     node.stop()
 }
 

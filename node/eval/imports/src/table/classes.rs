@@ -47,9 +47,9 @@ pub(super) fn map_labels(table: &mut Table, reading: &ReadOptions) -> Result<(),
 }
 
 /// Empties the labels that are known not to be classes.
-pub(super) fn leave_out_others(table: &mut Table, stated: &[String]) {
+pub(super) fn leave_out_others(table: &mut Table, stated: &[String]) -> Result<(), TableProblem> {
     let Some(column) = table.ground_truth().filter(|column| column.cells.fractional == 0) else {
-        return;
+        return Ok(());
     };
     let (at, target) = (column.at, Target::of(table, column));
     let classes = match stated {
@@ -57,10 +57,10 @@ pub(super) fn leave_out_others(table: &mut Table, stated: &[String]) {
         stated => stated.to_vec(),
     };
     if classes.is_empty() {
-        return;
+        return Ok(());
     }
     let mut others = counts(table, column);
-    let labelled = others.values().sum();
+    let labelled: usize = others.values().sum();
     others.retain(|label, _| !classes.iter().any(|class| target.is_correct(class, label)));
     if stated.is_empty() {
         let is_prediction = |c: &&Column| c.role == Role::Prediction || says_predicted(&c.name);
@@ -68,7 +68,13 @@ pub(super) fn leave_out_others(table: &mut Table, stated: &[String]) {
         others.retain(|label, _| !predicted.contains(&target.spelling(label)));
     }
     if others.is_empty() {
-        return;
+        return Ok(());
+    }
+    if others.values().sum::<usize>() == labelled {
+        return Err(LogRefusal::NoListedLabel {
+            labels: quoted(&others),
+        }
+        .into());
     }
     table.left_out = Some(BindingWarning::LabelsWithoutClass {
         share: share(&others, labelled),
@@ -82,6 +88,7 @@ pub(super) fn leave_out_others(table: &mut Table, stated: &[String]) {
         .filter(|cell| others.contains_key(cell.trim()))
         .for_each(String::clear);
     table.count_cells();
+    Ok(())
 }
 
 /// Refuses the labels that no model predicts, unless the options or the table show that they are classes.
