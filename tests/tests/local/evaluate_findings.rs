@@ -180,6 +180,56 @@ fn a_table_of_scores_is_searched_by_the_columns_that_describe_its_records() -> R
 }
 
 #[test]
+fn an_identifier_that_repeats_in_a_table_of_scores_is_the_unit() -> Result<()> {
+    let home = tempfile::tempdir()?;
+    let evaluate = |columns: &[&str], options: &str| -> Result<Output> {
+        // The 15 rows of a group are all correct, or all incorrect.
+        let row = |at: usize| {
+            format!(
+                "{at},{}{}\n",
+                u8::from(at / 15 % 4 > 0),
+                format!(",g{}", at / 15).repeat(columns.len())
+            )
+        };
+        let rows = String::from_iter((0..1_200).map(row));
+        fs::write(
+            home.path().join("scores.csv"),
+            format!("id,correct,{}\n{rows}", columns.join(",")),
+        )?;
+        let arguments = format!("evaluate --scores scores.csv --json {options}");
+        Ok(fieldmark(home.path())?
+            .args(arguments.split_whitespace())
+            .output()?)
+    };
+    let result = |column, options| {
+        Ok::<Value, anyhow::Error>(serde_json::from_slice(&evaluate(&[column], options)?.stdout)?)
+    };
+    let overall = |result: &Value| result["models"][0]["overall"].clone();
+    let stated = overall(&result("order_id", "--person order_id")?);
+    let found = result("order_id", "")?;
+    assert_eq!(
+        [overall(&found), overall(&result("customer_id", "")?)],
+        [stated.clone(), stated.clone()]
+    );
+    ensure!(
+        found["notes"].to_string().contains("--person order_id\""),
+        "{found}"
+    );
+    let independent = overall(&result("order_id", "--person none")?);
+    ensure!(
+        stated["lo"].as_f64() < Some(0.67) && independent["lo"].as_f64() > Some(0.72),
+        "{stated} {independent}"
+    );
+    let several = evaluate(&["order_id", "basket_id"], "")?;
+    let printed = String::from_utf8([several.stdout, several.stderr].concat())?;
+    ensure!(
+        !several.status.success() && printed.contains("--person basket_id"),
+        "{printed}"
+    );
+    Ok(())
+}
+
+#[test]
 fn a_monitoring_table_has_one_model_and_findings_on_its_features() -> Result<()> {
     let home = tempfile::tempdir()?;
     let row = |at: usize| {

@@ -126,9 +126,9 @@ mod tests {
     fn model(classes: [&str; 2], output: Option<&str>) -> ServedModel {
         let manifest = output.map(|datatype| {
             format!(
-                "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'onnx'\nartifact = 'm.onnx'\n\
+                "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'onnx'\nartifact = 'm.onnx'\nlabels = {classes:?}\n\
                  [[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, 2]\n\
-                 [[output]]\nname = 'y'\ndatatype = '{datatype}'\nshape = [-1]\nlabels = {classes:?}\n"
+                 [[output]]\nname = 'y'\ndatatype = '{datatype}'\nshape = [-1]\n"
             )
         });
         ServedModel::described(
