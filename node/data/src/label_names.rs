@@ -171,12 +171,6 @@ pub fn looks_like_weights(name: &str) -> bool {
     WEIGHT.iter().any(has) || OTHER_WEIGHTS.contains(&name.as_str())
 }
 
-/// Whether a column is worth a warning where no model says what its inputs are. A feature called `weight` is not.
-#[must_use]
-pub fn is_likely_weights(name: &str, is_feature: bool) -> bool {
-    looks_like_weights(name) && !(is_feature && alike(name, "weight"))
-}
-
 /// R writes `sample.weight`.
 fn plain_weight_name(name: &str) -> String {
     plain(name.strip_prefix("attr.").unwrap_or(name))
@@ -213,6 +207,5 @@ mod tests {
         ] {
             assert!(!looks_like_weights(name), "{name}");
         }
-        assert!(!is_likely_weights("Weight", true) && is_likely_weights("weights", true));
     }
 }

@@ -119,9 +119,7 @@ pub use format::{LargestImage, has_encoded_images, largest_image};
 pub use image_times::{ImageTimes, deriving_time, image_times, image_unit_time, thread_time};
 pub use images::{Planes, picture, picture_file, picture_within};
 pub use json_file::Members;
-pub use label_names::{
-    LabelGroup, is_likely_weights, is_negative, is_opposite, label_names, looks_like_weights,
-};
+pub use label_names::{LabelGroup, is_negative, is_opposite, label_names, looks_like_weights};
 pub use layout::Layout;
 pub use limits::{FEATURES_MAX, GROUPS_MAX, LABELS_MAX, ROWS_MAX};
 pub use mapping::{LabelMap, Mapping, boolean, column_names, is_boolean_word, map_option, pairs_option};
@@ -149,9 +147,7 @@ pub use texts::{pair, standing_out};
 pub use truth::columns_of_labels;
 pub use used::{UsedColumns, as_written, is_spelling, shortest_form};
 pub use value::{Decimal, GAPS, is_gap, is_missing_id, is_sql_null, whole_number};
-pub use weights::{
-    VALID_WEIGHT, ignored_weights_warning, may_be_weights, named_weights, sample_weight, unapplied_weights,
-};
+pub use weights::{VALID_WEIGHT, ignored_weights_warning, may_be_weights, named_weights, sample_weight};
 
 use std::path::Path;
 

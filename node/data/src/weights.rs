@@ -1,6 +1,6 @@
 //! Sample weights: what a valid one is, and the warnings about a column of them that is not applied.
 
-use fieldmark_results::{DataRefusal, Refusal, SampleWarning};
+use fieldmark_results::{DataRefusal, Refusal};
 
 use crate::error::shortened;
 use crate::{looks_like_weights, words};
@@ -57,14 +57,7 @@ fn spelled(name: &str) -> String {
     words(name.strip_prefix("attr.").unwrap_or(name)).concat()
 }
 
-/// The warning of a local evaluation without `--weight` about a column that looks like weights.
-#[must_use]
-pub fn unapplied_weights(column: &str) -> SampleWarning {
-    let column = shortened(column).to_string();
-    SampleWarning::UnappliedWeights { column }
-}
-
-/// The warning about such a column in data for private tasks.
+/// The warning about a column that looks like weights in data for private tasks.
 #[must_use]
 pub fn ignored_weights_warning(column: &str) -> String {
     format!(

@@ -9,7 +9,7 @@ warnings! {
         DoubtfulScores { evidence: String = "every probability of 'fraud' is at least 0.5".into() }
             => "doubtful-scores", Caution, Data, "doubtful scores", evidence;
         UnusedConfidence { classes: usize = 3 }
-            => "unused-confidence", Caution, Data, "confidence not stored",
+            => "unused-confidence", Caution, Withheld, "confidence not stored",
             format!("--confidence is not stored: with {classes} classes, it does not determine the other probabilities. The log gives accuracy, precision, recall and F1; for AUROC and log-loss, log a column for each class with --probabilities");
         PartlyReplaced
             => "partly-replaced-log", Serious, Stored, "outdated classes",
