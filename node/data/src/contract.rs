@@ -99,7 +99,9 @@ impl ReadOptions {
 impl ContractSchema {
     /// The type of a column; `None` if it is not in the contract.
     pub(crate) fn column(&self, name: &str) -> Option<ColumnType> {
-        let found = self.columns.iter().find(|(own, _)| alike(own, unprefixed(name)));
+        let name = unprefixed(name);
+        let exact = self.columns.iter().find(|(own, _)| own == name);
+        let found = exact.or_else(|| self.columns.iter().find(|(own, _)| alike(own, name)));
         found.map(|(_, kind)| *kind)
     }
 

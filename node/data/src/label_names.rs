@@ -3,7 +3,7 @@
 //! Every reader accepts the [`LabelGroup::Explicit`] names. The others depend on the kind of table: `answer` is the label of a
 //! question, but may be a feature of a classifier. Adding a name to a group changes how existing files are read.
 
-use crate::roles::{alike, plain};
+use crate::names::{alike, plain};
 use LabelGroup::{Answer, Category, Class, Dataset, Explicit, FreeText, Output, Scores, Summary};
 
 /// What a name means, or in which tables it is the label.

@@ -58,6 +58,7 @@ mod markers;
 mod matrix;
 mod media_sizes;
 mod named_roles;
+mod names;
 mod npy;
 mod npz;
 mod options;
@@ -126,6 +127,7 @@ pub use mapping::{LabelMap, Mapping, boolean, column_names, is_boolean_word, map
 pub use matrix::Matrix;
 pub use media_sizes::{ASPECT_RATIO_MAX, FileAllowance, MediaUsage, SizeLimits};
 pub use named_roles::ColumnHeader;
+pub use names::{alike, match_columns, plain as plain_name, position as column_position};
 pub use npy::holds_pickle;
 pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, SliceRule};
 pub use path_table::{BatchRow, PathOptions, RowKind, Skipped};
@@ -136,7 +138,7 @@ pub use persons::{
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use raw::{RawTable, is_json};
 pub use request::RequestRows;
-pub use roles::{ID_NAMES, alike, id_column, is_total, plain as plain_name};
+pub use roles::{ID_NAMES, id_column, is_total};
 pub use row_source::{OwnedCell, RowSource};
 pub use sample::SampleColumn;
 pub use source::{Preference, SliceName, Source, Target, TargetKind, View};

@@ -1,6 +1,6 @@
 //! Which column is the id, which the truth and so on, by the columns' names alone.
 //!
-//! Names are matched without regard to case, spaces, `-` and `_`: `Record ID` is `record_id`. Where several columns
+//! Names are matched without regard to case and separators: `Record ID` is `record_id`. Where several columns
 //! could be meant, the name with the highest priority wins, with a note.
 
 use std::path::Path;
@@ -8,6 +8,7 @@ use std::path::Path;
 use crate::error::{DataError, shortened};
 pub(crate) use crate::label_names::LABEL;
 use crate::label_names::{LabelGroup, label_names};
+pub(crate) use crate::names::{alike, position};
 use crate::options::ReadOptions;
 use crate::several;
 use crate::source::TargetKind;
@@ -64,28 +65,6 @@ pub(crate) struct Roles {
     pub(crate) spells_gaps: bool,
     /// Labels that are known, whatever else they may mean.
     labels: Vec<String>,
-}
-
-/// A name without what people write differently.
-pub fn plain(name: &str) -> impl Iterator<Item = char> {
-    let letters = name.chars().filter(|c| ![' ', '-', '_'].contains(c));
-    letters.flat_map(char::to_lowercase)
-}
-
-/// Whether two names differ in case, spaces, `-` and `_` alone.
-#[must_use]
-pub fn alike(one: &str, other: &str) -> bool {
-    // A wide table has thousands of names, most of which differ from a given one in their first letter.
-    let initial = |name: &str| name.bytes().next().filter(u8::is_ascii_alphanumeric);
-    let initials = initial(one).zip(initial(other));
-    initials.is_none_or(|(one, other)| one.eq_ignore_ascii_case(&other)) && plain(one).eq(plain(other))
-}
-
-/// The column of a name: as it is written, or else the first that differs in case and spaces only.
-pub(crate) fn position(names: &[String], name: &str) -> Option<usize> {
-    let exact = names.iter().position(|n| n == name);
-    let same = |other: &String| !other.is_empty() && alike(other, name);
-    exact.or_else(|| names.iter().position(same))
 }
 
 /// As [`position`], with an error that lists the columns.

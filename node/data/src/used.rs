@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::roles::plain;
+use crate::names::plain;
 use crate::value::{Decimal, number};
 
 /// The longest spelling that is kept. Tasks limit the length of texts, and that limit does not see spellings.
 const SPELLING_BYTES_MAX: usize = 256;
 
-/// The columns that the models at hand read. Case, spaces, `-` and `_` in names are ignored.
+/// The columns that the models at hand read. Case and separators in names are ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UsedColumns {
     /// Columns that are read as strings or categories; see [`as_written`].

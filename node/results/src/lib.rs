@@ -3,6 +3,7 @@
 //! They are plain data below both, so that no library depends on the API. Field names and schema names are released
 //! interfaces: a type may be renamed in Rust only if `#[schema(as = …)]` keeps its name in the OpenAPI document.
 
+mod columns;
 mod conclusion;
 mod error;
 mod evaluation;
@@ -23,6 +24,7 @@ mod trial;
 mod verdicts;
 mod warning;
 
+pub use columns::inexact_columns;
 pub use conclusion::{Conclusion, ModelDifference, RankedModel};
 pub use error::{CommandError, Remedy};
 pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall, Weighting};

@@ -173,13 +173,14 @@ impl Rule {
         secret: &[u8; 32],
     ) -> Self {
         let columns = preparation.columns();
-        let readers = columns
+        let read = columns
             .iter()
             .take(COLUMNS_MAX)
             .filter(|_| keys.iter().any(|key| *key != Key::Content))
-            .filter_map(|name| ColumnReader::new(schema, name, &[]));
+            .map(|name| (name.as_str(), &[][..]));
+        let readers = ColumnReader::all(schema, &Vec::from_iter(read));
         Self {
-            readers: readers.collect(),
+            readers: readers.into_iter().flatten().collect(),
             keys,
             columns,
             key: blake3::derive_key(CHOICE, secret),

@@ -1,5 +1,7 @@
 //! What a release takes and predicts, from the part of it that anyone may see.
 
+use std::collections::BTreeMap;
+
 use fieldmark_api::releases::DataOutline;
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_node_core::views::marketplace::texts;
@@ -47,26 +49,72 @@ pub(crate) fn fits_restricted(
 /// A signature as the search index has it. Texts and images fit only the models that predict a class or a number.
 pub(crate) fn interface(signature: &Signature) -> Interface {
     let (takes, task) = (signature.takes(), signature.task());
-    let outline = DataOutline {
+    let inputs = Inputs {
         texts: task == Some("text-classification"),
         images: task == Some("image-classification"),
         columns: match takes {
-            Takes::Columns(columns) if columns.len() <= COLUMNS_MAX => columns,
-            _ => Vec::new(),
+            Takes::Columns(columns) if columns.len() <= COLUMNS_MAX => needed(&columns),
+            _ => BTreeMap::new(),
         },
     };
-    Interface {
-        task,
-        inputs: inputs(&outline),
+    Interface { task, inputs }
+}
+
+/// What a dataset offers: each column under both of its keys.
+pub(crate) fn inputs(outline: &DataOutline) -> Inputs {
+    let keyed = |name: &String| [plain_name(name).collect(), exact_key(name)].map(|key| (key, name.clone()));
+    Inputs {
+        columns: outline.columns.iter().flat_map(keyed).collect(),
+        texts: outline.texts,
+        images: outline.images,
     }
 }
 
-/// Columns are compared as `evaluate` compares them.
-pub(crate) fn inputs(outline: &DataOutline) -> Inputs {
-    let keyed = |name: &String| (plain_name(name).collect(), name.clone());
-    Inputs {
-        columns: outline.columns.iter().map(keyed).collect(),
-        texts: outline.texts,
-        images: outline.images,
+/// A model's columns by their keys in the index. Those that are alike need their exact names, because a column serves only one.
+fn needed(columns: &[String]) -> BTreeMap<String, String> {
+    let mut alike = BTreeMap::<String, Vec<&String>>::new();
+    for name in columns {
+        alike.entry(plain_name(name).collect()).or_default().push(name);
+    }
+    let mut keyed = BTreeMap::new();
+    for (key, names) in alike {
+        match names.as_slice() {
+            [only] => keyed.extend([(key, (*only).clone())]),
+            _ => keyed.extend(names.iter().map(|name| (exact_key(name), (*name).clone()))),
+        }
+    }
+    keyed
+}
+
+/// No plain name has a space.
+fn exact_key(name: &str) -> String {
+    format!(" {name}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn search_matches_the_columns_that_evaluation_matches() {
+        let own = |names: &str| Vec::from_iter(names.split(',').map(str::to_owned));
+        for (wanted, given, fits) in [
+            ("PAY_-1,PAY_1", "PAY_-1", false),
+            ("PAY_-1,PAY_1", "pay 1,pay -1", true),
+            ("ab,a_b", "a_b", false),
+            ("ab,a_b", "a_b,ab", true),
+        ] {
+            let (wanted, columns) = (own(wanted), own(given));
+            let found = fieldmark_node_data::match_columns(&wanted, &columns);
+            let offered = inputs(&DataOutline {
+                columns,
+                texts: false,
+                images: false,
+            });
+            let has_all = needed(&wanted)
+                .keys()
+                .all(|key| offered.columns.contains_key(key));
+            assert_eq!([has_all, !found.contains(&None)], [fits; 2], "{given}");
+        }
     }
 }

@@ -183,19 +183,22 @@ pub(crate) fn read_for(
 
 /// Finds each column of the layout in a dataset.
 pub(crate) fn readers(layout: &Layout, schema: &DatasetSchema) -> Result<Vec<ColumnReader>, CommandError> {
-    let reader = |Column { name, cells, .. }: &Column| {
-        let categories = match cells {
-            Cells::Edges(_) => &[],
-            Cells::Categories(categories) => categories.as_slice(),
-        };
-        ColumnReader::new(schema, name, categories).ok_or_else(|| {
-            invalid(format!(
-                "the data contract's column '{name}' is missing or ambiguous; map one column to it with {}",
-                fieldmark_node_data::pairs_option("--column", [("THEIRS", &**name)])
-            ))
+    let wanted = layout
+        .columns()
+        .iter()
+        .map(|Column { name, cells, .. }| match cells {
+            Cells::Edges(_) => (name.as_str(), &[][..]),
+            Cells::Categories(categories) => (name.as_str(), categories.as_slice()),
+        });
+    let wanted = Vec::from_iter(wanted);
+    let readers = ColumnReader::all(schema, &wanted).into_iter().zip(&wanted);
+    let readers = readers.map(|(reader, (name, _))| {
+        reader.ok_or_else(|| {
+            let option = fieldmark_node_data::pairs_option("--column", [("THEIRS", *name)]);
+            invalid(format!("the data contract's column '{name}' is missing or ambiguous; map one column to it with {option}"))
         })
-    };
-    layout.columns().iter().map(reader).collect()
+    });
+    readers.collect()
 }
 
 /// `matched` has the results for earlier labels, because matching an unknown one takes longer than is planned for a row.

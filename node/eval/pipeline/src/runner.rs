@@ -279,6 +279,11 @@ impl Fit {
                 "{name} declares no labels: its classes are assumed to be numbered from 0, with {last} as the last"
             ));
         }
+        notes.extend(
+            preparation
+                .inexact_matches()
+                .map(|note| format!("{name}: {note}")),
+        );
         if preparation.is_by_position() && (2..=COLUMNS_TOLD_MAX).contains(&given.columns.len()) {
             notes.push(format!(
                 "{name} has no column names: columns are passed in the order of the data: {}",

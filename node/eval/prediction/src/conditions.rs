@@ -6,7 +6,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_node_data::{Audio, Picture, View, alike, cell_number, is_gap, plain_name};
+use fieldmark_node_data::{
+    Audio, Picture, View, cell_number, column_position as position, is_gap, plain_name,
+};
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
 use fieldmark_protocol::task::{
     ColumnLevels, ConditionFamily, ConditionInputs, Conditions, Feature, LevelSet, Measure,
@@ -408,10 +410,4 @@ pub fn column_names(conditions: &Conditions) -> impl Iterator<Item = &String> {
 pub fn input_of<'m>(model: &'m Signature, name: &str) -> Option<(&'m Input, usize)> {
     let mut inputs = model.inputs.iter();
     inputs.find_map(|input| Some((input, position(model.column_names(input), name)?)))
-}
-
-/// The column of this name, or else the first that differs in case, spaces, `-` and `_` alone.
-fn position(names: &[String], name: &str) -> Option<usize> {
-    let exact = names.iter().position(|own| own == name);
-    exact.or_else(|| names.iter().position(|own| alike(own, name)))
 }

@@ -12,7 +12,8 @@
 use std::collections::BTreeMap;
 
 use fieldmark_node_data::{
-    LabelGroup, ReadOptions, alike, boolean, is_boolean_word, is_negative, is_opposite, whole_number,
+    LabelGroup, ReadOptions, alike, boolean, is_boolean_word, is_negative, is_opposite, plain_name,
+    whole_number,
 };
 use fieldmark_protocol::task::Extra;
 
@@ -269,7 +270,7 @@ pub fn own_codes(
 /// The class that a column is named after: `is_fraud`, `has_fraud` or `fraud_flag`, and with two classes also `fraud`.
 #[must_use]
 pub fn class_of_column<'c>(column: &str, classes: &'c [String]) -> Option<&'c String> {
-    let column = plain(column);
+    let column = String::from_iter(plain_name(column));
     // The usual names of a label column say nothing about its values.
     let is_specific = classes.len() == 2 && !LabelGroup::Dataset.has(&column);
     let names = [
@@ -338,10 +339,7 @@ fn by_name<'c>(label: &str, classes: &'c [String]) -> Option<&'c String> {
         });
     }
     label.chars().find(|c| ![' ', '-', '_'].contains(c))?;
-    // `alike` ignores hyphens, but the grade `A-` is not `A`, and the range `1-2` is not 12.
-    let is_same = |name: &str| {
-        alike(name, label) && name.ends_with('-') == label.ends_with('-') && number(name).is_none()
-    };
+    let is_same = |name: &str| alike(name, label) && number(name).is_none();
     let is_synonym =
         |class: &String| label.starts_with(char::is_alphabetic) && class.split(", ").any(is_same);
     only(classes, |class| is_same(class)).or_else(|| only(classes, is_synonym))
@@ -366,10 +364,4 @@ fn sign(name: &str) -> Option<bool> {
     };
     let is_positive = is(1.0, ["yes", "y", "positive", "pos"]);
     (is_positive || is(0.0, ["no", "n", "negative", "neg"])).then_some(is_positive)
-}
-
-/// A name without case, spaces, `-` and `_`.
-pub(crate) fn plain(name: &str) -> String {
-    let letters = name.chars().filter(|c| ![' ', '-', '_'].contains(c));
-    letters.flat_map(char::to_lowercase).collect()
 }

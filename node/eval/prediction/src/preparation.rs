@@ -226,6 +226,14 @@ impl Preparation {
         names.filter(|name| seen.insert(*name)).cloned().collect()
     }
 
+    /// Names the columns that the data spells differently from the model, if there are any.
+    #[must_use]
+    pub fn inexact_matches(&self) -> Option<String> {
+        let pairs = self.tables().flat_map(|columns| &columns.inexact);
+        let pairs = Vec::from_iter(pairs.map(|(given, own)| (given.as_str(), own.as_str())));
+        fieldmark_results::inexact_columns(&pairs)
+    }
+
     /// The columns whose cells the model gets as written; pass them to `DatasetFile::with_spellings`.
     #[must_use]
     pub fn spelled_columns(&self) -> Vec<String> {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use fieldmark_node_data::{DataKind, View, as_written, is_gap};
+use fieldmark_node_data::{DataKind, View, as_written, is_gap, match_columns};
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
 use fieldmark_tensors::{Datatype, Elements};
 
 use crate::categories::Vocabulary;
-use crate::labels::plain;
 use crate::numbers::push;
 use crate::schema::Rows;
 use crate::{DatasetSchema, DateUnit, Record, RecordError, Signature, Unfit};
@@ -55,22 +54,25 @@ struct Column {
 pub struct ColumnReader(Column);
 
 impl ColumnReader {
-    /// For a model that knows these `categories` and the empty string; none for numbers. `None` if the dataset lacks the column.
+    /// One for each of a model's `columns`, which are names with the categories that it knows besides the empty string; numbers have
+    /// none. `None` for a column that the dataset lacks.
     #[must_use]
-    pub fn new(schema: &DatasetSchema, name: &str, categories: &[String]) -> Option<Self> {
-        let index = Index::new(schema);
-        let name = index.spelled(name);
-        let source = index.source(name)?;
-        Some(Self(Column {
-            name: name.to_owned(),
-            categories: Vec::new(),
-            is_text: false,
-            is_nullable: false,
-            date: None,
-            known: Vocabulary::new(categories.iter().chain([&String::new()])),
-            is_as_written: !categories.is_empty() && source != ValueSource::Text,
-            source,
-        }))
+    pub fn all(schema: &DatasetSchema, columns: &[(&str, &[String])]) -> Vec<Option<Self>> {
+        let index = Index::new(schema, columns.iter().map(|(name, _)| *name));
+        let reader = |(name, categories): &(&str, &[String])| {
+            let (name, source) = index.find(name)?;
+            Some(Self(Column {
+                name: name.to_owned(),
+                categories: Vec::new(),
+                is_text: false,
+                is_nullable: false,
+                date: None,
+                known: Vocabulary::new(categories.iter().chain([&String::new()])),
+                is_as_written: !categories.is_empty() && source != ValueSource::Text,
+                source,
+            }))
+        };
+        columns.iter().map(reader).collect()
     }
 
     /// A record's value as an FP32 input; NaN if it is missing or not a number.
@@ -98,6 +100,8 @@ pub(crate) struct Columns {
     whole: bool,
     /// Whether they were found by their names.
     pub(crate) named: bool,
+    /// The dataset's and the model's name of each column that they spell differently.
+    pub(crate) inexact: Vec<(String, String)>,
 }
 
 impl Columns {
@@ -118,10 +122,10 @@ impl Columns {
             found: names.len(),
             columns: given.describe(&names),
         })?;
-        let index = Index::new(given);
+        let all = inputs.iter().flat_map(|input| signature.column_names(input));
+        let index = Index::new(given, all.chain(&names).map(String::as_str));
         let column = |(at, name): (usize, &String)| {
-            let own = index.spelled(name);
-            let source = index.source(own).ok_or_else(|| Unfit::NoColumn {
+            let (own, source) = index.find(name).ok_or_else(|| Unfit::NoColumn {
                 input: input.name.clone(),
                 column: name.clone(),
                 found: listed(&given.names()),
@@ -148,6 +152,9 @@ impl Columns {
             .enumerate()
             .map(column)
             .collect::<Result<_, Unfit>>()?;
+        let pairs = names.iter().zip(&columns);
+        let inexact = pairs.filter(|(name, column)| **name != column.name);
+        let inexact = Vec::from_iter(inexact.map(|(name, column)| (column.name.clone(), name.clone())));
         let in_order = columns
             .iter()
             .enumerate()
@@ -159,6 +166,7 @@ impl Columns {
                 datatype,
                 sizes,
                 named: is_named,
+                inexact,
             },
             rows,
         ))
@@ -373,16 +381,13 @@ impl Column {
     }
 }
 
-/// Looks up the columns of a dataset, of which there may be tens of thousands.
-struct Index<'s> {
-    sources: BTreeMap<&'s str, ValueSource>,
-    /// By normalised name: the only column that has it, or `None` if several do.
-    spellings: BTreeMap<String, Option<&'s str>>,
-}
+/// By a model's name for a column, the dataset's name and where its values are. There may be tens of thousands.
+struct Index<'s>(BTreeMap<&'s str, (&'s str, ValueSource)>);
 
 impl<'s> Index<'s> {
-    fn new(schema: &'s DatasetSchema) -> Self {
-        let (mut sources, mut spellings) = (BTreeMap::new(), BTreeMap::new());
+    /// `wanted` are all columns of the model, because each column of the dataset serves only one.
+    fn new(schema: &'s DatasetSchema, wanted: impl Iterator<Item = &'s str>) -> Self {
+        let mut sources = BTreeMap::new();
         if schema.kind == DataKind::Texts {
             sources.insert(TEXT, ValueSource::Text);
         }
@@ -390,24 +395,18 @@ impl<'s> Index<'s> {
         let words = schema.words.iter().map(|name| (name, ValueSource::Word));
         for (name, source) in numbers.chain(words) {
             sources.entry(name.as_str()).or_insert(source);
-            let spelling = spellings.entry(plain(name));
-            spelling
-                .and_modify(|only| *only = None)
-                .or_insert(Some(name.as_str()));
         }
-        Self { sources, spellings }
+        let (wanted, given) = (Vec::from_iter(wanted), Vec::from_iter(sources.keys().copied()));
+        let found = match_columns(&wanted, &given);
+        let entry = |(name, at): (&'s str, Option<usize>)| {
+            let own = *given.get(at?)?;
+            Some((name, (own, sources.get(own)?.clone())))
+        };
+        Self(wanted.into_iter().zip(found).filter_map(entry).collect())
     }
 
-    /// The dataset's name for a column: the same, or else the only one that differs in case, spaces, `-` and `_` alone.
-    fn spelled<'n>(&'n self, name: &'n str) -> &'n str {
-        match self.spellings.get(&plain(name)) {
-            Some(Some(only)) if name != TEXT => only,
-            _ => name,
-        }
-    }
-
-    fn source(&self, name: &str) -> Option<ValueSource> {
-        self.sources.get(name).cloned()
+    fn find(&self, name: &str) -> Option<(&'s str, ValueSource)> {
+        self.0.get(name).cloned()
     }
 }
 

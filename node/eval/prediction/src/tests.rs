@@ -545,3 +545,23 @@ fn a_missing_value_that_the_graph_knows_is_not_an_unknown_category() {
     };
     assert_eq!(["Brick", "None", "Marble"].map(is_unknown), [false, false, true]);
 }
+
+#[test]
+fn a_column_fills_one_input_and_an_inexact_match_is_named() {
+    let tensor = |name: &str| format!("[[input]]\nname = '{name}'\ndatatype = 'FP32'\nshape = [-1, 1]\n");
+    let output = "[[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 1]";
+    for [one, other] in [["PAY_-1", "PAY_1"], ["a_b", "ab"]] {
+        let together = input(&format!(
+            "datatype = 'FP32'\nshape = [-1, 2]\ncolumns = ['{one}', '{other}']"
+        ));
+        let apart = signature(&[], &format!("{}{}{output}", tensor(one), tensor(other)));
+        for model in [together, apart] {
+            let refused = Preparation::new(&model, &table(&[one, "z"], &[])).unwrap_err();
+            assert!(matches!(refused, Unfit::NoColumn { column, .. } if column == other));
+            let respelled = format!("{other}_");
+            let found = Preparation::new(&model, &table(&[&respelled, one], &[])).unwrap();
+            let note = found.inexact_matches().unwrap();
+            assert!(note.ends_with(&format!(": '{respelled}' as '{other}'")), "{note}");
+        }
+    }
+}

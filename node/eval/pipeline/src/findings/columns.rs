@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_eval::{ColumnSource, ConditionPlan, Samples, TestedColumn};
-use fieldmark_node_data::{DataKind, DatasetFile, RowSource, alike, cell_number, is_gap, plain_name};
+use fieldmark_node_data::{DataKind, DatasetFile, RowSource, alike, cell_number, is_gap, match_columns};
 use fieldmark_package::inspect::TableFacts;
 use fieldmark_prediction::conditions::ValueMatcher;
 use fieldmark_prediction::{DatasetSchema, Signature};
@@ -193,18 +193,16 @@ fn add_inputs(
     facts: &[TableFacts],
 ) -> RecordReader {
     let names = Vec::from_iter(schema.columns.iter().chain(&schema.words));
-    let spelling = |name: &str| String::from_iter(plain_name(name));
-    let exact = BTreeMap::from_iter(names.iter().copied().zip(0_usize..));
-    let similar = BTreeMap::from_iter(names.iter().map(|name| spelling(name)).zip(0_usize..));
-    let place = |name: &String| exact.get(name).or_else(|| similar.get(&spelling(name))).copied();
     let is_vector = is_vector(schema);
     let unknown = ColumnLevels::default();
     let mut taken: Vec<(usize, &ColumnLevels)> = Vec::new();
     for own in facts {
         let guessed = BTreeSet::from_iter(&own.guessed);
-        for levels in own.columns.iter().chain(&own.positional) {
+        let all = || own.columns.iter().chain(&own.positional);
+        let places = match_columns(&Vec::from_iter(all().map(|levels| &levels.name)), &names);
+        for (levels, place) in all().zip(places) {
             let at = match own.positional.is_empty() {
-                true => place(&levels.name),
+                true => place,
                 false => {
                     (levels.name.parse::<usize>().ok()).filter(|at| !is_vector && *at < schema.columns.len())
                 }
@@ -215,11 +213,17 @@ fn add_inputs(
         }
     }
     for model in models {
-        let named = model
-            .inputs
-            .iter()
-            .flat_map(|input| input.columns.iter().chain([&input.name]));
-        let mut places = Vec::from_iter(named.filter_map(place));
+        let named = model.inputs.iter().flat_map(|input| {
+            input
+                .columns
+                .iter()
+                .chain(input.columns.is_empty().then_some(&input.name))
+        });
+        let mut places = Vec::from_iter(
+            match_columns(&Vec::from_iter(named), &names)
+                .into_iter()
+                .flatten(),
+        );
         match (places.is_empty(), is_vector) {
             (true, true) => plan.untested.clone_from(&schema.columns),
             (true, false) => places.extend(0..schema.columns.len()),

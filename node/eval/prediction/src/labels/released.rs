@@ -1,8 +1,8 @@
-//! How tasks before version 13 match a label. Released nodes do the same, so nothing here may change.
+//! How tasks before version 13 match a label. Released nodes do the same, except that they ignore signs, and take -1 for 1.
 
 use fieldmark_node_data::{alike, boolean, whole_number};
 
-use super::{LabelRules, only, plain};
+use super::{LabelRules, only};
 
 pub(super) fn class<'c>(rules: &LabelRules<'_>, label: &str, classes: &'c [String]) -> Option<&'c String> {
     let label = whole_number(label).unwrap_or(label);
@@ -56,7 +56,7 @@ pub(super) fn by_position<'c>(label: &str, classes: &'c [String], order: &[Strin
         let agrees = |(at, name): (usize, &String)| {
             classes
                 .iter()
-                .position(|class| plain(class) == plain(name))
+                .position(|class| alike(class, name))
                 .is_none_or(|own| own == at)
         };
         let at = order.iter().position(|name| *name == label)?;

@@ -1,8 +1,9 @@
 //! Finds class names that resemble a label, for messages. No match relies on them.
 
+use fieldmark_node_data::plain_name;
 use rapidfuzz::distance::levenshtein;
 
-use super::{by_name, number, plain};
+use super::{by_name, number};
 
 /// Most names that are suggested for a label.
 const NAMES_MAX: usize = 3;
@@ -32,6 +33,7 @@ pub fn similar_classes<'c>(label: &str, classes: &'c [String]) -> Vec<&'c str> {
 }
 
 fn similarity(label: &str, name: &str) -> f64 {
+    let plain = |text: &str| String::from_iter(plain_name(text));
     let (one, other) = (plain(label), plain(name));
     let (own, theirs) = (one.chars().count(), other.chars().count());
     let (shorter, longer) = (own.min(theirs), own.max(theirs).max(1) as f64);

@@ -1,9 +1,9 @@
 //! Which columns of a table a model takes: from an MLflow signature, a sample table, or the names of its inputs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use fieldmark_node_data::{ReadOptions, SampleColumn, TableFile};
+use fieldmark_node_data::{ReadOptions, SampleColumn, TableFile, match_columns, plain_name};
 use fieldmark_protocol::manifest::Input;
 use serde::Deserialize;
 
@@ -120,8 +120,9 @@ pub(super) fn assign(inputs: &mut [Input], columns: &[Column]) -> Result<Vec<Str
         [one] => whole(one, columns),
         several => {
             let mut open = Vec::new();
-            for input in several {
-                let column = find(&input.name, columns).ok_or_else(|| {
+            let found = find(several, columns);
+            for (input, at) in several.iter_mut().zip(found) {
+                let column = at.and_then(|at| columns.get(at)).ok_or_else(|| {
                     format!(
                         "the model takes '{}', but no column has that name ({})",
                         input.name,
@@ -144,21 +145,23 @@ fn listed(columns: &[Column]) -> String {
     names.join(", ")
 }
 
-/// By name, as converters change it: without spaces and other signs.
-fn find<'a>(name: &str, columns: &'a [Column]) -> Option<&'a Column> {
-    let letters = |text: &str| -> String {
-        text.chars()
-            .filter(|c| c.is_alphanumeric())
-            .collect::<String>()
-            .to_lowercase()
+/// The column of each input. Converters replace punctuation with `_`; a name with a sign matches only exactly that replacement.
+fn find(inputs: &[Input], columns: &[Column]) -> Vec<Option<usize>> {
+    let wanted = Vec::from_iter(inputs.iter().map(|input| input.name.as_str()));
+    let given = Vec::from_iter(columns.iter().map(|column| column.name.as_str()));
+    let compared = |names: &[&str], others: &[&str]| {
+        let others = BTreeSet::from_iter(others.iter().copied());
+        let spell = |name: &&str| {
+            let replaced = name.replace(|c: char| !c.is_alphanumeric(), "_");
+            let is_signed = plain_name(name).any(|c| "-+<>=".contains(c));
+            match others.contains(name) || is_signed && !others.contains(replaced.as_str()) {
+                true => (*name).to_owned(),
+                false => replaced,
+            }
+        };
+        Vec::from_iter(names.iter().map(spell))
     };
-    let exact = columns.iter().find(|column| column.name == name);
-    exact.or_else(|| {
-        let mut alike = columns
-            .iter()
-            .filter(|column| letters(&column.name) == letters(name));
-        alike.next().filter(|_| alike.next().is_none())
-    })
+    match_columns(&compared(&wanted, &given), &compared(&given, &wanted))
 }
 
 /// All columns for one input.
@@ -218,6 +221,16 @@ mod tests {
             categories: BTreeMap::new(),
             picture: None,
         }
+    }
+
+    #[test]
+    fn an_input_finds_the_column_whose_punctuation_a_converter_replaced() {
+        let columns = ["PAY_1", "PAY_-1", "length (cm)", "age<30"].map(|name| Column {
+            name: name.to_owned(),
+            ..Column::default()
+        });
+        let inputs = ["PAY__1", "PAY_1", "Length_cm", "age>30"].map(|name| input(name, "FP32", &[-1, 1]));
+        assert_eq!(find(&inputs, &columns), [Some(1), Some(0), Some(2), None]);
     }
 
     #[test]
