@@ -114,7 +114,10 @@ fn is_missing(error: &anyhow::Error) -> bool {
     let file = error.root_cause().downcast_ref::<io::Error>();
     let package = error.downcast_ref::<PackageError>();
     file.is_some_and(|error| error.kind() == io::ErrorKind::NotFound)
-        || matches!(package, Some(PackageError::NoFolder { .. }))
+        || matches!(
+            package,
+            Some(PackageError::NoFolder { .. } | PackageError::NotImported { .. })
+        )
 }
 
 #[cfg(test)]

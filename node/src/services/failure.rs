@@ -161,7 +161,9 @@ impl From<BoardError> for Failure {
 impl From<PackageError> for Failure {
     fn from(error: PackageError) -> Self {
         match error {
-            PackageError::NoFolder { .. } => Self::not_found(error.to_string()),
+            PackageError::NoFolder { .. } | PackageError::NotImported { .. } => {
+                Self::not_found(error.to_string())
+            }
             PackageError::Io { ref source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
                 Self::not_found(error.to_string())
             }

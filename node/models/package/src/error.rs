@@ -23,6 +23,13 @@ pub enum PackageError {
     /// Not a folder.
     #[error("{}: not a directory; pass the directory that contains {MANIFEST_FILE}", path.display())]
     NoFolder { path: PathBuf },
+    /// A model's file, or a folder without a manifest.
+    #[error(
+        "{}: not a package, which is a directory with {MANIFEST_FILE}; create one with `fieldmark import {}`",
+        path.display(),
+        fieldmark_results::advised("--from", path.to_string_lossy())
+    )]
+    NotImported { path: PathBuf },
     /// A file cannot be read.
     #[error("{}: cannot read: {source}", path.display())]
     Io {

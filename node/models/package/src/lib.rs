@@ -104,6 +104,12 @@ impl Package {
     /// # Errors
     /// [`PackageError`] naming the file and what to do.
     pub fn read_without_reference(folder: &Path) -> Result<Self, PackageError> {
+        let not_imported = || PackageError::NotImported {
+            path: folder.to_owned(),
+        };
+        if folder.is_file() && !folder.ends_with(MANIFEST_FILE) {
+            return Err(not_imported());
+        }
         if !folder.is_dir() {
             return Err(PackageError::NoFolder {
                 path: folder.to_owned(),
@@ -111,7 +117,10 @@ impl Package {
         }
         // Without a manifest nobody meant this folder: that is said before anything about its files.
         let path = folder.join(MANIFEST_FILE);
-        std::fs::symlink_metadata(&path).map_err(PackageError::io(&path))?;
+        std::fs::symlink_metadata(&path).map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound => not_imported(),
+            _ => PackageError::io(&path)(error),
+        })?;
         let files = files::list(folder, files::Links::Refused)?;
         let every = "this file is required, but is not part of the package";
         let manifest = Manifest::parse(&files::read_listed(folder, &files, MANIFEST_FILE, every)?)

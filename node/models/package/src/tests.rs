@@ -217,3 +217,16 @@ fn links_missing_files_and_other_runtimes_are_refused() {
         Err(PackageError::NoFolder { .. })
     ));
 }
+
+#[test]
+fn a_model_that_is_not_a_package_is_to_be_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    let saved = dir.path().join("my model");
+    fs::create_dir(&saved).unwrap();
+    fs::write(saved.join("config.json"), "{}").unwrap();
+    for path in [saved.join("config.json"), saved] {
+        let error = Package::read(&path).unwrap_err().to_string();
+        let command = format!("`fieldmark import --from '{}'`", path.display());
+        assert!(error.ends_with(&command), "{error}");
+    }
+}
