@@ -11,11 +11,13 @@ use crate::{RecordId, Runtime};
 
 mod head;
 mod language;
+mod mlflow;
 mod retrieval;
 mod tensors;
 
 pub use head::{HEAD_FILE, HeadSection, LAST_LAYER, LAYER_BYTES_MAX};
 pub use language::{ANSWER_TOKENS, Language};
+pub use mlflow::{Mlflow, Returned};
 pub use retrieval::{Retrieval, Similarity};
 pub use tensors::{
     Colour, DESCRIPTION_VERSION, DescriptionError, Filter, Input, Output, PAIR_TRUNCATION_VERSION, Picture,
@@ -77,6 +79,9 @@ pub struct Manifest {
     /// How an embedding model is used for search.
     #[serde(default)]
     pub retrieval: Retrieval,
+    /// What MLflow's server returned for a model that was imported from it.
+    #[serde(default)]
+    pub mlflow: Mlflow,
     /// A linear model on an output vector of the model that the runtime loads.
     pub head: Option<HeadSection>,
     /// A sample input, for `check` and for public latency figures.

@@ -295,7 +295,7 @@ class Market(unittest.TestCase):
                 first, second = json.loads(records)[20:22]
                 for body, message in [
                     ([first, second | {number: "old"}], f"row 2, column '{number}': expected a number"),
-                    ([first, {name: value for name, value in second.items() if name != word}], f"row 2 has no column '{word}'"),
+                    ([{name: value for name, value in second.items() if name != word}], f"missing columns: '{word}'"),
                     ([{"x": 1}], "missing columns: '"),
                     ({"columns": list(first), "data": [[1]]}, "row 1 has 1 values"),
                     (rows.to_dict(), "to_json"),

@@ -24,7 +24,7 @@ use crate::layers::{self, RUNNER};
 use crate::process::{self, Stages, seconds};
 use crate::setup;
 use crate::setup::language_models;
-use crate::setup::packages::{CLIENTS, MODULE, OLDEST_TRANSFORMERS, TRANSFORMERS, VERIFIER};
+use crate::setup::packages::{CLIENTS, MLFLOW, MODULE, OLDEST_TRANSFORMERS, TRANSFORMERS, VERIFIER};
 use crate::workspace::{Binaries, DEMO_PROFILE, FEATURES, PROGRAMS, Workspace};
 
 mod root;
@@ -253,7 +253,14 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
 /// Downloads what slow tests run besides the workspace's binaries, and returns the variables by which they find it.
 fn prepare(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
     let mut variables = language_models::variables()?;
-    for packages in [CLIENTS, MODULE, OLDEST_TRANSFORMERS, TRANSFORMERS, VERIFIER] {
+    for packages in [
+        CLIENTS,
+        MLFLOW,
+        MODULE,
+        OLDEST_TRANSFORMERS,
+        TRANSFORMERS,
+        VERIFIER,
+    ] {
         variables.push((packages.variable, packages.ensure(workspace)?));
     }
     Ok(variables)

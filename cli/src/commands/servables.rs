@@ -124,7 +124,9 @@ impl Servables {
             let recordable = Recordable::new(id, &signature, Some(manifest), bins);
             recorder = Some(recording.recorder(recordable, signature.answers_in_words()));
         }
-        if matches!(signature.takes(), Takes::Columns(_)) {
+        let takes_strings =
+            matches!(&*signature.inputs, [input] if input.datatype == "BYTES" && input.shape.len() == 2);
+        if takes_strings || matches!(signature.takes(), Takes::Columns(_) | Takes::Numbers) {
             signature = fieldmark_pipeline::signature(&release, &package);
         }
         let pipeline = ServedPipeline::new(signature);

@@ -97,6 +97,21 @@ fn differential(options: &[&str]) -> Result<()> {
     succeed(python.arg(here("python/differential.py")).args(options))
 }
 
+#[test]
+#[ignore = "slow: downloads MLflow, and converts ten models"]
+fn the_scoring_client_of_mlflow_gets_what_mlflow_predicts() -> Result<()> {
+    let [Some(packages), Some(mlflow)] = [MODULE, "FIELDMARK_MLFLOW"].map(fieldmark_tests::prepared) else {
+        return Ok(());
+    };
+    let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    let mut python = converting(&programs, folder.path(), &packages)?;
+    let path = std::env::join_paths([folder.path().join("site"), packages, mlflow])?;
+    python
+        .env("PYTHONPATH", path)
+        .env("MLFLOW_DISABLE_TELEMETRY", "true");
+    succeed(python.arg(here("mlflow/scoring.py")))
+}
+
 /// As [`python`]. The converter's environment is kept between runs, but its results are not.
 fn converting(programs: &Programs, folder: &Path, packages: &Path) -> Result<Command> {
     let environments = fieldmark_tests::user_cache()?.join("environments");

@@ -40,6 +40,14 @@ pub(crate) const MODULE: Packages = Packages {
     prefix: "module",
 };
 
+/// MLflow, which goes after [`MODULE`] on the path.
+pub(crate) const MLFLOW: Packages = Packages {
+    variable: "FIELDMARK_MLFLOW",
+    title: "MLflow for tests (20 MB)",
+    requirements: "tests/mlflow/requirements.txt",
+    prefix: "mlflow",
+};
+
 /// What `docs/examples/verify.py` imports.
 pub(crate) const VERIFIER: Packages = Packages {
     variable: "FIELDMARK_VERIFIER",

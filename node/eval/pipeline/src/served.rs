@@ -1,6 +1,8 @@
 //! The preprocessing and decoding of `evaluate`, for the routes of a server that take texts, images, audio and rows.
 
+mod response;
 mod table;
+mod unknown;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -48,6 +50,8 @@ struct Postprocessing {
     kept: Option<usize>,
     normalises: bool,
     applies_sigmoid: bool,
+    /// The output that is returned as the scores of the classes, because it has no role.
+    raw_scores: Option<String>,
 }
 
 impl ServedPipeline {
@@ -67,7 +71,7 @@ impl ServedPipeline {
         let decoder = signature
             .structured_kind()
             .and_then(of_kind)
-            .unwrap_or_else(|| Decoder::of(&signature));
+            .unwrap_or_else(|| Decoder::of(&signature).without_assumed_role());
         // A table's numbers would also accept pixels, but nothing says how to scale them.
         let is_image = signature
             .inputs
@@ -180,6 +184,7 @@ impl ServedPipeline {
                 .iter()
                 .all(|output| output.name.contains("logit"));
         let mut wanted = Postprocessing::default();
+        let unstated = decoder.class_scores().filter(|(_, role)| role.is_none());
         let functions: &[&str] = match decoder {
             Decoder::Vector(Embedding(name)) => {
                 // One vector for each token would be flattened into something that looks like an embedding.
@@ -204,12 +209,17 @@ impl ServedPipeline {
                 return Ok(wanted);
             }
             Decoder::Structured(_) | Decoder::Text | Decoder::Word(_) => return Ok(wanted),
+            Decoder::Class(_) if unstated.is_some() => &["none", "softmax"],
             Decoder::Class(_) => &["softmax"],
             Decoder::Labels(_) => &["sigmoid"],
             Decoder::Value(_) if is_logit => &["sigmoid", "none"],
             Decoder::Value(_) => &["none", "sigmoid"],
         };
-        wanted.applies_sigmoid = fields.choose("function_to_apply", functions)? == "sigmoid";
+        let function = fields.choose("function_to_apply", functions)?;
+        wanted.applies_sigmoid = function == "sigmoid";
+        wanted.raw_scores = unstated
+            .filter(|_| function == "none")
+            .map(|(name, _)| name.to_owned());
         wanted.kept = count(fields, "top_k")?.or((data == DataKind::Pictures).then_some(IMAGE_LABELS));
         Ok(wanted)
     }
@@ -226,7 +236,7 @@ impl Pipeline for ServedPipeline {
             Task::Reranking => self.ranker.is_some(),
             Task::Transcription => self.data == Some(DataKind::Audio),
             Task::Inference => self.data.is_some(),
-            Task::Rows => self.table.is_some(),
+            Task::Rows => self.table.as_ref().is_some_and(|table| table.is_named()),
         }
     }
 
@@ -235,7 +245,7 @@ impl Pipeline for ServedPipeline {
     }
 
     fn example(&self, name: &str) -> Option<(String, Value)> {
-        if let Some(table) = &self.table {
+        if let Some(table) = self.table.as_ref().filter(|table| table.is_named()) {
             return Some((format!("/v2/models/{name}/invocations"), table.example()));
         }
         let is_classifier = matches!(self.decoder, Decoder::Class(_) | Decoder::Labels(_));
@@ -289,7 +299,16 @@ impl Pipeline for ServedPipeline {
         let (wanted, rows) = (self.postprocessing(&decoder, data, fields)?, records.len());
         let read = move |outputs: &[Tensor]| {
             let mut all = Vec::new();
-            for prediction in decoder.decode(outputs, rows).map_err(unusable)? {
+            let raw = wanted
+                .raw_scores
+                .clone()
+                .map(|name| Decoder::Vector(Embedding(name)));
+            for prediction in raw
+                .as_ref()
+                .unwrap_or(&decoder)
+                .decode(outputs, rows)
+                .map_err(unusable)?
+            {
                 all.extend(wanted.apply(&decoder, data, prediction)?);
             }
             match all.len() {
@@ -373,6 +392,9 @@ impl Postprocessing {
             }
         };
         let labels = match (prediction, decoder) {
+            (Prediction::Vector(scores), Decoder::Class(classifier)) => {
+                self.labels(&classifier.classes, scores)
+            }
             (Prediction::Vector(vector), _) => return Ok(vec![Predicted::Vector(self.vector(&vector)?)]),
             (Prediction::Text(text), _) if data == DataKind::Audio => {
                 return Ok(vec![Predicted::Transcript { text }]);

@@ -138,7 +138,8 @@ impl Classifier {
         .with_rules(&signature.rules)
     }
 
-    fn with_rules(mut self, OutputRules { decision, inferred }: &OutputRules) -> Result<Self, Unfit> {
+    fn with_rules(mut self, rules: &OutputRules) -> Result<Self, Unfit> {
+        let (decision, inferred) = (&rules.decision, &rules.inferred);
         if let Some(scores) = &mut self.scores {
             match inferred.get(&scores.output) {
                 Some(Role::Unscored) if self.name.is_some() => self.scores = None,

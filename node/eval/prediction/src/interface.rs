@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
+use fieldmark_protocol::manifest::{Input, Role, TEXT_PAIR};
 
-use crate::{Decoder, Regressor, Signature};
+use crate::{Decoder, Embedding, Regressor, Signature};
 
 /// The data that a model takes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +19,42 @@ pub enum Takes {
     Images,
     /// Anything else.
     Other,
+}
+
+impl Decoder {
+    /// For serving: scores without labels and without a role may be anything, so they are read as a plain vector.
+    #[must_use]
+    pub fn without_assumed_role(self) -> Self {
+        match (&self, self.class_scores()) {
+            (Self::Class(classifier), Some((output, None)))
+                if classifier.assumed && classifier.name.is_none() =>
+            {
+                Self::Vector(Embedding(output.to_owned()))
+            }
+            _ => self,
+        }
+    }
+
+    /// The output with a classifier's score for each class, and its role if the manifest or the graph states one.
+    #[must_use]
+    pub fn class_scores(&self) -> Option<(&str, Option<Role>)> {
+        match self {
+            Self::Class(classifier) => classifier
+                .scores
+                .as_ref()
+                .map(|scores| (scores.output.as_str(), scores.role)),
+            _ => None,
+        }
+    }
+
+    /// The output that is the prediction as it is.
+    #[must_use]
+    pub fn raw_output(&self) -> Option<&str> {
+        match self {
+            Self::Value(Regressor { output }) | Self::Vector(Embedding(output)) => Some(output),
+            _ => None,
+        }
+    }
 }
 
 impl Signature {
@@ -56,7 +92,7 @@ impl Signature {
     pub fn served_decoder(&self) -> Decoder {
         match (Decoder::of(self), Regressor::new(self)) {
             (Decoder::Class(classifier), Ok(regressor)) if classifier.assumed => Decoder::Value(regressor),
-            (decoder, _) => decoder,
+            (decoder, _) => decoder.without_assumed_role(),
         }
     }
 

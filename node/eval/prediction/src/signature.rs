@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_fl::registry::{Kind, STRUCTURED};
 use fieldmark_protocol::Runtime;
-use fieldmark_protocol::manifest::{Input, Manifest, Output, Retrieval, Role};
+use fieldmark_protocol::manifest::{Input, Manifest, Mlflow, Output, Retrieval, Role};
 use fieldmark_protocol::release::{Decision, Release, TensorSpec};
 use fieldmark_protocol::task::Extra;
 use fieldmark_tensors::{PARAMETERS, Tensor};
@@ -72,6 +72,8 @@ pub struct OutputRules {
     /// What its graph shows outputs without a declared role to be. Setting this requires its files; see
     /// `fieldmark_pipeline::signature`.
     pub inferred: BTreeMap<String, Role>,
+    /// What MLflow's server returned for it.
+    pub mlflow: Mlflow,
 }
 
 impl Signature {
@@ -112,6 +114,9 @@ impl Signature {
             is_language: release.is_language() && !release.has_head(),
             rules: OutputRules {
                 decision: release.decision.clone(),
+                mlflow: manifest
+                    .map(|manifest| manifest.mlflow.clone())
+                    .unwrap_or_default(),
                 inferred: BTreeMap::new(),
             },
         }
@@ -237,6 +242,7 @@ impl Signature {
             is_language: manifest.is_language() && manifest.head.is_none(),
             rules: OutputRules {
                 decision: manifest.decision(),
+                mlflow: manifest.mlflow.clone(),
                 inferred: BTreeMap::new(),
             },
         }

@@ -31,11 +31,12 @@ use crate::{PackageError, RunnerBuilder, files, folder};
 const COMPARISON: (&str, &str) = ("comparison.py", include_str!("saved/comparison.py"));
 /// The texts on which every text model is compared with its original.
 const TEXTS: (&str, &str) = ("texts.py", include_str!("../../../../python/fieldmark/texts.py"));
-const SCRIPTS: [(&str, &str); 17] = [
+const SCRIPTS: [(&str, &str); 18] = [
     COMPARISON,
     TEXTS,
     ("versions.py", include_str!("saved/versions.py")),
     ("convert.py", include_str!("saved/convert.py")),
+    ("pyfunc.py", include_str!("saved/pyfunc.py")),
     ("exported.py", include_str!("saved/exported.py")),
     (
         "estimators.py",
@@ -116,6 +117,8 @@ pub(crate) struct SavedModel {
     pub(crate) mlmodel: String,
     /// LightGBM's files do not record their version, but MLflow does.
     lightgbm_version: Option<String>,
+    /// What decides the result of MLflow's Python function, for `pyfunc.py`; null for a bare file.
+    pyfunc: serde_json::Value,
 }
 
 impl SavedModel {
@@ -127,6 +130,7 @@ impl SavedModel {
                 file: path.to_owned(),
                 mlmodel: String::new(),
                 lightgbm_version: None,
+                pyfunc: serde_json::Value::Null,
             });
         }
         let inside =
@@ -142,7 +146,21 @@ impl SavedModel {
             .iter()
             .find_map(|(flavor, key)| inside(setting(flavor, key)?))
             .or_else(program)?;
+        let flavor = FLAVORS
+            .iter()
+            .find(|(flavor, key)| setting(flavor, key).is_some());
+        let schema = |key: &str| parsed.get("signature")?.get(key)?.as_str();
+        let pyfunc = flavor.map(|(flavor, _)| {
+            json!({
+                "flavor": flavor,
+                "model_class": setting(flavor, "model_class"),
+                "predict_fn": setting("python_function", "predict_fn"),
+                "outputs": schema("outputs"),
+                "params": schema("params"),
+            })
+        });
         Some(Self {
+            pyfunc: pyfunc.unwrap_or_default(),
             format: foreign::saved_format(&file)?,
             lightgbm_version: setting("lightgbm", "lgb_version").map(str::to_owned),
             file,
@@ -166,7 +184,7 @@ impl SavedModel {
         files::refuse_pointer(&self.file)?;
         let lightgbm = self.lightgbm_version.as_deref().unwrap_or(environment::LIGHTGBM);
         let order =
-            json!({ "format": self.format, "columns": columns, "dtypes": dtypes, "lightgbm": lightgbm })
+            json!({ "format": self.format, "columns": columns, "dtypes": dtypes, "lightgbm": lightgbm, "pyfunc": self.pyfunc })
                 .to_string();
         let (cache, key) = (builder.home.join("conversions"), self.key(&order)?);
         let entry = cache.join(&key);

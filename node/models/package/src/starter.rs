@@ -13,6 +13,7 @@ mod exported;
 mod files;
 mod generator;
 mod language;
+mod mlflow;
 mod omitted;
 mod picture;
 mod retrieval;
@@ -26,7 +27,7 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::card::{Card, UNSTATED};
 use fieldmark_protocol::manifest::{
-    CARD_FILE, Input, Language, MANIFEST_FILE, Manifest, Output, Retrieval, Tokenizer,
+    CARD_FILE, Input, Language, MANIFEST_FILE, Manifest, Mlflow, Output, Retrieval, Tokenizer,
 };
 use fieldmark_protocol::release::{TensorSpec, Threshold};
 use fieldmark_protocol::runtime::{PYTHON_ENTRY, Runtime};
@@ -125,6 +126,7 @@ struct Draft {
     tokenizer: Option<Tokenizer>,
     language: Option<Language>,
     retrieval: Retrieval,
+    mlflow: Mlflow,
     task: Option<&'static str>,
     /// The licence that was asked for.
     license: Option<String>,
@@ -371,12 +373,14 @@ fn described(mut draft: Draft, start: &Start, mut beside: Beside) -> Result<Draf
     draft.label_program(&start.labels).map_err(refused)?;
     let table = start.columns_of.as_deref();
     let columns = table.map(columns::in_table).transpose()?.unwrap_or_default();
+    let flavor = beside.returned;
     let described = draft.describe(beside, &columns);
     described.map_err(|detail| PackageError::Text {
         path: table.unwrap_or(&start.from).to_owned(),
         detail,
     })?;
     draft.name_classes(&start.labels).map_err(refused)?;
+    draft.take_mlflow(flavor);
     draft.task = draft.task.or(draft.converted_task());
     Ok(draft)
 }

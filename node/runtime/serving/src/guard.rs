@@ -149,7 +149,8 @@ fn is_probe(method: &Method, path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let is_open = matches!(
         parts.as_slice(),
-        ["v2", "health", "live" | "ready"]
+        ["ping" | "health"]
+            | ["v2", "health", "live" | "ready"]
             | ["v2", "models", _, "ready"]
             | ["v2", "models", _, "versions", _, "ready"]
     );
@@ -279,6 +280,8 @@ mod tests {
             for path in [
                 "/v2/health/live",
                 "/v2/health/ready",
+                "/ping",
+                "/health",
                 "/v2/models/digits/ready",
                 "/v2/models/digits/versions/1/ready",
                 "/inference.GRPCInferenceService/ServerReady",

@@ -51,7 +51,7 @@ pub use repository::{Lease, Listed, ReplicaSnapshot, Repository, Snapshot, State
 pub use request::{InferResponse, Request, Wanted};
 pub use servable::{PoolOptions, Servable};
 pub use statistics::{BatchTotal, Counts, Durations, Latency, Timing, Total};
-pub use table::{Cell, Table, TableColumn, UnknownCategories};
+pub use table::{Cell, Layout, Table, TableColumn, UnknownCategories};
 pub use tls::{Tls, TlsError};
 pub use upstream::{Upstream, UpstreamPolicy};
 

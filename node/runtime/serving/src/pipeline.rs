@@ -38,7 +38,7 @@ pub trait Pipeline: fmt::Debug + Send + Sync {
     /// A value is invalid.
     fn configure(&self, inputs: Vec<Tensor>, fields: &mut Fields) -> Result<Vec<Tensor>, Failure>;
 
-    /// Present if the model takes named columns.
+    /// Present if the model takes rows: named columns, one vector or one text.
     fn table(&self) -> Option<Arc<dyn Table>>;
 
     /// The route and the JSON body of a request to the model of this `name`, if it takes columns or texts.

@@ -73,6 +73,9 @@ fn routes() -> Router<Shared> {
         )
         .route("/v2/models/{model}/infer", post(infer::infer))
         .route("/v2/models/{model}/versions/{version}/infer", post(infer::infer))
+        .route("/ping", get(meta::ready))
+        .route("/health", get(meta::ready))
+        .route("/version", get(invocations::version))
         .route("/invocations", post(invocations::any))
         .route("/v2/models/{model}/invocations", post(invocations::named))
         .route(

@@ -1,7 +1,7 @@
 //! Serving a table model by column name. Its preprocessing belongs to evaluation, which supplies it as a [`Table`].
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use fieldmark_tensors::{Datatype, Tensor};
 use serde_json::{Map, Value};
@@ -50,6 +50,16 @@ pub struct TableColumn {
     pub is_date: bool,
 }
 
+/// How a client sent its rows, which decides the form of some responses.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Layout {
+    /// As a data frame: records, a split table or CSV.
+    #[default]
+    Frame,
+    /// As `inputs` or `instances`.
+    Tensors,
+}
+
 /// The categories in a request that the model does not know.
 #[derive(Debug, Default)]
 pub struct UnknownCategories {
@@ -74,6 +84,9 @@ pub trait Table: fmt::Debug + Send + Sync {
     /// Its columns, each once.
     fn columns(&self) -> &[TableColumn];
 
+    /// Whether the model names its columns. Otherwise it takes them by position.
+    fn is_named(&self) -> bool;
+
     /// Whether clients may read the categories in the metadata.
     fn shows_categories(&self) -> bool;
 
@@ -89,17 +102,36 @@ pub trait Table: fmt::Debug + Send + Sync {
     /// Names the row and the column of a value that the model cannot take.
     fn inputs(&self, cells: Vec<Cell>) -> Result<(Vec<Tensor>, UnknownCategories), Failure>;
 
-    /// The fields of a response about so many rows: `predictions`, and for a classifier `classes` and `probabilities`.
+    /// The unknown categories in the model's own inputs.
+    fn unknown_in(&self, inputs: &[Tensor]) -> UnknownCategories;
+
+    /// Checks a request that sets these of MLflow's `params`.
+    ///
+    /// # Errors
+    /// The model was imported from MLflow, whose server would return something else.
+    fn check_params(&self, params: &[String]) -> Result<(), Failure>;
+
+    /// The fields of a response about so many rows: `predictions`, and for a classifier `classes` with `probabilities` or `scores`.
     ///
     /// # Errors
     /// The outputs are unusable.
-    fn predictions(&self, outputs: &[Tensor], rows: usize) -> Result<Map<String, Value>, Failure>;
+    fn predictions(
+        &self,
+        outputs: &[Tensor],
+        rows: usize,
+        layout: Layout,
+    ) -> Result<Map<String, Value>, Failure>;
 }
 
 impl Servable {
     /// Present if it takes named columns.
     #[must_use]
     pub fn table(&self) -> Option<Arc<dyn Table>> {
+        self.rows().filter(|table| table.is_named())
+    }
+
+    /// Present if it takes rows, by name or by position.
+    pub(crate) fn rows(&self) -> Option<Arc<dyn Table>> {
         self.pipeline.as_ref()?.table()
     }
 }
@@ -119,7 +151,14 @@ pub(crate) fn require(table: &dyn Table, names: &[&str]) -> Result<Vec<usize>, F
     )))
 }
 
-fn listed(names: &[&str]) -> String {
+/// Names the columns that a request spells differently from the model. `order` is what [`require`] returned.
+pub(crate) fn inexact_matches(table: &dyn Table, names: &[&str], order: &[usize]) -> Option<String> {
+    let pairs = order.iter().zip(table.columns());
+    let pairs = pairs.filter_map(|(at, column)| Some((*names.get(*at)?, column.name.as_str())));
+    fieldmark_results::inexact_columns(&Vec::from_iter(pairs.filter(|(given, own)| given != own)))
+}
+
+pub(crate) fn listed(names: &[&str]) -> String {
     let first = Vec::from_iter(
         names
             .iter()
@@ -158,11 +197,36 @@ fn find(table: &dyn Table, names: &[&str]) -> Vec<Option<usize>> {
         .collect()
 }
 
+/// The unknown categories in a request that has the model's own inputs.
+pub(crate) async fn unknown_in(servable: &Servable, inputs: &[Tensor]) -> Result<UnknownCategories, Failure> {
+    let has_categories =
+        |table: &Arc<dyn Table>| table.columns().iter().any(|column| !column.categories.is_empty());
+    let Some(table) = servable.rows().filter(has_categories) else {
+        return Ok(UnknownCategories::default());
+    };
+    let (bytes, inputs) = (
+        inputs.iter().map(|input| input.elements.bytes()).sum(),
+        inputs.to_vec(),
+    );
+    off_thread(bytes, move || table.unknown_in(&inputs)).await
+}
+
+/// The column that a tensor of this name means. A converter replaces the signs in the name of an input for one column.
+fn column_name<'n>(table: &'n dyn Table, name: &'n str) -> &'n str {
+    let mut own = table.columns().iter().filter(|column| column.place.0 == name);
+    match (own.next(), own.next()) {
+        (Some(only), None) if table.columns().iter().all(|column| column.name != name) => &only.name,
+        _ => name,
+    }
+}
+
 /// If a request has one input for each column, replaces them with the model's own inputs. Returns `None` for other requests.
+/// The protocol has no place for warnings, so inexact names are logged, `once`.
 pub(crate) async fn by_column(
     servable: &Servable,
     request: &mut Request,
     mut held: Reservation,
+    once: &Once,
 ) -> Result<Option<UnknownCategories>, Failure> {
     let is_own = |input: &Tensor| {
         let mut specs = servable.inputs.iter();
@@ -183,7 +247,11 @@ pub(crate) async fn by_column(
     if find(&*table, &names).iter().all(Option::is_none) {
         return Ok(None);
     }
+    let names = Vec::from_iter(names.iter().map(|name| column_name(&*table, name)));
     let order = require(&*table, &names)?;
+    if let Some(note) = inexact_matches(&*table, &names, &order) {
+        once.call_once(|| tracing::warn!(model = servable.name, "{}", note.replace(char::is_control, " ")));
+    }
     let columns = Vec::from_iter(order.iter().filter_map(|at| request.inputs.get(*at)).cloned());
     // Such a number could be a category or its code.
     let is_ambiguous = |(own, given): &(&TableColumn, &Tensor)| {

@@ -1,25 +1,31 @@
-//! Rows with named columns, through the [`Preparation`] that `evaluate` uses.
+//! The rows of a request, through the [`Preparation`] that `evaluate` uses.
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_data::{DataKind, View, is_gap, plain_name, shortest_form};
-use fieldmark_prediction::{
-    DatasetSchema, Decoder, Prediction, Preparation, Record, RecordError, Signature, Takes,
-};
-use fieldmark_serving::{Cell, Failure, Kind, Table, TableColumn, UnknownCategories};
+use fieldmark_node_data::{DataKind, View, is_gap, match_columns, shortest_form};
+use fieldmark_prediction::{DatasetSchema, Preparation, Record, RecordError, Signature, Takes};
+use fieldmark_serving::{Cell, Failure, Layout, Table, TableColumn, UnknownCategories};
 use fieldmark_tensors::Tensor;
 use serde_json::{Map, Value, json};
 
-use super::unusable;
+use super::response::Responder;
+use super::unknown::{KnownCategories, Tally};
 
-/// The [`Table`] of a model that names its columns.
+/// The widest input without column names that takes rows.
+const POSITIONS_MAX: i64 = 1 << 14;
+/// How clients of the Open Inference Protocol spell a missing string, for which gRPC and binary data have no value.
+const MISSING_STRINGS: [&str; 4] = ["nan", "NaN", "None", "<NA>"];
+
+/// The [`Table`] of a model that takes columns, one vector or one text.
 #[derive(Debug)]
 pub(super) struct ServedTable {
     columns: Vec<TableColumn>,
-    /// Their names without case, spaces, `-` and `_`, unless two are then the same.
-    plain: Vec<Option<String>>,
+    /// Whether the model names them. Otherwise it takes one text, or values by position.
+    is_named: bool,
+    is_text: bool,
     preparation: Preparation,
-    decoder: Decoder,
+    known: KnownCategories,
+    responder: Responder,
     /// Whether the model gets strings as they are written.
     as_written: bool,
     shows_categories: bool,
@@ -30,9 +36,21 @@ type Row = (View, BTreeMap<String, String>);
 
 impl ServedTable {
     pub(super) fn new(signature: &Signature, shows_categories: bool) -> Option<Self> {
-        let Takes::Columns(names) = signature.takes() else {
-            return None;
-        };
+        match signature.takes() {
+            Takes::Columns(names) => Self::with_columns(signature, &names, shows_categories),
+            _ => {
+                let (named, names) = with_positions(signature)?;
+                let table = Self::with_columns(&named, &names, shows_categories)?;
+                Some(Self {
+                    is_named: false,
+                    ..table
+                })
+            }
+        }
+    }
+
+    fn with_columns(signature: &Signature, names: &[String], shows_categories: bool) -> Option<Self> {
+        let is_text = signature.takes() == Takes::Texts;
         let places = signature
             .inputs
             .iter()
@@ -74,14 +92,17 @@ impl ServedTable {
             pair: None,
             ..super::schema(DataKind::Table)
         };
-        let plain = || names.iter().map(|name| String::from_iter(plain_name(name)));
-        let unique = only(plain());
+        let schema = if is_text {
+            super::schema(DataKind::Texts)
+        } else {
+            schema
+        };
         Some(Self {
-            plain: plain()
-                .map(|name| unique.get(&name).copied().flatten().map(|_| name))
-                .collect(),
+            known: KnownCategories::new(signature, &columns),
+            is_named: true,
+            is_text,
             preparation: Preparation::new(signature, &schema).ok()?,
-            decoder: signature.served_decoder(),
+            responder: Responder::new(signature),
             as_written: signature.strings.as_written,
             columns,
             shows_categories,
@@ -114,6 +135,9 @@ impl ServedTable {
                 ))
             };
             let cell = std::mem::take(cell);
+            if self.is_text {
+                return Ok((View::Text(text(cell).map_err(wrong)?), words));
+            }
             if is_string(column) {
                 words.insert(column.name.clone(), self.word(column, cell).map_err(wrong)?);
             } else {
@@ -127,6 +151,13 @@ impl ServedTable {
     fn word(&self, column: &TableColumn, cell: Cell) -> Result<String, &'static str> {
         let word = match cell {
             Cell::Missing => return Ok(String::new()),
+            Cell::Text(text)
+                if column.is_coded
+                    && MISSING_STRINGS.contains(&&*text)
+                    && !column.categories.contains(&text) =>
+            {
+                return Ok(String::new());
+            }
             Cell::Text(text) if text.trim().len() == text.len() => text,
             Cell::Text(text) => text.trim().to_owned(),
             Cell::Whole(number) => number.to_string(),
@@ -164,35 +195,41 @@ impl ServedTable {
     }
 
     fn unknown(&self, records: &[Record<'_>]) -> UnknownCategories {
-        let mut columns = BTreeMap::<&str, (usize, usize)>::new();
+        let mut tally = Tally::default();
         for (at, record) in records.iter().enumerate() {
             for (column, _) in self.preparation.unknown_words(record) {
-                columns.entry(column).or_insert((at + 1, 0)).1 += 1;
+                tally.add(column, at);
             }
         }
-        let warning = |(column, (row, count)): (&&str, &(usize, usize))| {
-            let others = match count - 1 {
-                0 => String::new(),
-                more => format!(" (and {more} more)"),
-            };
-            format!("row {row}{others}, column '{column}': the model does not know this category")
-        };
-        UnknownCategories {
-            count: columns.values().map(|(_, count)| count).sum(),
-            warnings: columns.iter().map(warning).collect(),
-        }
+        tally.finish()
     }
 }
 
-/// The index of each name, or `None` if it is repeated.
-fn only(names: impl Iterator<Item = String>) -> BTreeMap<String, Option<usize>> {
-    let mut all = BTreeMap::new();
-    for (at, name) in names.enumerate() {
-        all.entry(name)
-            .and_modify(|only| *only = None)
-            .or_insert(Some(at));
+/// A model that takes one text or one vector, with the columns `text` or 0, 1, …
+fn with_positions(signature: &Signature) -> Option<(Signature, Vec<String>)> {
+    let mut named = signature.clone();
+    let [input] = named.inputs.as_mut_slice() else {
+        return None;
+    };
+    input.columns = match (signature.takes(), input.shape.as_slice()) {
+        _ if signature.writes() || signature.structured_kind().is_some() => return None,
+        (Takes::Texts, _) => vec!["text".to_owned()],
+        (Takes::Numbers | Takes::Other, [_, width @ 1..=POSITIONS_MAX]) => {
+            (0..*width).map(|at| at.to_string()).collect()
+        }
+        _ => return None,
+    };
+    let names = input.columns.clone();
+    Some((named, names))
+}
+
+/// The text of a model that takes nothing else, exactly as it was sent.
+fn text(cell: Cell) -> Result<String, &'static str> {
+    match cell {
+        Cell::Text(text) => Ok(text),
+        Cell::Missing => Ok(String::new()),
+        _ => Err("expected a string"),
     }
-    all
 }
 
 fn is_string(column: &TableColumn) -> bool {
@@ -226,6 +263,10 @@ impl Table for ServedTable {
         &self.columns
     }
 
+    fn is_named(&self) -> bool {
+        self.is_named
+    }
+
     fn shows_categories(&self) -> bool {
         self.shows_categories
     }
@@ -234,15 +275,11 @@ impl Table for ServedTable {
         fieldmark_node_data::alike(one, other)
     }
 
-    /// As in a file: the same name, or else the only one that differs in case, spaces, `-` and `_` alone.
     fn find(&self, names: &[&str]) -> Vec<Option<usize>> {
-        let exact = only(names.iter().map(|name| (*name).to_owned()));
-        let alike = std::cell::LazyCell::new(|| only(names.iter().map(|name| plain_name(name).collect())));
-        let find = |(column, plain): (&TableColumn, &Option<String>)| match exact.get(&column.name) {
-            Some(at) => *at,
-            None => *alike.get(plain.as_ref()?)?,
-        };
-        self.columns.iter().zip(&self.plain).map(find).collect()
+        match_columns(
+            &Vec::from_iter(self.columns.iter().map(|column| &column.name)),
+            names,
+        )
     }
 
     fn inputs(&self, mut cells: Vec<Cell>) -> Result<(Vec<Tensor>, UnknownCategories), Failure> {
@@ -264,55 +301,20 @@ impl Table for ServedTable {
         ))
     }
 
-    fn predictions(&self, outputs: &[Tensor], rows: usize) -> Result<Map<String, Value>, Failure> {
-        let decoded = self.decoder.decode(outputs, rows).map_err(unusable)?;
-        if decoded.len() != rows {
-            return Err(unusable(format_args!(
-                "expected {rows} predictions, found {}",
-                decoded.len()
-            )));
-        }
-        // scikit-learn returns whole classes as numbers.
-        let whole = |class: &str| {
-            class
-                .parse::<i64>()
-                .ok()
-                .filter(|number| number.to_string() == class)
-        };
-        let are_whole = self.decoder.classes().iter().all(|class| whole(class).is_some());
-        let class = |class: &str| {
-            whole(class)
-                .filter(|_| are_whole)
-                .map_or_else(|| json!(class), Value::from)
-        };
-        let (mut predictions, mut probabilities) = (Vec::with_capacity(rows), Vec::new());
-        for (at, prediction) in decoded.iter().enumerate() {
-            if prediction.is_invalid() || prediction.numbers().iter().any(|number| !number.is_finite()) {
-                let message = format!("row {}: the model returned NaN or infinity", at + 1);
-                return Err(Failure::new(Kind::Model, message));
-            }
-            predictions.push(match prediction {
-                Prediction::Value(value) => json!(value),
-                Prediction::Vector(vector) => json!(vector),
-                Prediction::Labels(labels, own, cutoff) => {
-                    probabilities.push(json!(own));
-                    let applying = Prediction::applying(own, *cutoff).filter_map(|at| labels.get(at));
-                    applying.map(|label| class(label)).collect()
-                }
-                other => other.text().map_or(Value::Null, |text| class(&text)),
-            });
-            if let Prediction::Class(_, scores) = prediction
-                && self.decoder.has_probabilities()
-            {
-                probabilities.push(json!(scores.probabilities()));
-            }
-        }
-        let mut fields = Map::from_iter([("predictions".to_owned(), predictions.into())]);
-        if !probabilities.is_empty() {
-            let classes = self.decoder.classes().iter().map(|name| class(name));
-            fields.insert("classes".to_owned(), classes.collect());
-            fields.insert("probabilities".to_owned(), probabilities.into());
-        }
-        Ok(fields)
+    fn unknown_in(&self, inputs: &[Tensor]) -> UnknownCategories {
+        self.known.unknown_in(inputs)
+    }
+
+    fn check_params(&self, params: &[String]) -> Result<(), Failure> {
+        self.responder.check(params)
+    }
+
+    fn predictions(
+        &self,
+        outputs: &[Tensor],
+        rows: usize,
+        layout: Layout,
+    ) -> Result<Map<String, Value>, Failure> {
+        self.responder.fields(outputs, rows, layout)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_prediction::DateUnit;
-use fieldmark_protocol::manifest::Role;
+use fieldmark_protocol::manifest::{Mlflow, Role};
 use fieldmark_protocol::release::Threshold;
 use serde::Deserialize;
 
@@ -20,6 +20,8 @@ pub struct Conversion {
     /// The index of the positive class, and the probability from which it is predicted.
     pub(crate) threshold: Option<(usize, Threshold)>,
     pub(crate) notes: Vec<String>,
+    /// Present if MLflow saved the original.
+    pub(crate) mlflow: Option<Mlflow>,
     /// Whether the original is a program of `torch.export`, which does not record its classes.
     pub(crate) is_program: bool,
     /// Whether the model keeps rows of its training data, as an SVM does.

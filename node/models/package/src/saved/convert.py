@@ -46,6 +46,7 @@ def converted(order: dict[str, Any]) -> bytes:
         return exported.convert(FOLDER / "model", run)
     import joblib
 
+    from fieldmark import pyfunc
     from fieldmark.estimators import convert
     from fieldmark.graphs import ConversionError
     from fieldmark.targets import SURVIVAL, SURVIVAL_LIBRARIES
@@ -64,7 +65,10 @@ def converted(order: dict[str, Any]) -> bytes:
     # The sandbox allows no worker processes.
     with joblib.parallel_config("sequential"):
         try:
-            return convert(model, run, stated=dict(order["columns"]), types=order["dtypes"])
+            saved = order["pyfunc"]
+            model = pyfunc.as_loaded(model, saved) if saved else model
+            graph = convert(model, run, stated=dict(order["columns"]), types=order["dtypes"])
+            return pyfunc.described(graph, model, saved) if saved else graph
         except (ConversionError, MemoryError):
             raise
         except ImportError as error:

@@ -4,11 +4,11 @@
 
 use std::path::{Path, PathBuf};
 
-use fieldmark_protocol::manifest::{CARD_FILE, Picture};
+use fieldmark_protocol::manifest::{CARD_FILE, Picture, Returned};
 use serde_json::Value;
 
 use super::columns::{self, Column};
-use super::{picture, sentences};
+use super::{mlflow, picture, sentences};
 use crate::inspect::{TextVector, in_order};
 use crate::transformers::{Task, keys};
 use crate::{PackageError, files};
@@ -38,6 +38,8 @@ pub(super) struct Beside {
     /// Most tokens that the model takes.
     pub(super) length_max: Option<u32>,
     pub(super) columns: Vec<Column>,
+    /// What MLflow's server returns for it.
+    pub(super) returned: Option<Returned>,
     /// What could not be used, and why.
     pub(super) unused: Vec<String>,
 }
@@ -81,7 +83,9 @@ impl Beside {
             files::refuse_pointer(tokenizer)?;
         }
         if let Some(path) = find(folders, "MLmodel") {
-            beside.columns = columns::in_signature(&files::read_text(&path)?);
+            let mlmodel = files::read_text(&path)?;
+            beside.columns = columns::in_signature(&mlmodel);
+            beside.returned = mlflow::of_tensor_flavor(&mlmodel);
         }
         Ok(beside)
     }

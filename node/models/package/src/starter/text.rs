@@ -3,7 +3,7 @@
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::card::{Card, PURPOSE, TRAINING, UNSTATED};
 use fieldmark_protocol::manifest::{
-    Colour, Filter, Input, Language, Picture, Resize, Retrieval, Role, Rounding, Similarity,
+    Colour, Filter, Input, Language, Mlflow, Picture, Resize, Retrieval, Role, Rounding, Similarity,
 };
 use fieldmark_protocol::release::TensorSpec;
 use serde_json::json;
@@ -76,6 +76,7 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
     }
     draft.language.iter().for_each(|one| language(one, &mut text));
     retrieval(&draft.retrieval, &mut text);
+    mlflow(&draft.mlflow, &mut text);
     draft.inputs.iter().for_each(|one| input(one, &mut text));
     for one in &draft.outputs {
         tensor("output", &one.spec(), &mut text);
@@ -87,6 +88,20 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
         text.push_str(&format!("\n[sample]\nfile = \"{SAMPLE_FILE}\"\n"));
     }
     text
+}
+
+fn mlflow(mlflow: &Mlflow, text: &mut String) {
+    if *mlflow != Mlflow::default() {
+        text.push_str("\n[mlflow]\n");
+    }
+    text.extend(
+        mlflow
+            .predictions
+            .map(|form| format!("predictions = \"{}\"\n", form.name())),
+    );
+    if !mlflow.params.is_empty() {
+        text.push_str(&format!("params = {}\n", list(&mlflow.params)));
+    }
 }
 
 fn retrieval(retrieval: &Retrieval, text: &mut String) {

@@ -1,7 +1,7 @@
 //! A loaded version, and the right to ask it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
@@ -9,13 +9,15 @@ use tokio::sync::Notify;
 use super::codes::Change;
 use crate::memory::Reservation;
 use crate::statistics::Statistics;
-use crate::{Failure, Model, Request, Servable, table};
+use crate::{Failure, Model, Request, Servable, Tensor, table};
 
 /// A version whose runners run, and how many requests may still ask it.
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) model: Model,
     changes: Vec<Change>,
+    /// Logs the first request whose column names differ from the model's.
+    inexact_names: Once,
     leases: AtomicUsize,
     returned: Notify,
 }
@@ -30,6 +32,7 @@ impl Loaded {
         Ok(Arc::new(Self {
             model: Model::load_with(servable, statistics).await?,
             changes,
+            inexact_names: Once::new(),
             leases: AtomicUsize::new(0),
             returned: Notify::new(),
         }))
@@ -83,15 +86,21 @@ impl Lease {
         held: Reservation,
     ) -> Result<table::UnknownCategories, Failure> {
         let (servable, arrived) = (self.model().servable(), Instant::now());
-        let mut changes = self.loaded.changes.iter().filter(|_| !self.is_pinned);
-        let accepted = match table::by_column(servable, request, held).await {
+        let accepted = match table::by_column(servable, request, held, &self.loaded.inexact_names).await {
             Ok(Some(unknown)) => Ok(unknown),
-            Ok(None) => changes
-                .try_for_each(|change| change.check(servable, &request.inputs))
-                .map(|()| table::UnknownCategories::default()),
+            Ok(None) => match self.check_meanings(&request.inputs) {
+                Ok(()) => table::unknown_in(servable, &request.inputs).await,
+                Err(failure) => Err(failure),
+            },
             Err(failure) => Err(failure),
         };
         accepted.map_err(|failure| self.model().refused(failure, arrived))
+    }
+
+    /// Refuses inputs that rely on positions or codes whose meaning a reload has changed.
+    pub(crate) fn check_meanings(&self, inputs: &[Tensor]) -> Result<(), Failure> {
+        let mut changes = self.loaded.changes.iter().filter(|_| !self.is_pinned);
+        changes.try_for_each(|change| change.check(self.model().servable(), inputs))
     }
 }
 

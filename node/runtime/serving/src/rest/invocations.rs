@@ -1,6 +1,10 @@
-//! `POST /invocations`: predictions for rows with named columns, in the forms of MLflow and pandas.
+//! `POST /invocations`: predictions for rows and texts, in the forms of MLflow and pandas.
 
+mod forms;
+mod json;
 mod rows;
+#[cfg(test)]
+mod tests;
 
 use std::time::Instant;
 
@@ -17,17 +21,26 @@ use super::body::Reader;
 use super::infer::UNKNOWN_CATEGORIES;
 use super::{Target, destination, off_thread, traceparent};
 use crate::options::Shared;
-use crate::{Failure, Kind, Lease, Tag, Task};
+use crate::{Failure, Kind, Lease, Table, Tag, Task, Tensor, UnknownCategories, persons};
 
 /// The memory that parsing a body may take, for each of its bytes.
 const EXPANSION: usize = 16;
+const CSV: &str = "text/csv";
 
-/// `POST /invocations`, for the only table model of a server.
+/// `POST /invocations`, for the only model with column names, or else the only one that takes rows.
 pub(super) async fn any(State(shared): State<Shared>, request: Request) -> Response {
-    let lease = match destination::names(&shared.repository, Some(Task::Rows)).as_slice() {
-        [only] => shared.repository.lease(only, None),
+    let repository = &shared.repository;
+    let mut names = destination::names(repository, Some(Task::Rows));
+    if names.is_empty() {
+        let takes_rows = |lease: Lease| lease.model().servable().rows().is_some();
+        names = repository.index().into_iter().map(|listed| listed.name).collect();
+        names.dedup();
+        names.retain(|name| repository.lease(name, None).is_ok_and(takes_rows));
+    }
+    let lease = match names.as_slice() {
+        [only] => repository.lease(only, None),
         [] => Err(Failure::not_found(
-            "this server has no model that names its columns",
+            "this server has no model that takes rows or texts",
         )),
         names => Err(Failure::not_found(format!(
             "this server has several table models; use /v2/models/NAME/invocations with one of {}",
@@ -35,6 +48,11 @@ pub(super) async fn any(State(shared): State<Shared>, request: Request) -> Respo
         ))),
     };
     traced(shared, lease, request).await
+}
+
+/// `GET /version`. MLflow's server returns its own version as bare text.
+pub(super) async fn version() -> &'static str {
+    crate::SERVER_VERSION
 }
 
 /// `POST /v2/models/{model}[/versions/{version}]/invocations`
@@ -77,44 +95,51 @@ async fn answer(
 ) -> Result<Response, Failure> {
     let (model, (parts, body)) = (lease.model(), request.into_parts());
     let name = &model.servable().name;
-    let table = model.servable().table().ok_or_else(|| {
+    let table = model.servable().rows().ok_or_else(|| {
         Failure::invalid(format_args!(
-            "model '{name}' does not name its columns; use /v2/models/{name}/infer"
+            "model '{name}' takes neither rows nor single texts; use /v2/models/{name}/infer"
         ))
     })?;
-    super::body::check_type(&parts.headers, &["application/json"])?;
+    super::body::check_type(&parts.headers, &["application/json", CSV])?;
+    let is_csv =
+        parts.headers.contains_key(CONTENT_TYPE) && super::body::check_type(&parts.headers, &[CSV]).is_ok();
+    let read = if is_csv { forms::csv } else { forms::json };
     let mut reader = Reader::new(shared, &parts.headers, body)?;
-    let (json, mut held, arrived) = (reader.rest().await?, reader.lend(), Instant::now());
+    let (body, mut held, arrived) = (reader.rest().await?, reader.lend(), Instant::now());
     held.set(
-        json.len()
+        body.len()
             .saturating_mul(EXPANSION)
             .min(shared.options.bodies_bytes_max / 2),
     )?;
-    let (own, bytes) = (table.clone(), json.len());
+    let (own, bytes) = (table.clone(), body.len());
     let prepare = move || {
-        let (mut request, cells) = rows::parse(&*own, &json)?;
-        let rows = cells.len() / own.columns().len().max(1);
-        held.set(json.len() * 2 + crate::table::memory(rows, own.columns().len())?)?;
-        let (inputs, unknown) = own.inputs(cells)?;
-        request.inputs.extend(inputs);
-        Ok((request, rows, unknown, held))
+        let (mut envelope, mut rows) = read(&*own, &body)?;
+        own.check_params(&envelope.params)?;
+        held.set(body.len() * 2 + crate::table::memory(rows.count, own.columns().len())?)?;
+        let unknown = add_inputs(&*own, &mut rows, &mut envelope)?;
+        Ok((envelope, rows, unknown, held))
     };
     let prepared = off_thread(bytes.saturating_mul(8), prepare).await?;
-    let (mut request, rows, unknown, mut held) =
-        prepared.map_err(|failure| model.refused(failure, arrived))?;
+    let refused = |failure| model.refused(failure, arrived);
+    let (envelope, rows, unknown, mut held) = prepared.map_err(refused)?;
+    let mut request = envelope.request;
+    if rows.is_by_position {
+        lease.check_meanings(&request.inputs).map_err(refused)?;
+    }
     *tag = shared.tag_request(model.servable(), &mut request, &parts.headers)?;
     let answer = model.answer_tagged(request, arrived, tag.as_ref()).await;
     let answer = answer.map_err(|failure| unknown.explain(failure))?;
     let write = move || {
-        let mut fields = table.predictions(&answer.outputs, rows)?;
+        let mut fields = table.predictions(&answer.outputs, rows.count, envelope.layout)?;
         let mut add = |name: &str, value| fields.insert(name.to_owned(), value);
         add("model_name", json!(answer.model));
         add("model_version", json!(answer.version));
         if !answer.id.is_empty() {
             add("id", json!(answer.id));
         }
-        if unknown.count > 0 {
-            add("warnings", json!(unknown.warnings));
+        let warnings = [unknown.warnings, rows.warnings, envelope.warnings].concat();
+        if !warnings.is_empty() {
+            add("warnings", json!(warnings));
         }
         let body =
             serde_json::to_vec(&fields).map_err(|error| Failure::new(Kind::Internal, error.to_string()))?;
@@ -128,4 +153,20 @@ async fn answer(
         Ok(response)
     };
     off_thread(bytes, write).await?
+}
+
+/// Moves the cells and persons of `rows` into the request, as the model's inputs.
+fn add_inputs(
+    table: &dyn Table,
+    rows: &mut rows::Rows,
+    envelope: &mut forms::Envelope,
+) -> Result<UnknownCategories, Failure> {
+    let (inputs, unknown) = table.inputs(std::mem::take(&mut rows.cells))?;
+    if !rows.persons.is_empty() {
+        let shape = [i64::try_from(rows.count).unwrap_or(i64::MAX)];
+        let persons = Tensor::texts(persons::COLUMN, shape, std::mem::take(&mut rows.persons));
+        envelope.request.inputs.push(persons);
+    }
+    envelope.request.inputs.extend(inputs);
+    Ok(unknown)
 }

@@ -1,154 +1,38 @@
 //! Reads the rows of a request straight into cells, in the order of the model's columns.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use fieldmark_tensors::Tensor;
-use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
 
+use super::forms::FORMS;
+use super::json::{Members, while_elements};
 use crate::request::shown;
-use crate::table::{memory, require};
-use crate::{Cell, Failure, Request, Table, persons};
+use crate::table::{inexact_matches, listed, memory, require};
+use crate::{Cell, Failure, Table, persons};
 
 /// The most values of one row, with those that the model does not read.
-const WIDTH_MAX: usize = 1 << 16;
-const HEADER_BYTES_MAX: usize = 2 << 20;
-const FORMS: &str = r#"send a list of records such as [{"column": value}], {"dataframe_records": […]} or {"dataframe_split": {"columns": […], "data": […]}}; in pandas, use to_json(orient="records") or to_json(orient="split")"#;
+pub(super) const WIDTH_MAX: usize = 1 << 16;
 
-/// The fields of a request that is an object.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Envelope<'j> {
-    #[serde(borrow, alias = "instances", alias = "inputs")]
-    dataframe_records: Option<&'j RawValue>,
-    #[serde(borrow)]
-    dataframe_split: Option<Box<Envelope<'j>>>,
-    #[serde(borrow)]
-    data: Option<&'j RawValue>,
-    #[serde(borrow)]
-    columns: Option<&'j RawValue>,
-    #[serde(rename = "index")]
-    _index: Option<IgnoredAny>,
-    /// MLflow's clients may send it empty.
-    #[serde(rename = "params")]
-    _params: Option<NoParameters>,
-    id: Option<Cell>,
-    slice: Option<Cell>,
-    person: Option<Cell>,
+/// The rows of a request.
+#[derive(Debug, Default)]
+pub(super) struct Rows {
+    pub(super) count: usize,
+    /// Row by row, in the order of the model's columns.
+    pub(super) cells: Vec<Cell>,
+    /// One for each row, or none.
+    pub(super) persons: Vec<String>,
+    /// Whether values were matched with columns by their position.
+    pub(super) is_by_position: bool,
+    pub(super) warnings: Vec<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NoParameters {}
-
-/// A request with its id, slice and persons, and the cells of its rows.
-pub(super) fn parse(table: &dyn Table, json: &[u8]) -> Result<(Request, Vec<Cell>), Failure> {
-    let unreadable = |error: serde_json::Error| {
-        let has = |word: &[u8]| json.windows(word.len()).any(|part| part == word);
-        let advice = match error.is_syntax() && (has(b"NaN") || has(b"Infinity")) {
-            true => "JSON has no NaN or Infinity, so send null for a missing value",
-            false => FORMS,
-        };
-        let cause = persons::unreadable(json, &error).message;
-        Failure::invalid(format_args!(
-            "invalid request: {}; {advice}",
-            String::from_iter(cause.chars().take(300))
-        ))
-    };
-    let json = json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json);
-    let is_list = json.trim_ascii_start().starts_with(b"[");
-    let mut envelope: Envelope<'_> = match is_list {
-        true => Envelope::default(),
-        false => serde_json::from_slice(json).map_err(unreadable)?,
-    };
-    let (columns, data) = match (envelope.dataframe_split.take(), envelope.data) {
-        (Some(split), None) => (split.columns, split.data),
-        (None, data) => (envelope.columns.take(), data),
-        (Some(_), data) => (None, data),
-    };
-    let mut reader = Reader::new(table);
-    let list = match (envelope.dataframe_records, columns, data) {
-        _ if is_list => json,
-        (Some(records), None, None) => records.get().as_bytes(),
-        (None, Some(columns), Some(data)) => {
-            if columns.get().len() > HEADER_BYTES_MAX {
-                return Err(Failure::too_large(columns.get().len(), HEADER_BYTES_MAX).within("'columns':"));
-            }
-            // pandas writes the names 0, 1, … as numbers.
-            let columns: Vec<Cell> = serde_json::from_str(columns.get()).map_err(unreadable)?;
-            reader.name(columns.into_iter().map(text).collect())?;
-            data.get().as_bytes()
-        }
-        _ => return Err(Failure::invalid(format_args!("invalid request: {FORMS}"))),
-    };
-    let mut parser = serde_json::Deserializer::from_slice(list);
-    if let Err(error) = parser
-        .deserialize_seq(List(&mut reader))
-        .and_then(|()| parser.end())
-    {
-        return Err(reader.failure.unwrap_or_else(|| unreadable(error)));
-    }
-    if reader.rows == 0 {
-        return Err(Failure::invalid("the request has no rows"));
-    }
-    let mut request = envelope.request()?;
-    if reader.person.is_some() {
-        let shape = [i64::try_from(reader.rows).unwrap_or(i64::MAX)];
-        request
-            .inputs
-            .push(Tensor::texts(persons::COLUMN, shape, reader.persons));
-    }
-    Ok((request, reader.cells))
-}
-
-impl Envelope<'_> {
-    fn request(self) -> Result<Request, Failure> {
-        let mut request = Request::default();
-        for (name, value) in [
-            ("id", self.id),
-            ("slice", self.slice),
-            (persons::PARAMETER, self.person),
-        ] {
-            let Some(value) = value.map(identifier) else {
-                continue;
-            };
-            let value = value.ok_or_else(|| {
-                Failure::invalid(format_args!("'{name}' must be a string or a whole number"))
-            })?;
-            match name {
-                "id" => request.id = value,
-                _ => drop(
-                    request
-                        .parameters
-                        .insert(name.to_owned(), crate::Parameter::Text(value)),
-                ),
-            }
-        }
-        Ok(request)
-    }
-}
-
-fn identifier(cell: Cell) -> Option<String> {
-    match cell {
-        Cell::Text(text) => Some(text),
-        Cell::Whole(number) => Some(number.to_string()),
-        // pandas makes whole numbers floats in a column with missing values.
-        Cell::Number(number) if number.fract() == 0.0 && number.abs() < 9e15 => Some(number.to_string()),
-        Cell::Missing => Some(String::new()),
-        _ => None,
-    }
-}
-
-fn text(cell: Cell) -> String {
-    identifier(cell).unwrap_or_default()
-}
-
-/// Collects rows. The columns are those of a split table, or the keys of the first record.
-struct Reader<'t> {
+/// Collects rows.
+pub(super) struct Reader<'t> {
     table: &'t dyn Table,
+    /// The request's columns; empty until they are known.
     names: Vec<String>,
     by_name: BTreeMap<String, usize>,
     /// By position, whether the model or the recorder reads the column.
@@ -158,15 +42,15 @@ struct Reader<'t> {
     person: Option<usize>,
     /// The current row, by position.
     row: Vec<Option<Cell>>,
-    rows: usize,
-    cells: Vec<Cell>,
-    persons: Vec<String>,
+    rows: Rows,
+    /// The positions of the columns that some record omits.
+    omitted: BTreeSet<usize>,
     /// Why reading was stopped.
     failure: Option<Failure>,
 }
 
 impl<'t> Reader<'t> {
-    fn new(table: &'t dyn Table) -> Self {
+    pub(super) fn new(table: &'t dyn Table) -> Self {
         Self {
             table,
             names: Vec::new(),
@@ -175,14 +59,34 @@ impl<'t> Reader<'t> {
             order: Vec::new(),
             person: None,
             row: Vec::new(),
-            rows: 0,
-            cells: Vec::new(),
-            persons: Vec::new(),
+            rows: Rows::default(),
+            omitted: BTreeSet::new(),
             failure: None,
         }
     }
 
-    fn name(&mut self, names: Vec<String>) -> Result<(), Failure> {
+    /// The number of the model's columns.
+    pub(super) fn width(&self) -> usize {
+        self.table.columns().len()
+    }
+
+    /// Whether this is the name of the model's only input, and not that of a column.
+    pub(super) fn is_input(&self, name: &str) -> bool {
+        let mut columns = self.table.columns().iter();
+        columns.all(|column| column.place.0 == name && column.name != name)
+    }
+
+    pub(super) fn is_read(&self, at: usize) -> bool {
+        self.is_read.get(at) == Some(&true)
+    }
+
+    /// Why [`Self::read`] failed, unless the JSON is invalid.
+    pub(super) fn failure(&mut self) -> Option<Failure> {
+        self.failure.take()
+    }
+
+    /// Sets the request's columns.
+    pub(super) fn name(&mut self, names: Vec<String>) -> Result<(), Failure> {
         if names.len() > WIDTH_MAX {
             return Err(Failure::invalid(format_args!(
                 "a row has more than {WIDTH_MAX} columns"
@@ -196,8 +100,18 @@ impl<'t> Reader<'t> {
                 )));
             }
         }
-        self.order = require(self.table, &Vec::from_iter(names.iter().map(String::as_str)))?;
         self.person = self.by_name.get(persons::COLUMN).copied();
+        let given = Vec::from_iter(names.iter().map(String::as_str));
+        match require(self.table, &given) {
+            Ok(order) => {
+                self.rows
+                    .warnings
+                    .extend(inexact_matches(self.table, &given, &order));
+                self.order = order;
+            }
+            Err(_) if !self.table.is_named() => self.take_in_order(&given)?,
+            Err(failure) => return Err(failure),
+        }
         self.row.resize(names.len(), None);
         self.is_read = vec![false; names.len()];
         for at in self.order.iter().chain(&self.person) {
@@ -210,31 +124,150 @@ impl<'t> Reader<'t> {
         Ok(())
     }
 
+    /// Gives a model without column names all columns of the request.
+    fn take_in_order(&mut self, names: &[&str]) -> Result<(), Failure> {
+        self.order = (0..names.len()).filter(|at| Some(*at) != self.person).collect();
+        if self.order.len() != self.width() {
+            return Err(Failure::invalid(format_args!(
+                "the model has no column names, and takes {} values by position, but the request has the columns {}",
+                self.width(),
+                listed(names)
+            )));
+        }
+        if self.width() > 1 {
+            let warning = format!(
+                "the model has no column names, so it reads these in order: {}",
+                listed(names)
+            );
+            self.rows.warnings.push(warning);
+        }
+        Ok(())
+    }
+
+    /// Names the columns by the keys of the records in a list, if it has records. It stops at the first record that completes the
+    /// model's columns, which is usually the first.
+    pub(super) fn name_by_records(&mut self, list: &[u8]) -> serde_json::Result<()> {
+        if !self.names.is_empty() {
+            return Ok(());
+        }
+        let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut lacking = BTreeSet::from_iter(self.table.columns().iter().map(|column| column.name.as_str()));
+        let mut has_records = false;
+        while_elements(list, |record| {
+            let Ok(Members(members)) = serde_json::from_str(record.get()) else {
+                return false;
+            };
+            has_records = true;
+            for (name, _) in members {
+                lacking.remove(name.as_str());
+                if !seen.contains(&name) {
+                    seen.insert(name.clone());
+                    names.push(name);
+                }
+            }
+            // Without names, only the first record gives the order.
+            !lacking.is_empty() && self.table.is_named() && names.len() <= WIDTH_MAX
+        })?;
+        let named = if has_records { self.name(names) } else { Ok(()) };
+        self.checked(named)
+    }
+
+    /// Names the columns of rows that are bare values. A model with names takes them only where that is its one numeric input.
+    fn name_by_position(&mut self) -> Result<(), Failure> {
+        let columns = self.table.columns();
+        let is_vector = columns
+            .iter()
+            .enumerate()
+            .all(|(at, column)| column.place.1 == at && column.datatype != "BYTES");
+        if self.table.is_named() && columns.len() > 1 {
+            if !is_vector {
+                return Err(self.wrong(format_args!(" has no column names; {FORMS}")));
+            }
+            let names = Vec::from_iter(columns.iter().map(|column| column.name.as_str()));
+            let warning = format!(
+                "the rows have no column names, so they are read as {}",
+                listed(&names)
+            );
+            self.rows.warnings.push(warning);
+        }
+        self.rows.is_by_position = columns.len() > 1;
+        self.name(columns.iter().map(|column| column.name.clone()).collect())
+    }
+
+    /// Adds the rows of a JSON list.
+    pub(super) fn read(&mut self, list: &[u8]) -> serde_json::Result<()> {
+        let mut parser = serde_json::Deserializer::from_slice(list);
+        parser.deserialize_seq(List(self)).and_then(|()| parser.end())
+    }
+
+    /// Adds a row with a value for each of the request's columns.
+    pub(super) fn push(&mut self, cells: impl Iterator<Item = Cell>) -> Result<(), Failure> {
+        if self.names.is_empty() {
+            self.name_by_position()?;
+        }
+        let mut count = 0;
+        for cell in cells {
+            if let Some(slot) = self.row.get_mut(count) {
+                *slot = Some(cell);
+            }
+            count += 1;
+        }
+        match self.names.len() {
+            width if width == count => self.end_row(),
+            width => Err(self.wrong(format_args!(" has {count} values, but there are {width} columns"))),
+        }
+    }
+
+    /// Adds a row from cells with their positions.
+    pub(super) fn push_at(&mut self, cells: impl Iterator<Item = (usize, Cell)>) -> Result<(), Failure> {
+        for (at, cell) in cells {
+            if let Some(slot) = self.row.get_mut(at) {
+                *slot = Some(cell);
+            }
+        }
+        self.end_row()
+    }
+
+    pub(super) fn finish(mut self) -> Result<Rows, Failure> {
+        if self.rows.count == 0 {
+            return Err(Failure::invalid("the request has no rows"));
+        }
+        let omitted = Vec::from_iter(
+            self.omitted
+                .iter()
+                .filter_map(|at| Some(self.names.get(*at)?.as_str())),
+        );
+        if !omitted.is_empty() {
+            let warning = format!(
+                "some records omit {}, which is read as a missing value",
+                listed(&omitted)
+            );
+            self.rows.warnings.push(warning);
+        }
+        Ok(self.rows)
+    }
+
     fn wrong(&self, problem: impl fmt::Display) -> Failure {
-        Failure::invalid(format_args!("row {}{problem}", self.rows + 1))
+        Failure::invalid(format_args!("row {}{problem}", self.rows.count + 1))
     }
 
     fn end_row(&mut self) -> Result<(), Failure> {
-        memory(self.rows + 1, self.order.len())?;
-        for at in self.order.iter().chain(&self.person) {
-            let Some(cell) = self.row.get_mut(*at).and_then(Option::take) else {
-                let name = shown(self.names.get(*at).map_or("", String::as_str));
-                return Err(self.wrong(format_args!(
-                    " has no column '{name}'; send null for a missing value"
-                )));
-            };
-            if Some(*at) != self.person {
-                self.cells.push(cell);
-                continue;
-            }
+        memory(self.rows.count + 1, self.order.len())?;
+        for at in &self.order {
+            let cell = self.row.get_mut(*at).and_then(Option::take);
+            self.omitted.extend(cell.is_none().then_some(*at));
+            self.rows.cells.push(cell.unwrap_or_default());
+        }
+        if let Some(at) = self.person {
+            let person = self.row.get_mut(at).and_then(Option::take).and_then(identifier);
             let problem = format_args!(
                 ", column '{}': expected a string or a whole number",
                 persons::COLUMN
             );
-            self.persons
-                .push(identifier(cell).ok_or_else(|| self.wrong(problem))?);
+            let person = person.ok_or_else(|| self.wrong(problem))?;
+            self.rows.persons.push(person);
         }
-        self.rows += 1;
+        self.rows.count += 1;
         Ok(())
     }
 
@@ -244,6 +277,22 @@ impl<'t> Reader<'t> {
             self.failure = Some(failure);
             E::custom("stopped")
         })
+    }
+
+    fn push_one<E: de::Error>(&mut self, cell: Cell) -> Result<(), E> {
+        let pushed = self.push([cell].into_iter());
+        self.checked(pushed)
+    }
+}
+
+pub(super) fn identifier(cell: Cell) -> Option<String> {
+    match cell {
+        Cell::Text(text) => Some(text),
+        Cell::Whole(number) => Some(number.to_string()),
+        // pandas makes whole numbers floats in a column with missing values.
+        Cell::Number(number) if number.fract() == 0.0 && number.abs() < 9e15 => Some(number.to_string()),
+        Cell::Missing => Some(String::new()),
+        _ => None,
     }
 }
 
@@ -257,10 +306,7 @@ impl<'de> Visitor<'de> for List<'_, '_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut rows: A) -> Result<(), A::Error> {
-        while rows.next_element_seed(&mut *self.0)?.is_some() {
-            let ended = self.0.end_row();
-            self.0.checked(ended)?;
-        }
+        while rows.next_element_seed(&mut *self.0)?.is_some() {}
         Ok(())
     }
 }
@@ -284,33 +330,46 @@ impl<'de> Visitor<'de> for &mut Reader<'_> {
         f.write_str("a row")
     }
 
+    fn visit_unit<E: de::Error>(self) -> Result<(), E> {
+        self.push_one(Cell::Missing)
+    }
+
+    fn visit_bool<E: de::Error>(self, value: bool) -> Result<(), E> {
+        self.push_one(Cell::Bool(value))
+    }
+
+    fn visit_i64<E: de::Error>(self, value: i64) -> Result<(), E> {
+        self.push_one(Cell::Whole(value))
+    }
+
+    fn visit_u64<E: de::Error>(self, value: u64) -> Result<(), E> {
+        self.push_one(Cell::deserialize(de::value::U64Deserializer::<E>::new(value))?)
+    }
+
+    fn visit_f64<E: de::Error>(self, value: f64) -> Result<(), E> {
+        self.push_one(Cell::Number(value))
+    }
+
+    fn visit_str<E: de::Error>(self, value: &str) -> Result<(), E> {
+        self.push_one(Cell::deserialize(de::value::StrDeserializer::<E>::new(value))?)
+    }
+
     fn visit_seq<A: SeqAccess<'de>>(self, mut values: A) -> Result<(), A::Error> {
-        let mut count = 0;
-        while let Some(cell) = values.next_element()? {
-            if let Some(slot) = self.row.get_mut(count) {
-                *slot = Some(cell);
-            }
-            count += 1;
-        }
-        let failure = match self.names.len() {
-            0 => self.wrong(format_args!(" has no column names; {FORMS}")),
-            width if width != count => {
-                self.wrong(format_args!(" has {count} values, but there are {width} columns"))
-            }
-            _ => return Ok(()),
-        };
-        self.checked(Err(failure))
+        let mut invalid = None;
+        let cells = std::iter::from_fn(|| {
+            values
+                .next_element()
+                .map_err(|error| invalid = Some(error))
+                .ok()?
+        });
+        let pushed = self.push(cells);
+        invalid.map_or_else(|| self.checked(pushed), Err)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
         if self.names.is_empty() {
-            let mut names = Vec::new();
-            while let Some((name, cell)) = fields.next_entry()?.filter(|_| names.len() <= WIDTH_MAX) {
-                names.push(name);
-                self.row.push(Some(cell));
-            }
-            let named = self.name(names);
-            return self.checked(named);
+            let failure = self.wrong(format_args!(" has more than {WIDTH_MAX} columns"));
+            return self.checked(Err(failure));
         }
         let mut next = 0;
         while let Some((Key(name), cell)) = fields.next_entry::<Key<'de>, Cell>()? {
@@ -322,7 +381,7 @@ impl<'de> Visitor<'de> for &mut Reader<'_> {
                 self.by_name.get(&*name).copied()
             };
             next += 1;
-            if at.is_some_and(|at| self.is_read.get(at) != Some(&true)) {
+            if at.is_some_and(|at| !self.is_read(at)) {
                 continue;
             }
             let problem = match at
@@ -336,54 +395,7 @@ impl<'de> Visitor<'de> for &mut Reader<'_> {
             let failure = self.wrong(format_args!(": column '{}' {problem}", shown(&name)));
             return self.checked(Err(failure));
         }
-        Ok(())
-    }
-}
-
-impl<'de> Deserialize<'de> for Cell {
-    fn deserialize<D: Deserializer<'de>>(parser: D) -> Result<Self, D::Error> {
-        parser.deserialize_any(AnyValue)
-    }
-}
-
-struct AnyValue;
-
-impl<'de> Visitor<'de> for AnyValue {
-    type Value = Cell;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value")
-    }
-
-    fn visit_unit<E>(self) -> Result<Cell, E> {
-        Ok(Cell::Missing)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Cell, E> {
-        Ok(Cell::Bool(value))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Cell, E> {
-        Ok(Cell::Whole(value))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Cell, E> {
-        Ok(i64::try_from(value).map_or_else(|_| Cell::Text(value.to_string()), Cell::Whole))
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Cell, E> {
-        Ok(Cell::Number(value))
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Cell, E> {
-        Ok(Cell::Text(value.to_owned()))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, values: A) -> Result<Cell, A::Error> {
-        IgnoredAny.visit_seq(values).map(|_| Cell::Nested)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<Cell, A::Error> {
-        IgnoredAny.visit_map(fields).map(|_| Cell::Nested)
+        let ended = self.end_row();
+        self.checked(ended)
     }
 }
