@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn exact_names_go_first_and_no_column_is_used_twice() {
-        let cases: [(&[&str], &[&str], &[Option<usize>]); 8] = [
+        let cases: [(&[_], &[_], &[_]); 8] = [
             (&["PAY_-1", "PAY_1"], &["PAY_-1"], &[Some(0), None]),
             (&["PAY_-1", "PAY_1"], &["pay 1", "pay -1"], &[Some(1), Some(0)]),
             (&["ab", "a_b"], &["a_b"], &[None, Some(0)]),

@@ -3,7 +3,7 @@
 //! A column that has no role is either tested or named as untested. Its name decides here; the analysis also leaves out columns whose
 //! values identify rows or restate the label.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use fieldmark_eval::{ColumnSource, ConditionPlan, Samples, TestedColumn};
 use fieldmark_node_data::{DataKind, DatasetFile, RowSource, alike, cell_number, is_gap, match_columns};
