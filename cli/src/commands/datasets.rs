@@ -21,7 +21,6 @@ use fieldmark_node_data::{
 };
 use fieldmark_pipeline::binding::{Binding, Facts, Identifiers, Purpose, bind};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::task::Task;
 use serde_json::json;
 
 use self::piped::Piped;

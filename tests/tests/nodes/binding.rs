@@ -23,8 +23,6 @@ struct Command {
     /// Whether it has classes, of a model or of a data contract.
     has_classes: bool,
     models: usize,
-    /// Whether its scores stay on this machine.
-    is_local: bool,
     may_run: bool,
     /// Whether its labels are those of logged requests, which have their predictions.
     is_log: bool,
@@ -36,7 +34,6 @@ const TASK: Command = Command {
     line: "",
     has_classes: true,
     models: 0,
-    is_local: false,
     may_run: false,
     is_log: false,
     has_columns: true,
@@ -53,10 +50,7 @@ const fn task(line: &'static str, models: usize, may_run: bool) -> Command {
 
 /// Each dry run precedes its join, and the first join registers the file.
 const COMMANDS: [Command; 14] = [
-    Command {
-        is_local: true,
-        ..task("evaluate pets wild --dataset FILE.csv", 2, true)
-    },
+    task("evaluate pets wild --dataset FILE.csv", 2, true),
     Command {
         line: "data check FILE.csv",
         has_classes: false,
@@ -84,19 +78,16 @@ const COMMANDS: [Command; 14] = [
         ..TASK
     },
     Command {
-        is_local: true,
         is_log: true,
         has_columns: false,
         ..task("feedback import FILE.csv --id id --label label --force", 1, false)
     },
     Command {
-        is_local: true,
         is_log: true,
         has_columns: false,
         ..task("feedback show own", 1, true)
     },
     Command {
-        is_local: true,
         is_log: true,
         ..task(
             "feedback log log-FILE FILE-log.csv --id id --time time --prediction guess --label label --classes cat,dog",

@@ -86,7 +86,7 @@ struct Asked {
 
 impl Asked {
     async fn read(handle: &NodeHandle, infer: Infer) -> Result<Self, Failure> {
-        let runners = std::sync::Arc::clone(&handle.runners);
+        let runners = Arc::clone(&handle.runners);
         super::read(handle, move |store| {
             let id = catalogue::resolve(store, &infer.release)?;
             let view = super::models::known(store, &id)?;
@@ -114,7 +114,7 @@ impl Asked {
         let id = self.id;
         // Nothing is stored for a model that does not load.
         handle.runners.model(id).await?;
-        let recordable = std::sync::Arc::new(handle.runners.recordable(id)?).for_request(&self.inputs);
+        let recordable = Arc::new(handle.runners.recordable(id)?).for_request(&self.inputs);
         let asked = (self.inputs.as_slice(), self.records);
         let rows = keep::keep(handle, &recordable, asked, self.callers).await?;
         let outputs = handle.runners.answer(id, self.inputs.clone(), pieces).await?;

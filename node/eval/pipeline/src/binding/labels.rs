@@ -1,6 +1,6 @@
 //! The labels of one file under each model's classes, and the checks of that mapping.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean};
 use fieldmark_prediction::{CLASS_SEPARATOR, LabelRules, binary_names, similar_classes};
