@@ -187,6 +187,12 @@ class SavedModels(unittest.TestCase):
         with self.assertRaisesRegex(fieldmark.FieldmarkError, "column 'first' contains '45292', but the model expects a date"):
             fieldmark.predict(rows.assign(first=45292), Path("typed.joblib-package").absolute())
 
+    def test_a_date_may_be_the_only_column(self) -> None:
+        rows = pandas.DataFrame({"day": pandas.date_range("2024-01-01", periods=60), "label": ["no"] * 30 + ["yes"] * 30})
+        joblib.dump(make_pipeline(StandardScaler(), LogisticRegression()).fit(rows[["day"]], rows.label), "days.joblib")
+        [found] = fieldmark.evaluate(rows, "./days.joblib", label="label")
+        self.assertEqual(found["overall"], 1)
+
     def test_an_imputer_with_training_rows_is_marked(self) -> None:
         joblib.dump(make_pipeline(KNNImputer(), Ridge()).fit(self.rows[["x", "y"]], self.yes), "knn.joblib")
         ask(["import", "--from", "knn.joblib"])

@@ -301,7 +301,14 @@ impl Columns {
         let person = options.person.as_ref();
         let person = person.map(|name| divided.take_person(path, &names, (name, roles.label)));
         let needs_input = matches!(options.target, TargetKind::Class | TargetKind::Value);
-        let is_empty = divided.features.is_empty() && !options.names_inputs();
+        // A model may read dates as its only numbers.
+        let is_taken = options.used.numbers.is_some()
+            && divided
+                .words
+                .iter()
+                .map(String::as_str)
+                .any(options.used.number_filter());
+        let is_empty = divided.features.is_empty() && !options.names_inputs() && !is_taken;
         if roles.text.is_none() && roles.file.is_none() && needs_input && is_empty {
             return Err(match divided.words.first() {
                 Some(words) => {

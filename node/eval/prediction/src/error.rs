@@ -83,6 +83,12 @@ pub enum RecordError {
         "column '{column}' contains '{found}', but the model expects a date; write it as 2026-12-20 or 2026-12-20T08:30:00"
     )]
     Date { column: String, found: String },
+    /// A date in a column that the model is not known to read as one.
+    #[error(
+        "column '{column}' contains the date '{found}', but the model expects a number; if it was fitted on dates, import it with \
+         --columns-of and a file of its training data"
+    )]
+    UnexpectedDate { column: String, found: String },
     /// An output that does not hold what the model says of it.
     #[error("output '{output}': {detail}")]
     Answer {

@@ -288,11 +288,15 @@ impl Columns {
             return Ok(());
         }
         let found = column.text(record).unwrap_or_default();
-        Err(match self.unfit(&column.name, &found) {
-            RecordError::Value {
-                column: name, found, ..
-            } if column.date.is_some() => RecordError::Date { column: name, found },
-            other => other,
+        let (name, found) = (column.name.clone(), String::from_iter(found.chars().take(40)));
+        Err(match column.date {
+            Some(_) => RecordError::Date { column: name, found },
+            None if column.categories.is_empty()
+                && fieldmark_node_data::epoch_nanoseconds(&found).is_some() =>
+            {
+                RecordError::UnexpectedDate { column: name, found }
+            }
+            None => self.unfit(&name, &found),
         })
     }
 
