@@ -133,7 +133,7 @@ class Column:
     is_sparse: bool = False
     # The type that it has in the original, unless that is the feature's.
     dtype: str | None = None
-    # Whether the original computes it in single precision, with rounding errors that the graph does not reproduce.
+    # Whether the original or the graph computes it in single precision, with rounding errors that the other lacks.
     is_inexact: bool = False
     # What has been applied to the feature.
     operations: tuple[Operation, ...] = ()

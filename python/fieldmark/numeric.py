@@ -5,7 +5,7 @@ from typing import Any
 
 import numpy
 
-from fieldmark.graphs import Column, ConversionError, Graph, is_single
+from fieldmark.graphs import Column, ConversionError, Graph, common_dtype, is_single
 
 TIED_NEIGHBOURS = "KNNImputer: of equally near training rows the first ones count, where scikit-learn's choice is arbitrary"
 # The distance to a training row that cannot be a neighbour.
@@ -29,6 +29,29 @@ def discretize(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
             tensor = graph.cast(graph.add("Equal", graph.cast(tensor, "int64"), numpy.arange(width)))
         produced += graph.columns(tensor, width, is_sparse=step.encode == "onehot", dtype=dtype)
     return produced
+
+
+def binarize(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
+    """Converts a `Binarizer`, for which a value at the threshold is not above it."""
+    for column in columns:
+        column.mark([step.threshold])
+    threshold = numpy.float32(step.threshold) if is_single(columns) else step.threshold
+    tensor = graph.cast(graph.add("Greater", graph.matrix(columns), graph.real(threshold)))
+    is_sparse = any(column.is_sparse for column in columns)
+    return graph.columns(tensor, len(columns), is_sparse=is_sparse, dtype=common_dtype(columns))
+
+
+def polynomial(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
+    """Converts `PolynomialFeatures`, which multiplies the columns of a term from the last to the first."""
+    degree, ones = int(step.powers_.sum(axis=1).max()), len(columns)
+    terms = [numpy.repeat(range(ones), powers)[::-1] for powers in step.powers_]
+    factors = numpy.array([numpy.pad(term, (0, max(degree, 1) - len(term)), constant_values=ones) for term in terms])
+    matrix = graph.add("Pad", graph.matrix(columns), [0, 0, 0, 1], graph.real(1))
+    tensor, *others = (graph.add("Gather", matrix, indices, axis=1) for indices in factors.T)
+    for other in others:
+        tensor = graph.rounded(graph.add("Mul", tensor, other)) if is_single(columns) else graph.add("Mul", tensor, other)
+    is_sparse = any(column.is_sparse for column in columns)
+    return graph.columns(tensor, len(terms), is_sparse=is_sparse, dtype="float32" if is_single(columns) else None)
 
 
 def power(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:

@@ -139,7 +139,8 @@ def _stacked(step: Any, columns: list[Column]) -> list[Column]:
 def _other(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
     *_, (tensor, _, shape) = delegate(graph, step, columns).values()
     width = shape[0] if shape and shape[0] else len(step.get_feature_names_out())
-    return graph.results(graph.cast(tensor), width, columns)
+    produced = graph.results(graph.cast(tensor), width, columns)
+    return produced if graph.precision == "double" else [replace(column, is_inexact=True) for column in produced]
 
 
 def _pipeline(graph: Graph, step: Any, columns: list[Column]) -> list[Column]:
@@ -212,6 +213,8 @@ def _note_statistics(step: Any, columns: list[Column]) -> None:
     center, spread = (getattr(step, name, None) for name in ("mean_" if hasattr(step, "mean_") else "center_", "scale_"))
     if hasattr(step, "min_"):
         center, spread = (step.data_min_ + step.data_max_) / 2, step.data_range_ / 4
+    elif hasattr(step, "max_abs_"):
+        center, spread = step.max_abs_, None
     # A StandardScaler sums in double precision, whatever it gets.
     dtype = None if hasattr(step, "mean_") else numpy.asarray(spread if center is None else center).dtype.name
     center, spread = (zeros if values is None else values for values in (center, spread))
@@ -308,8 +311,10 @@ def _varied(encoder: Any, position: int, values: list[Any]) -> Any:
 
 # The transformers that are converted without skl2onnx, besides feature selectors.
 TRANSFORMERS = {
+    "Binarizer": numeric.binarize,
     "KBinsDiscretizer": numeric.discretize,
     "KNNImputer": numeric.impute_from_neighbours,
+    "PolynomialFeatures": numeric.polynomial,
     "PowerTransformer": _power,
     "QuantileTransformer": numeric.quantiles,
     "Pipeline": _pipeline,

@@ -58,7 +58,7 @@ def table(kind, seed):
         words = numpy.array(["north", "south", "01067", "west", "Zürich"])
         columns = [pandas.cut(a, [-1, 2, 5, 9]), words[b], pandas.Categorical(words[c % 3], words[::-1])]
     elif kind.startswith("float"):
-        columns = [values.astype(kind) for values in (a + 1, b * 0.3 - 0.2, (c * 1.7 + 100).round(1))]
+        columns = [values.astype(kind) for values in (a + 1, (b * 0.3 - 0.2).round(1), (c * 1.7 + 100).round(1))]
     else:
         columns = [values.astype("bool" if kind == "boolean" else "int64") for values in (a, b, c)]
     precision = "float32" if kind == "float32" else "float64"
@@ -88,6 +88,8 @@ class Case:
     has_gaps: bool = False
     # Whether the converter does not reproduce the class, and must name it in its refusal.
     is_refused: bool = False
+    # Whether the converter is told which columns are dates, because the model cannot show that.
+    states_dates: bool = False
     # Turns the fitted estimator into the model that is saved.
     saved: object = field(default=lambda model: model)
 
@@ -110,7 +112,7 @@ def step(name, *arguments, is_exact=True, has_gaps=False, is_refused=False, **op
 
 
 def scaler(name, **options):
-    return Case(lambda kind: prepared(kind, new("XGBRegressor"), scaler=name, **options))
+    return Case(lambda kind: prepared(kind, new("XGBRegressor"), scaler=name, **options), states_dates=name == "MaxAbsScaler")
 
 
 def encoder(name, **options):

@@ -77,8 +77,9 @@ def imported(name, kind, run):
     """Converts and imports a case, and writes its test rows. Returns None if it is refused as it should be."""
     saved, model, rows, labels, target = conversion_cases.fitted(name, kind)
     package = f"{name}-{kind}".lower().replace(" ", "-").replace("_", "-")
+    types = dict.fromkeys(rows.select_dtypes("datetime"), "date") if CASES[name].states_dates else {}
     try:
-        Path(f"{package}.onnx").write_bytes(estimators.convert(saved, run))
+        Path(f"{package}.onnx").write_bytes(estimators.convert(saved, run, types=types))
     except ConversionError as error:
         assert CASES[name].is_refused and name in str(error), f"refused: {error}"
         return None
@@ -121,7 +122,7 @@ def flags(labels, names):
 def evaluate(model):
     label = "first,second" if model.target == "labels" else "label"
     words = ["evaluate", f"./{model.package}", f"--dataset={model.package}.csv", f"--label={label}"]
-    if model.target in ("values", "unscored"):
+    if model.target == "unscored" or model.target != "labels" and model.predictions.size > len(model.rows):
         try:
             ask(words)
         except FieldmarkError as error:
