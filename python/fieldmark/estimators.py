@@ -246,7 +246,9 @@ def _compared(model: Any, converted: _Converted, run: Runner, sample: Any) -> by
 def _check(model: Any, converted: _Converted, rows: Any, found: list[Any]) -> None:
     """Raises an error unless the outputs are the original's for these rows."""
     features, classifier, scores = converted.features, converted.classifier, converted.scores
-    is_single = converted.graph.precision != "single" and any(feature.dtype == "float32" for feature in features)
+    is_single = converted.graph.has_lowered_thresholds or any(feature.dtype == "float32" for feature in features)
+    # A graph in single precision is only a smaller alternative, and has to be as good as the others.
+    is_single &= converted.graph.precision != "single"
     check_numbers = partial(parity.check_numbers, is_single=is_single)
     predictions = (model.predict if hasattr(model, "predict") else model.transform)(rows)
     if converted.is_multi_label:

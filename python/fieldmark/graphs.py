@@ -199,6 +199,8 @@ class Graph:
         self.vectorizers: list[Any] = []
         # Tensors of the shape [rows, n] that are positive where the original's result depends on how it breaks a tie.
         self.ties: list[str] = []
+        # Whether thresholds were lowered for inexact columns, which moves the few rows just below them.
+        self.has_lowered_thresholds = False
         # The steps that skl2onnx has converted, which are compared on their own if the whole model fails.
         self.delegated: list[Any] = []
         self._names = (f"{prefix}/{number}" for number in itertools.count())

@@ -166,6 +166,7 @@ def _ensemble(
     is_at_values = any(node[3] == "BRANCH_LT" for node in nodes)
     for index, values in thresholds.items():
         columns[index].split(sorted(values), is_at_values=is_at_values)
+        graph.has_lowered_thresholds |= is_at_values and columns[index].is_inexact
     keys = ("treeids", "nodeids", "featureids", "modes", "truenodeids", "falsenodeids", "missing_value_tracks_true", "values")
     names = [f"nodes_{key}" for key in keys] + [f"target_{key}" for key in ("treeids", "nodeids", "ids", "weights")]
     attributes: dict[str, Any] = dict(zip(names, [*zip(*nodes, strict=True), *zip(*leaves, strict=True)], strict=True))

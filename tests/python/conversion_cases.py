@@ -1,7 +1,7 @@
 """The models and tables of `differential.py`: a case for each class in the converter's registry, on each type of column."""
 
 import zlib
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import lightgbm
 import numpy
@@ -88,8 +88,8 @@ class Case:
     has_gaps: bool = False
     # Whether the converter does not reproduce the class, and must name it in its refusal.
     is_refused: bool = False
-    # Whether the converter is told which columns are dates, because the model cannot show that.
-    states_dates: bool = False
+    # Whether the converter is told the types of the columns, because the model cannot show them.
+    states_types: bool = False
     # Turns the fitted estimator into the model that is saved.
     saved: object = field(default=lambda model: model)
 
@@ -112,7 +112,7 @@ def step(name, *arguments, is_exact=True, has_gaps=False, is_refused=False, **op
 
 
 def scaler(name, **options):
-    return Case(lambda kind: prepared(kind, new("XGBRegressor"), scaler=name, **options), states_dates=name == "MaxAbsScaler")
+    return Case(lambda kind: prepared(kind, new("XGBRegressor"), scaler=name, **options), states_types=name == "MaxAbsScaler")
 
 
 def encoder(name, **options):
@@ -216,7 +216,7 @@ CASES = {name: last(name) for name in _WITH_DEFAULTS.split()} | {
     # Transformers.
     **{name: scaler(name) for name in ("MaxAbsScaler", "MinMaxScaler", "RobustScaler", "StandardScaler")},
     **{name: step(name, is_exact=False, n_components=3) for name in ("IncrementalPCA", "KernelPCA", "PCA", "TruncatedSVD")},
-    "Binarizer": step("Binarizer", threshold=0.4),
+    "Binarizer": replace(step("Binarizer", threshold=0.4), states_types=True),
     "ColumnTransformer": step("ColumnTransformer", [("scaled", new("StandardScaler"), [0, 3])], remainder="passthrough"),
     "FeatureUnion": step("FeatureUnion", [("standard", new("StandardScaler")), ("range", new("MinMaxScaler"))]),
     "FunctionTransformer": step(
@@ -231,11 +231,11 @@ CASES = {name: last(name) for name in _WITH_DEFAULTS.split()} | {
     "NeighborhoodComponentsAnalysis": Case(
         lambda kind: prepared(kind, new("NeighborhoodComponentsAnalysis", max_iter=3), new("LogisticRegression"))
     ),
-    "Normalizer": step("Normalizer", is_exact=False),
+    "Normalizer": step("Normalizer"),
     "OneHotEncoder": encoder("OneHotEncoder", handle_unknown="ignore"),
     "OrdinalEncoder": encoder("OrdinalEncoder", handle_unknown="use_encoded_value", unknown_value=-1),
     "Pipeline": step("Pipeline", [("imputed", new("SimpleImputer")), ("scaled", new("StandardScaler"))], has_gaps=True),
-    "PolynomialFeatures": step("PolynomialFeatures"),
+    "PolynomialFeatures": replace(step("PolynomialFeatures"), states_types=True),
     "PowerTransformer": step("PowerTransformer"),
     "PowerTransformer box-cox": step(
         "Pipeline", [("range", new("MinMaxScaler", (1, 9), clip=True)), ("power", new("PowerTransformer", "box-cox"))]

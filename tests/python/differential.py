@@ -1,7 +1,7 @@
 """Converted models predict as their originals do, in `evaluate`, on `/invocations` and over the Open Inference Protocol.
 
-Every case of `conversion_cases.py` is crossed with every type of column. As for a saved file, the converter gets neither rows nor
-types. It runs in this process, which saves starting the sandbox for each model; `saved_models.py` tests that part.
+Every case of `conversion_cases.py` is crossed with every type of column. As for a saved file, the converter gets no rows, and
+hardly ever types. It runs in this process, which saves starting the sandbox for each model; `saved_models.py` tests that part.
 """
 
 import argparse
@@ -77,7 +77,7 @@ def imported(name, kind, run):
     """Converts and imports a case, and writes its test rows. Returns None if it is refused as it should be."""
     saved, model, rows, labels, target = conversion_cases.fitted(name, kind)
     package = f"{name}-{kind}".lower().replace(" ", "-").replace("_", "-")
-    types = dict.fromkeys(rows.select_dtypes("datetime"), "date") if CASES[name].states_dates else {}
+    types = rows.select_dtypes(["floating", "datetime"]).dtypes.astype(str).to_dict() if CASES[name].states_types else {}
     try:
         Path(f"{package}.onnx").write_bytes(estimators.convert(saved, run, types=types))
     except ConversionError as error:
