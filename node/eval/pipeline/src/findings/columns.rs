@@ -280,6 +280,8 @@ mod tests {
     use fieldmark_protocol::manifest::Manifest;
     use fieldmark_protocol::task::{Conditions, Feature};
 
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]
