@@ -81,7 +81,8 @@ impl ScoreList {
 
 /// The class of each column, if their names differ by the classes alone, as `confBug` and `confOther` do.
 pub(super) fn classes_in(columns: &[String], classes: &[String]) -> Option<Vec<usize>> {
-    let plain = |name: &String| name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+    let is_kept = |c: &char| c.is_alphanumeric() || "-+<>=".contains(*c);
+    let plain = |name: &String| String::from_iter(fieldmark_node_data::plain_name(name).filter(is_kept));
     let columns = Vec::from_iter(columns.iter().map(plain));
     let classes = Vec::from_iter(classes.iter().map(plain));
     let first = columns.first().filter(|_| columns.len() == classes.len())?;
@@ -125,4 +126,17 @@ fn entries(list: &[Value]) -> Option<(Vec<String>, Vec<String>)> {
 
 fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_of_classes_that_differ_in_a_sign_are_matched_by_name() {
+        for (columns, classes) in [(["p_1", "p_-1"], ["-1", "1"]), (["p(A-)", "p(A+)"], ["A+", "A-"])] {
+            let (columns, classes) = (columns.map(str::to_owned), classes.map(str::to_owned));
+            assert_eq!(classes_in(&columns, &classes), Some(vec![1, 0]));
+        }
+    }
 }
