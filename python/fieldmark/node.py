@@ -230,8 +230,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         column "model". The other arguments are the options of `fieldmark feedback log`; `inputs=True` is `--all-inputs`.
         Without `prediction` and `probabilities`, the column "prediction" is used. `confidence` is a column with the
         probability of the predicted class. If `inputs` is a column with the paths of images, `id` and `time` may be None.
-        `where={"variant": "b"}` selects the rows of one model, and `replace` corrects rows that were logged wrongly. A column such
-        as "customer_id" names the persons unless `person="none"`, and sample weights are refused unless `weight="none"`.
+        `where={"variant": "b"}` selects the rows of one model, and `replace` corrects rows that were logged wrongly.
+        A column such as "customer_id" names the persons unless `person="none"`. Sample weights need `weight="none"`.
 
         Repeating a call changes nothing. Invalid rows raise an error that names the first. If the node is stopped,
         the rows are `queued` for it.
