@@ -45,9 +45,9 @@ pub fn check_codes(own: &Classes, labels: &BTreeMap<String, Option<String>>) -> 
         owner: own.owner.clone(),
         classes: listed(&own.names),
         advice: format!(
-            "leave them out with `{}`. {}",
-            map_option(&dropped.collect()),
-            Advice::new(&own.names, &mapping, &open, LabelRules::default()).text
+            "nothing is matched by position. {}. If they are not classes, leave them out with `{}`",
+            Advice::new(&own.names, &mapping, &open, LabelRules::default()).text,
+            map_option(&dropped.collect())
         ),
     }
     .into())
