@@ -162,6 +162,7 @@ class Challenges(Connection):
         label: str | None = None,
         person: str | None = None,
         weight: str | None = None,
+        population: str | None = None,
         label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
         dry_run: bool = False,
@@ -170,10 +171,10 @@ class Challenges(Connection):
 
         `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
         `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,
-        `person` and `weight` are as in `join`.
+        `person`, `weight` and `population` are as in `join`.
         """
         words = options(dataset=dataset, budget=epsilon, trust_models=trust_models, dry_run=dry_run)
-        words += options(label=label, person=person, weight=weight)
+        words += options(label=label, person=person, weight=weight, population=population)
         return warned(self._ask("campaign", "join", *words, *mappings(label_map, columns), "--", campaign))
 
     def show_campaign(self, campaign: str, *, wait: float | None = None) -> Row:

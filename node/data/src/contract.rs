@@ -105,11 +105,6 @@ impl ContractSchema {
         found.map(|(_, kind)| *kind)
     }
 
-    /// The names of its columns.
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.columns.iter().map(|(name, _)| name.clone()).collect()
-    }
-
     /// Whether any of its columns is a text.
     pub(crate) fn has_text(&self) -> bool {
         self.columns.iter().any(|(_, kind)| *kind == ColumnType::Text)

@@ -184,13 +184,18 @@ pub(crate) fn table(
     open_path(path, options, purpose)?.table()
 }
 
-/// Whether a dataset consists of JSON records, whose keys stand for a header.
-pub(crate) fn has_json_records(path: &Path) -> bool {
-    match path.is_dir() {
-        true => {
-            Folder::find(path).is_ok_and(|folder| folder.parts.first().is_some_and(|part| raw::is_json(part)))
-        }
-        false => raw::is_json(path),
+/// The files of a dataset that consists of JSON records; none for another format.
+pub(crate) fn json_files(path: &Path) -> Vec<PathBuf> {
+    let files = match path.is_dir() {
+        true => Folder::find(path).map(|folder| folder.parts).unwrap_or_default(),
+        false => vec![path.to_owned()],
+    };
+    match files
+        .iter()
+        .all(|file| raw::is_json(file) && !json_file::is_document(file))
+    {
+        true => files,
+        false => Vec::new(),
     }
 }
 

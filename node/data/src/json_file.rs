@@ -287,6 +287,20 @@ pub(crate) fn keys(path: &Path, files: &[PathBuf], is_by_name: bool) -> Result<V
     keys_within(path, files, is_by_name, |record| record)
 }
 
+/// The keys that more than half of the valid records have. An invalid record has no influence on them.
+pub(crate) fn usual_keys(files: &[PathBuf]) -> Vec<String> {
+    let (mut counts, mut all) = (std::collections::BTreeMap::<String, u64>::new(), 0);
+    let objects = records(files, Objects::<Value>::read_object).map_while(Result::ok);
+    for object in objects.filter_map(|(_, (_, object))| object) {
+        all += 1;
+        for (key, _) in object {
+            *counts.entry(key).or_default() += 1;
+        }
+    }
+    counts.retain(|_, count| 2 * *count > all);
+    counts.into_keys().collect()
+}
+
 /// As [`keys`], for the object that `select` finds in each record.
 pub(crate) fn keys_within<T: DeserializeOwned>(
     path: &Path,

@@ -9,7 +9,7 @@ use fieldmark_results::{DataRefusal, Refusal};
 use crate::format::{self, Purpose};
 use crate::roles::{has_part, is_id, position};
 use crate::survey::may_be_index;
-use crate::{LabelGroup, ReadOptions, TargetKind, annotated, images, label_names};
+use crate::{LabelGroup, ReadOptions, TargetKind, annotated, images, json_file, label_names};
 use crate::{looks_like_weights, named_person, named_weights, names_person, words};
 
 /// Words that end the name of an identifier.
@@ -58,12 +58,39 @@ impl ColumnHeader {
                 |table| table.names().to_vec(),
             ),
         };
-        let declared = names.iter().filter(|name| {
+        Self::new(names, options, inputs)
+    }
+
+    /// The same for private data. JSON records have no header, so only the keys that most of them have count: a stray key in one
+    /// record must not decide the unit of all others.
+    #[must_use]
+    pub fn read_private(path: &Path, options: &ReadOptions, inputs: &[String]) -> Self {
+        let files = format::json_files(path);
+        if files.is_empty()
+            || annotated::detect_kind(path, options).is_some()
+            || crate::is_label_studio(path, options)
+        {
+            return Self::read(path, options, inputs);
+        }
+        let mut names = options.mapping.renamed(&json_file::usual_keys(&files));
+        // These may be paths into nested values.
+        let stated = options
+            .mapping
+            .columns
+            .values()
+            .filter(|name| !names.contains(name));
+        names.extend(Vec::from_iter(stated.cloned()));
+        Self::new(names, options, inputs)
+    }
+
+    fn new(names: Vec<String>, options: &ReadOptions, inputs: &[String]) -> Self {
+        let is_declared = |name: &&String| {
             options
                 .contract
                 .as_ref()
                 .is_some_and(|own| own.column(name).is_some())
-        });
+        };
+        let declared = names.iter().filter(is_declared);
         let inputs = inputs
             .iter()
             .chain(&options.features)
@@ -71,52 +98,6 @@ impl ColumnHeader {
             .cloned()
             .collect();
         Self { names, inputs }
-    }
-
-    /// The same for private data. JSON records have no header, so only the keys that most of them have count: a stray key in one
-    /// record must not decide the unit of all others.
-    #[must_use]
-    pub fn read_private(path: &Path, options: &ReadOptions, inputs: &[String]) -> Self {
-        // Under a contract, JSON has only the contract's keys.
-        let plain = ReadOptions {
-            contract: None,
-            ..options.clone()
-        };
-        if !format::has_json_records(path) {
-            return Self::read(path, options, inputs);
-        }
-        let inputs = [
-            inputs,
-            &options
-                .contract
-                .as_ref()
-                .map(|own| own.names())
-                .unwrap_or_default(),
-        ]
-        .concat();
-        let mut header = Self::read(path, &plain, &inputs);
-        let Ok(mut table) = format::table(path, &plain, Purpose::Inspection) else {
-            return header;
-        };
-        let (mut filled, mut rows) = (vec![0_u64; table.names().len()], 0);
-        while let Some(row) = table.advance() {
-            match row {
-                Ok(_) => rows += 1,
-                Err(error) if error.is_of_row() => continue,
-                Err(_) => break,
-            }
-            for (at, count) in filled.iter_mut().enumerate() {
-                *count += u64::from(!table.cell(at).is_missing());
-            }
-        }
-        let rare = table
-            .names()
-            .iter()
-            .zip(filled)
-            .filter(|(_, count)| 2 * count <= rows);
-        let rare = Vec::from_iter(rare.map(|(name, _)| name));
-        header.names.retain(|name| !rare.contains(&name));
-        header
     }
 
     /// The stated person column, or else the one that is named as such.
@@ -364,7 +345,7 @@ mod tests {
         for (with_key, person) in [(1, None), (9, Some("user_id"))] {
             let key = |at: usize| if at < with_key { r#""user_id":"u","# } else { "" };
             let rows = (0..10).map(|at| format!("{{{}\"id\":{at},\"x\":1,\"label\":0}}\n", key(at)));
-            std::fs::write(&path, String::from_iter(rows)).unwrap();
+            std::fs::write(&path, String::from_iter(rows) + "{\"id\": 10, \"x\n").unwrap();
             let found = ColumnHeader::read_private(&path, &options, &[]).person(&options);
             assert_eq!(found.unwrap().as_deref(), person);
         }

@@ -167,6 +167,9 @@ pub struct ReadOptions {
     /// Sets [`Self::by_row`] for a table without ids, and [`Self::target`] for labels that are amounts.
     #[serde(skip)]
     pub infers_roles: bool,
+    /// Refuses a repeated `doc_id` instead of inferring that rows are records. A join sets this, because no value may choose its ids.
+    #[serde(skip)]
+    pub keeps_named_id: bool,
     /// Whether nobody has stated the label column, so that the predictions must not contradict the one that is found.
     #[serde(skip)]
     pub guesses_label: bool,

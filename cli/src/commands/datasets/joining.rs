@@ -89,12 +89,7 @@ impl DataChoice<'_> {
         self.budget.or(self
             .refresh
             .and_then(|refresh| refresh.default_budget)
-            .filter(|_| !self.names_persons()))
-    }
-
-    /// Whether `--dataset` is a file with persons.
-    fn names_persons(&self) -> bool {
-        Named::File(self.dataset.into(), String::new()).has_persons(self.registration)
+            .filter(|_| !self.registration.names_persons(self.dataset.as_ref())))
     }
 
     /// The entries of `--label-map` that belong to the join.
@@ -189,10 +184,7 @@ impl Named {
     pub(in crate::commands) fn has_persons(&self, stated: &Registration) -> bool {
         match self {
             Self::Registered(data) | Self::Remapped(data, _) => data.persons.is_some(),
-            Self::File(path, _) => stated.options().is_ok_and(|options| {
-                let (header, options) = stated.header(path, options, &[]);
-                header.person(&options).is_ok_and(|person| person.is_some())
-            }),
+            Self::File(path, _) => stated.names_persons(path),
             Self::Unknown(_) => false,
         }
     }
@@ -323,6 +315,8 @@ pub(in crate::commands) fn find(
         }
         return Ok(Named::Unknown(args.dataset.to_owned()));
     };
+    // Before any contact with others, between which the time of this reading would show.
+    args.registration.names_persons(&path);
     let name = free_name(&path, &known);
     Ok(Named::File(path, name))
 }
@@ -711,6 +705,7 @@ fn read_for<T>(
         })
     };
     stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
+    stated.keeps_named_id = true;
     let options = contract::reading(task, path, stated.clone())?;
     if task.recurrence.is_some() || task.training.is_some() && !args.models.is_empty() {
         return read(&model_inputs::reading(args.models, path, options));
@@ -760,6 +755,12 @@ fn register(
 ) -> anyhow::Result<Dataset> {
     let task = args.task;
     let add = |options: &ReadOptions| {
+        // The node finds the person again, and knows whether that would affect earlier data. A stated source has no persons.
+        let is_inferred = args.registration.reading.person.is_none() && args.registration.source.is_none();
+        let options = &ReadOptions {
+            person: options.person.clone().filter(|_| !is_inferred),
+            ..options.clone()
+        };
         let post = |epsilon| {
             let refresh = args.refresh.unwrap_or_default();
             let body = AddDataset {

@@ -90,6 +90,16 @@ impl Registration {
         (header, options)
     }
 
+    /// Whether the file that this command registers will have persons. Its header is read once.
+    pub(in crate::commands) fn names_persons(&self, path: &Path) -> bool {
+        *self.has_persons.get_or_init(|| {
+            self.options().is_ok_and(|options| {
+                let (header, options) = self.header(path, options, &[]);
+                header.person(&options).is_ok_and(|person| person.is_some())
+            })
+        })
+    }
+
     /// The request that registers a file. `epsilon` is the budget of a new source or population.
     pub(super) fn request(
         &self,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fieldmark_node::private_eval::conformance::Findings;
-use fieldmark_node_data::{ColumnHeader, ReadOptions, has_encoded_images};
+use fieldmark_node_data::{ColumnHeader, ReadOptions};
 use fieldmark_prediction::Signature;
 
 use super::joining::DataChoice;
@@ -16,10 +16,6 @@ pub(super) fn of_file(check: &Check<'_>, path: &Path, args: &DataChoice<'_>) -> 
     let (header, mut found) = args
         .registration
         .header(path, under_task, &inputs(check.models()));
-    // The models that are still to come may take these columns. Images have no such inputs, and are registered first.
-    if check.is_preliminary && !has_encoded_images(path, &found) {
-        header.state_inputs(&mut found);
-    }
     settle(&header, path, &mut found)?;
     Ok(with_roles(stated, found))
 }

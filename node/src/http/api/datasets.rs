@@ -4,6 +4,7 @@ pub(crate) mod refresh;
 mod renewal;
 #[cfg(test)]
 mod tests;
+mod unit;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use fieldmark_node_core::io::{CommandError, Dataset, DatasetSketch, PrivacyComma
 use fieldmark_node_core::privacy::persons::Population;
 use fieldmark_node_core::series::{approval, consent, contributor};
 use fieldmark_node_core::{privacy::budgets, privacy::datasets};
-use fieldmark_node_data::{ColumnHeader, DatasetFile, NO_COLUMN, ReadOptions, Roster, TargetKind};
+use fieldmark_node_data::{DatasetFile, NO_COLUMN, ReadOptions, Roster, TargetKind};
 use fieldmark_pipeline::binding::{Facts, Identifiers, Purpose, Records, bind};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::Profile;
@@ -99,7 +100,7 @@ async fn reading(
         options(add.reading.clone())?.fresh().inferring(),
         add.path.clone(),
     );
-    let (in_place, no_population) = (add.in_place, add.no_population);
+    let (in_place, request) = (add.in_place, add.clone());
     // With persons, records need no ids, unless their corruptions are keyed by them.
     stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
     super::read(handle, move |store| {
@@ -110,7 +111,7 @@ async fn reading(
         let Some(known) = same.and_then(|dataset| ReadOptions::of_note(&dataset.reading).ok()) else {
             return match same {
                 Some(_) => Ok(stated),
-                None => first_reading(&path, stated, no_population),
+                None => unit::first_reading(store, &request, stated),
             };
         };
         stated.no_person |= known.no_person && stated.person.is_none();
@@ -140,21 +141,6 @@ async fn reading(
         Ok(next)
     })
     .await
-}
-
-/// How the first version of a dataset is read. Later versions keep its unit, whatever their header names.
-fn first_reading(
-    path: &std::path::Path,
-    mut stated: ReadOptions,
-    no_population: bool,
-) -> Result<ReadOptions, Failure> {
-    let header = ColumnHeader::read_private(path, &stated, &[]);
-    stated.no_person |= no_population && header.person(&stated) != Ok(stated.person.clone());
-    header
-        .settle_private(&mut stated)
-        .map_err(|refusal| refusal.of(path.display()))?;
-    stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
-    Ok(stated)
 }
 
 /// What is noted of a dataset that was read to its end.

@@ -15,6 +15,7 @@ use crate::http::extract::Query;
 use crate::http::testing;
 
 mod renewals;
+mod units;
 
 /// A node with the dataset `visits`, of 20 records.
 struct Ward {

@@ -1,0 +1,89 @@
+//! The unit of a dataset's first version. Later versions keep it, whatever their header names.
+//!
+//! A person column that nobody has stated must not change what earlier datasets and consents pay for, so that needs a statement.
+
+use fieldmark_api::datasets::AddDataset;
+use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::privacy::{datasets, populations};
+use fieldmark_node_core::series::consent;
+use fieldmark_node_data::{ColumnHeader, ReadOptions, alike};
+use fieldmark_protocol::machine::Read;
+use fieldmark_results::advised;
+
+use crate::services::failure::Failure;
+
+/// The stated options with the roles that the header gives. It blocks.
+pub(super) fn first_reading(
+    store: &dyn Read,
+    add: &AddDataset,
+    mut options: ReadOptions,
+) -> Result<ReadOptions, Failure> {
+    let header = ColumnHeader::read_private(&add.path, &options, &[]);
+    options.no_person |= add.no_population && header.person(&options) != Ok(options.person.clone());
+    let is_stated = options.person.is_some();
+    header
+        .settle_private(&mut options)
+        .map_err(|refusal| refusal.of(add.path.display()))?;
+    options.by_row |= options.person.is_some() && options.corruptions.is_empty();
+    if let Some(column) = options
+        .person
+        .as_deref()
+        .filter(|_| !is_stated && add.population.is_none())
+        && let Some(doubt) = doubt(store, &add.name, column)?
+    {
+        return Err(Failure::invalid(format!(
+            "column '{column}' identifies persons, but {doubt}"
+        )));
+    }
+    Ok(options)
+}
+
+/// What the owner must decide before a new dataset gets this person column.
+fn doubt(store: &dyn Read, name: &str, column: &str) -> Result<Option<String>, Failure> {
+    let choice = format!(
+        "pass --person none to keep rows as the unit, or accept that with {}",
+        advised("--person", column)
+    );
+    if populations::datasets_ever(store)?
+        .iter()
+        .any(|old| old.persons.is_none() && old.source == name)
+    {
+        return Ok(Some(format!(
+            "the budget of source '{name}' covers single rows, and persons may get a new one; {choice}"
+        )));
+    }
+    let (known, is_first) = (datasets::datasets(store)?, populations::names(store)?.is_empty());
+    let is_affected = |data: &Dataset| {
+        let id = crate::datasets::reading(data).id;
+        let mut columns = data
+            .columns
+            .iter()
+            .chain(data.attributes.iter().flatten())
+            .chain(&id);
+        // Traffic has no file.
+        let names_persons = data.path.is_empty() && is_first || columns.any(|own| alike(own, column));
+        data.persons.is_none() && !data.no_population && names_persons
+    };
+    for row in consent::list(store)? {
+        if datasets::dataset(store, &row.dataset)?.is_some_and(|data| is_affected(&data)) {
+            let series = row.name;
+            return Ok(Some(format!(
+                "'{series}' was joined with rows as the unit, and may pause until it is joined again with persons; {choice}"
+            )));
+        }
+    }
+    let mut others = Vec::from_iter(
+        known
+            .iter()
+            .filter_map(|data| Some((&data.source, crate::datasets::reading(data).person?))),
+    );
+    if others.iter().any(|(_, other)| alike(other, column)) {
+        others.clear();
+    }
+    Ok(others.first().map(|(population, other)| {
+        format!(
+            "population '{population}' knows its persons by '{other}'; pass {} if these are the same people, or --population with a new name",
+            advised("--population", population)
+        )
+    }))
+}
