@@ -86,10 +86,7 @@ impl Classifier {
         };
         // Words that the model names itself are compared as they are; which of its scores is whose is not said.
         let scores = scores.filter(|_| !(signature.labels.is_empty() && are_words));
-        let name = match naming {
-            Some(output) => name(output, &classes, scores.is_some())?,
-            None => None,
-        };
+        let name = naming.map_or(Ok(None), |output| name(output, &classes, scores.is_some()))?;
         if scores.is_none() && name.is_none() {
             let classes = match signature.labels.len() {
                 0 if count == Some(1) => {
@@ -132,8 +129,7 @@ impl Classifier {
             assumed,
             scores,
             name,
-            threshold: None,
-            grouping: None,
+            ..Self::default()
         }
         .with_rules(&signature.rules)
     }
