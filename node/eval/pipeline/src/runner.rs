@@ -165,6 +165,14 @@ impl Fit {
         self.decoder.groups().has_overlaps()
     }
 
+    /// How `explain` treats its groups of classes, if it has any.
+    pub(crate) fn explained_groups(&self) -> Option<&'static str> {
+        (!self.decoder.groups().is_empty()).then_some(match self.has_overlaps() {
+            true => "where groups of classes overlap, only a label's first class counts as correct here",
+            false => "a group of classes is shown under the name of its first class",
+        })
+    }
+
     /// Whether a class has several labels.
     pub(crate) fn has_merged_labels(&self) -> bool {
         !self.merged.is_empty()

@@ -4,17 +4,20 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_fl::registry::Observation;
+use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{DatasetFile, LabelMap, Mapping, ReadOptions, open_with};
 use fieldmark_pipeline::Observer;
 use fieldmark_protocol::manifest::{self, Input, Role};
-use fieldmark_protocol::task::{Ranking, TASK_VERSION_MAX};
+use fieldmark_protocol::task::{Ranking, TASK_VERSION_MAX, Task};
 use fieldmark_results::MetricOptions;
 use fieldmark_tensors::Tensor;
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng as _, SeedableRng as _};
 
 use super::*;
+use crate::private_eval::binding::Terms;
 
 const RECORDS: usize = 60;
 const CLASSES: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -243,4 +246,34 @@ fn overlapping_groups_have_no_other_metric_than_accuracy_and_recall() {
     );
     let refusal = metrics("precision").unwrap_err().message;
     assert!(refusal.contains("--metric precision is not defined"), "{refusal}");
+}
+
+#[test]
+fn a_join_is_refused_only_if_overlapping_groups_leave_its_metric_undefined() {
+    for (metric, second, is_refused) in [
+        ("auroc", "b|c", true),
+        ("recall", "b|c", false),
+        ("auroc", "c|d", false),
+    ] {
+        let mut example = Task::example();
+        (example.version, example.statistics.extra) = (TASK_VERSION_MAX, task(metric, 0));
+        let terms = Terms {
+            task: &example,
+            mode: Mode::Isolated,
+            models: &[&signature()],
+            trains_network: false,
+        };
+        let entries = [("low", "a|b"), ("mid", second)];
+        let data = Dataset {
+            label_map: entries
+                .map(|(label, classes)| (label.to_owned(), classes.to_owned()))
+                .into(),
+            ..Dataset::default()
+        };
+        assert_eq!(
+            terms.overlap_refusal(&data).is_some(),
+            is_refused,
+            "{metric} {second}"
+        );
+    }
 }

@@ -113,9 +113,7 @@ fn fitted(
     notes.append(&mut model.notes);
     let mut seen = std::collections::BTreeSet::new();
     notes.retain(|note| seen.insert(note.clone()));
-    notes.extend(model.has_overlaps().then(|| {
-        "where groups of classes overlap, only a label's first class counts as correct here".to_owned()
-    }));
+    notes.extend(model.explained_groups().map(str::to_owned));
     let classes = match &model.decoder {
         Decoder::Vector(_) => {
             return Err(invalid(format!(
