@@ -71,7 +71,7 @@ impl ServedPipeline {
         let decoder = signature
             .structured_kind()
             .and_then(of_kind)
-            .unwrap_or_else(|| Decoder::of(&signature).without_assumed_role());
+            .unwrap_or_else(|| Decoder::of(&signature).without_assumed_role(&signature));
         // A table's numbers would also accept pixels, but nothing says how to scale them.
         let is_image = signature
             .inputs

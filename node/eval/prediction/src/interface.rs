@@ -22,12 +22,17 @@ pub enum Takes {
 }
 
 impl Decoder {
-    /// For serving: scores without labels and without a role may be anything, so they are read as a plain vector.
+    /// For serving: scores without labels and without a role may be anything, so they are read as a plain vector. So is the output
+    /// of a linear layer, which only labels show to be logits.
     #[must_use]
-    pub fn without_assumed_role(self) -> Self {
+    pub fn without_assumed_role(self, signature: &Signature) -> Self {
+        let is_declared = |name: &str| {
+            let mut outputs = signature.outputs.iter();
+            outputs.any(|output| output.name == name && output.role.is_some())
+        };
         match (&self, self.class_scores()) {
-            (Self::Class(classifier), Some((output, None)))
-                if classifier.assumed && classifier.name.is_none() =>
+            (Self::Class(classifier), Some((output, None | Some(Role::Logits))))
+                if classifier.assumed && classifier.name.is_none() && !is_declared(output) =>
             {
                 Self::Vector(Embedding(output.to_owned()))
             }
@@ -92,7 +97,7 @@ impl Signature {
     pub fn served_decoder(&self) -> Decoder {
         match (Decoder::of(self), Regressor::new(self)) {
             (Decoder::Class(classifier), Ok(regressor)) if classifier.assumed => Decoder::Value(regressor),
-            (decoder, _) => decoder.without_assumed_role(),
+            (decoder, _) => decoder.without_assumed_role(self),
         }
     }
 
@@ -119,6 +124,25 @@ impl Signature {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_linear_layer_without_labels_is_served_as_it_is() {
+        let tensors = "[[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, 2]\n\
+                       [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]";
+        for (labels, inferred, raw) in [
+            (&[][..], Role::Logits, Some("y")),
+            (&[], Role::Probabilities, None),
+            (&["no", "yes"], Role::Logits, None),
+        ] {
+            let mut model = crate::tests::signature(labels, tensors);
+            model.rules.inferred.insert("y".to_owned(), inferred);
+            assert_eq!(
+                model.served_decoder().raw_output(),
+                raw,
+                "{labels:?} {inferred:?}"
+            );
+        }
+    }
 
     #[test]
     fn the_task_follows_from_inputs_and_outputs() {
