@@ -378,8 +378,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         `site` is the column that names each record's site, such as a hospital. The rows are then ordered by `within_sites`, the
         mean within sites, and the other scores are pooled. The result's `sites` has the whole analysis.
 
-        `weight` is the column with sampling weights, by default `sample_weight`, or "none". All scores are then weighted, and the
-        result's `weighting` has the effective sample size.
+        `weight` is the column with sampling weights, by default `sample_weight`, or "none". All scores are then weighted, and
+        the result's `weighting` has the effective sample size.
 
         The result's `findings` lists the conditions under which a model fails, such as long texts. `topics` is a DataFrame,
         file or directory of public examples, whose topics are tested too.
@@ -625,7 +625,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         Records that the node already knows keep their existing budget; omit both arguments in that case.
 
         `person` is the file's column that identifies persons, by default one named like `patient_id`, or "none". The budget is
-        then that of each person of the `population`. A file with sample weights needs `weight="none"`, as reports are unweighted.
+        then that of each person of the `population`. A file with sample weights needs `weight="none"`.
         A file with a population's person column needs `person`, or `no_population` for a separate budget. `distinct_persons`
         accepts new identifiers whose spelling or rows resemble known ones.
 

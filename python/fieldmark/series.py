@@ -110,7 +110,8 @@ class Series(Connection):
     ) -> Row:
         """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict` from now on.
 
-        `dataset` is a file or a registered dataset, and `label`, `person` and `weight` are as in `join`. It enters one result for each
+        `label`, `person` and `weight` are as in `join`.
+        `dataset` is a file or a registered dataset. It enters one result for each
         set of releases; `new_records` states that it has other records than your earlier reports, and allows one more. The node
         must run until the report is sent; `list_reports` shows its state. `source` names a data source that has the same
         records, whose budget they then share. `version_windows` (default 1) limits how many new versions the dataset scores at
