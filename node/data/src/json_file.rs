@@ -289,7 +289,7 @@ pub(crate) fn keys(path: &Path, files: &[PathBuf], is_by_name: bool) -> Result<V
 
 /// The keys that more than half of the valid records have. An invalid record has no influence on them.
 pub(crate) fn usual_keys(files: &[PathBuf]) -> Vec<String> {
-    let (mut counts, mut all) = (std::collections::BTreeMap::<String, u64>::new(), 0);
+    let (mut counts, mut all) = (BTreeMap::<String, u64>::new(), 0);
     let objects = records(files, Objects::<Value>::read_object).map_while(Result::ok);
     for object in objects.filter_map(|(_, (_, object))| object) {
         all += 1;

@@ -267,7 +267,7 @@ fn has_role(name: &str) -> bool {
         || BARE_MOMENTS.contains(&words.concat().as_str())
         || looks_like_weights(name) && words != ["weight"]
         || words.iter().any(|word| PREDICTIONS.contains(&word.as_str()))
-        || words == ["y", "hat"]
+        || ["yhat", "modeloutput", "modelscore"].contains(&words.concat().as_str())
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use crate::{LabelMargins, MetricPlan};
 
 mod chance;
 mod finish;
+pub(crate) mod recoding;
 
 pub use chance::Misfit;
 
@@ -159,6 +160,8 @@ pub struct Analysed {
     pub hidden: Vec<String>,
     /// Evidence that the labels do not mean what they were read as, if every model gives some.
     pub misfit: Option<Misfit>,
+    /// Whether there are enough records to tell, and no model predicts the labels better than chance.
+    pub is_unrelated: bool,
     /// Why the ranking metric is one of those.
     refusal: Option<String>,
 }

@@ -23,6 +23,8 @@ pub struct Samples {
     pub unlabelled: Vec<Scored>,
     /// The description of the records.
     pub sample: Sample,
+    /// Whether a label map could give the labels other classes, and none was stated.
+    pub assumes_classes: bool,
     /// The records of a structured kind with the lowest scores, worst first.
     pub worst: Vec<WorstRecord>,
 }

@@ -7,6 +7,7 @@ use fieldmark_fl::registry::{Kind, MAE, MEAN_SCORE, Observation, R2, Setting, Ta
 use fieldmark_results::Weighting;
 use fieldmark_scorers::ABSOLUTE_ERROR;
 
+use crate::analysis::recoding::{CLASSES_MAX, Confusions};
 use crate::errors::Errors;
 use crate::metrics::Measured;
 use crate::{Label, LabelMargins, RecordInfo, Row, RowPrediction, Scope};
@@ -40,6 +41,8 @@ pub(crate) struct ModelSums {
     /// By class code: its weighted score on the rows of that class, and the weight of the rows for which it predicted it.
     pub(crate) classes: Vec<f64>,
     pub(crate) predicted: Vec<f64>,
+    /// Complete if there are at most [`CLASSES_MAX`] classes.
+    pub(crate) confusions: Confusions,
 }
 
 #[derive(Debug)]
@@ -150,6 +153,9 @@ impl MeanScores {
         for (model, prediction) in self.models.iter_mut().zip(row.predictions) {
             if let RowPrediction::Class { code, .. } = prediction {
                 *entry(&mut model.predicted, *code) += weight;
+                if class.max(*code) < CLASSES_MAX {
+                    *model.confusions.entry((class, *code)).or_default() += weight;
+                }
             }
         }
     }

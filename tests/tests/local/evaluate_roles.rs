@@ -161,6 +161,33 @@ fn labels_in_another_coding_are_refused_with_their_map() -> Result<()> {
 }
 
 #[test]
+fn a_table_of_predictions_in_another_coding_is_refused_with_its_map() -> Result<()> {
+    let desk = Desk::new(&[])?;
+    for (labels, option) in [
+        ([1, 2, 0], "--label-map 0=2,1=0,2=1"),
+        ([1, 2, 3], "--label-map 1=0,2=1,3=2"),
+    ] {
+        let rows = String::from_iter(
+            (0..3)
+                .zip(labels)
+                .map(|(class, label)| format!("{label},{class}\n")),
+        );
+        fs::write(
+            desk.0.path().join("rows.csv"),
+            format!("label,y_pred\n{}", rows.repeat(50)),
+        )?;
+        let done = desk.run("evaluate --scores rows.csv")?;
+        assert!(
+            !done.status.success() && String::from_utf8_lossy(&done.stderr).contains(option),
+            "{done:?}"
+        );
+        let done = desk.run(&format!("evaluate --scores rows.csv --json {option}"))?;
+        assert!(number(&serde_json::from_slice(&done.stdout)?, "value")? > 0.999);
+    }
+    Ok(())
+}
+
+#[test]
 fn a_model_that_really_fails_is_scored_once_its_labels_are_certain() -> Result<()> {
     let desk = Desk::new(&["0", "1"])?;
     desk.write("label", |at| (1 - at % 2).to_string())?;
@@ -181,6 +208,10 @@ fn the_only_other_column_is_the_label_if_it_fits() -> Result<()> {
         format!("{},{at},2026-01-05,yes", label(at))
     })?;
     assert_eq!(desk.evaluate("")?["label"], "Outcome");
+    desk.write("newsletter", |at| {
+        if (at / 2).is_multiple_of(2) { "no" } else { "yes" }.to_owned()
+    })?;
+    assert!((number(&desk.follow("--label newsletter")?, "value")? - 0.5).abs() < 1e-9);
     let desk = Desk::new(&[])?;
     desk.write("zip", |at| (90_000 + at).to_string())?;
     assert!(number(&desk.follow("--label zip")?, "value")? < -1.0);

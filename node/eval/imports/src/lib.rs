@@ -109,6 +109,8 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
         }
     }
     let mut samples = whole(read, options.scale)?;
+    samples.assumes_classes =
+        format == Format::Table && reading.mapping.labels.is_empty() && reading.labels.is_empty();
     if !options.reading.attributes.is_empty() && !matches!(format, Format::Table | Format::Predictions) {
         let note = "--attributes has no effect: it applies only to tables and predictions files.";
         samples.sample.notes.push(note.to_owned());

@@ -265,8 +265,10 @@ impl<'s> Scoring<'s> {
             .map(|own| own.finish(&mut self.analysis.sample))
             .transpose()?;
         let mut analysed = self.analysis.finish(info)?;
-        let doubt = self.run.binding.as_ref().zip(analysed.misfit.take());
-        if let Some(refusal) = doubt.and_then(|(binding, misfit)| binding.assumptions.contradicted(misfit)) {
+        let (misfit, binding) = (analysed.misfit.take(), self.run.binding.as_ref());
+        if let Some(refusal) =
+            binding.and_then(|own| own.assumptions.contradicted(misfit, analysed.is_unrelated))
+        {
             return Err(refusal.of(dataset));
         }
         Ok((analysed.identified()?, worst.unwrap_or_default()))

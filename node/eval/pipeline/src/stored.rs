@@ -96,7 +96,13 @@ pub(crate) fn analyse(
     }
     let has_views = samples.records.iter().any(|record| record.view.is_some());
     let records = (!has_views).then_some(samples.records.len() as u64);
-    analysis.finish(RunInfo { records, ..info })?.identified()
+    let name = info.dataset.clone();
+    let mut analysed = analysis.finish(RunInfo { records, ..info })?;
+    let misfit = analysed.misfit.take().filter(|_| samples.assumes_classes);
+    match misfit.and_then(crate::binding::Assumptions::contradicted_scores) {
+        Some(refusal) => Err(refusal.of(name)),
+        None => analysed.identified(),
+    }
 }
 
 /// What the records state of each model: its times and tokens.

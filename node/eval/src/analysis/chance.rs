@@ -1,23 +1,28 @@
 //! Finds the models that score significantly below chance, which usually means that labels or classes are swapped.
 
+use std::collections::BTreeMap;
+
 use fieldmark_fl::normal::Z95;
 use fieldmark_fl::registry::{ACCURACY, AUROC, R2};
 use fieldmark_results::{BindingWarning, Evaluated, LocalScores};
 
 use super::Analysis;
+use super::recoding::{CLASSES_MAX, better_classes};
 
 /// The one-sided 99.9% quantile of the normal distribution, because a result has several models.
 const Z: f64 = 3.09;
 /// Fewest independent records for a warning.
 const RECORDS_MIN: f64 = 20.0;
+/// Fewest with which a useful model is expected to beat chance.
+const RELATED_MIN: f64 = 100.0;
 
 /// Predictions that contradict the labels.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Misfit {
     /// A clause about the first model.
     pub evidence: String,
-    /// The classes that it predicts significantly less often for their own label than for others.
-    pub classes: Vec<String>,
+    /// The class that each label stands for in its predictions, if they show that.
+    pub recoded: BTreeMap<String, String>,
 }
 
 impl Analysis {
@@ -33,8 +38,13 @@ impl Analysis {
                 let evidence = format!("{name} predicts it far worse than its mean would");
                 return Some(Misfit {
                     evidence,
-                    classes: Vec::new(),
+                    recoded: BTreeMap::new(),
                 });
+            }
+            if let Some(recoded) = self.recoded(at, numbers) {
+                let (label, class) = recoded.iter().find(|(label, class)| label != class)?;
+                let evidence = format!("{name} tends to predict '{class}' for the label '{label}'");
+                return Some(Misfit { evidence, recoded });
             }
             let classes = self.avoided_classes(at, model, numbers);
             let evidence = match classes.as_slice() {
@@ -45,7 +55,10 @@ impl Analysis {
                     .low_score(at, model, numbers)
                     .map(|_| format!("{name} scores significantly below chance"))?,
             };
-            Some(Misfit { evidence, classes })
+            Some(Misfit {
+                evidence,
+                recoded: BTreeMap::new(),
+            })
         };
         let all: Vec<Misfit> = numbers
             .models
@@ -54,6 +67,30 @@ impl Analysis {
             .map(of_model)
             .collect::<Option<_>>()?;
         all.into_iter().next()
+    }
+
+    fn recoded(&self, at: usize, numbers: &Evaluated) -> Option<BTreeMap<String, String>> {
+        let classes = &self.scope.classes;
+        let sums = self.scores.models.get(at)?;
+        if self.scope.score != ACCURACY.name || classes.len() > usize::from(CLASSES_MAX) {
+            return None;
+        }
+        let scale = self.effective(numbers) / self.scores.class_weights.iter().sum::<f64>();
+        let name = |code: u16| classes.get(usize::from(code)).cloned();
+        let codes = better_classes(&sums.confusions, scale)?.into_iter();
+        codes.map(|(label, class)| name(label).zip(name(class))).collect()
+    }
+
+    pub(super) fn is_unrelated(&self, numbers: &Evaluated) -> bool {
+        let is_unrelated = |(at, model): (usize, &LocalScores)| match model.metrics.get(R2.name) {
+            Some(r2) => r2.hi < 0.0,
+            None => {
+                let is_ranking = model.metrics.get(AUROC.name).is_some_and(|area| area.lo > 0.5);
+                let excess = self.recall_excess(at, model, numbers);
+                !is_ranking && excess.is_some_and(|(excess, error, _)| excess <= Z95 * error)
+            }
+        };
+        self.effective(numbers) >= RELATED_MIN && numbers.models.iter().enumerate().all(is_unrelated)
     }
 
     /// The classes whose recall is significantly below the fraction of all predictions that they have. Codes in another order give at
@@ -79,15 +116,19 @@ impl Analysis {
             .collect()
     }
 
-    /// The number of independent records, if there are enough to test an accuracy.
-    fn independent(&self, numbers: &Evaluated) -> Option<f64> {
-        let effective = numbers.weighting.as_ref().map(|own| own.effective_records);
-        let independent = self
-            .scores
+    /// The number of independent records.
+    fn effective(&self, numbers: &Evaluated) -> f64 {
+        let weighted = numbers.weighting.as_ref().map(|own| own.effective_records);
+        self.scores
             .answers
             .independent()
-            .min(effective.unwrap_or(f64::INFINITY));
-        (self.scope.score == ACCURACY.name && independent >= RECORDS_MIN).then_some(independent)
+            .min(weighted.unwrap_or(f64::INFINITY))
+    }
+
+    /// The same, if there are enough to test an accuracy.
+    fn independent(&self, numbers: &Evaluated) -> Option<f64> {
+        Some(self.effective(numbers))
+            .filter(|records| self.scope.score == ACCURACY.name && *records >= RECORDS_MIN)
     }
 
     pub(super) fn below_chance(&self, numbers: &Evaluated) -> Vec<BindingWarning> {
@@ -113,9 +154,9 @@ impl Analysis {
         scores.into_iter().filter_map(warning).collect()
     }
 
-    /// The balanced accuracy or the AUROC, if it is significantly below that of the same predictions in random order.
-    fn low_score(&self, at: usize, model: &LocalScores, numbers: &Evaluated) -> Option<String> {
-        let independent = self.independent(numbers)?;
+    /// By how much the sum of the recalls exceeds that of the same predictions in random order, with its standard error and that sum.
+    fn recall_excess(&self, at: usize, model: &LocalScores, numbers: &Evaluated) -> Option<(f64, f64, f64)> {
+        let independent = self.independent(numbers).filter(|_| model.classes.len() > 1)?;
         let (weights, predicted) = (&self.scores.class_weights, &self.scores.models.get(at)?.predicted);
         let total: f64 = weights.iter().sum();
         let (mut chance, mut variance) = (0.0, 0.0);
@@ -124,11 +165,23 @@ impl Analysis {
             chance += share;
             variance += share * (1.0 - share) / (independent * weight / total);
         }
-        let (recalls, classes) = (model.classes.values().sum::<f64>(), model.classes.len() as f64);
-        if classes > 1.0 && recalls + 1e-9 < chance - Z * variance.sqrt() {
+        Some((
+            model.classes.values().sum::<f64>() - chance,
+            variance.sqrt(),
+            chance,
+        ))
+    }
+
+    /// The balanced accuracy or the AUROC, if it is significantly below that of the same predictions in random order.
+    fn low_score(&self, at: usize, model: &LocalScores, numbers: &Evaluated) -> Option<String> {
+        self.independent(numbers)?;
+        if let Some((excess, error, chance)) = self.recall_excess(at, model, numbers)
+            && excess + 1e-9 < -Z * error
+        {
+            let classes = model.classes.len() as f64;
             return Some(format!(
                 "balanced accuracy {:.2} (chance level: {:.2})",
-                recalls / classes,
+                (chance + excess) / classes,
                 chance / classes
             ));
         }

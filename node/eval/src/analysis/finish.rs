@@ -104,6 +104,7 @@ impl Analysis {
         };
         Ok(Analysed {
             misfit: self.misfit(&numbers),
+            is_unrelated: self.is_unrelated(&numbers),
             result: self.concluded(numbers),
             slices: metrics.slices,
             hidden,

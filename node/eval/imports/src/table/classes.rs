@@ -130,6 +130,24 @@ pub(super) fn check_predicted(
     if labels.is_empty() {
         return Ok(());
     }
+    if let Some(map) = in_order(counts(table, target.column).keys(), &known) {
+        let kept = map_option(
+            &labels
+                .keys()
+                .map(|label| (label.clone(), label.clone()))
+                .collect(),
+        );
+        return Err(LogRefusal::UnmappedCodes {
+            labels: quoted(&labels),
+            owner: "any model".to_owned(),
+            classes: Vec::from_iter(map.values().map(|class| format!("'{class}'"))).join(", "),
+            advice: format!(
+                "match them in their order with `{}`, or count them as errors with `{kept}`",
+                map_option(&map)
+            ),
+        }
+        .into());
+    }
     let option = |class: fn(&str) -> &str| {
         map_option(
             &labels
@@ -145,6 +163,23 @@ pub(super) fn check_predicted(
         kept: option(|label| label),
     }
     .into())
+}
+
+/// The map from labels to predicted classes in ascending order, if both are as many numbers, as 1 to 5 and 0 to 4 are.
+fn in_order<'n>(
+    labels: impl Iterator<Item = &'n String>,
+    predicted: &'n HashSet<String>,
+) -> Option<BTreeMap<String, String>> {
+    let sorted = |names: Vec<&String>| {
+        let mut numbers: Vec<_> = names
+            .into_iter()
+            .map(|name| Some((number(name)?, name.clone())))
+            .collect::<Option<_>>()?;
+        numbers.sort_by(|one, other| one.0.total_cmp(&other.0));
+        Some(Vec::from_iter(numbers.into_iter().map(|(_, name)| name)))
+    };
+    let (labels, classes) = (sorted(labels.collect())?, sorted(Vec::from_iter(predicted))?);
+    (labels.len() == classes.len()).then(|| labels.into_iter().zip(classes).collect())
 }
 
 /// The classes of the models whose columns of probabilities each name a label, and sum to 1.

@@ -165,6 +165,10 @@ fn in_order(classes: &[String], mapping: &LabelMapping, open: &[&String]) -> Vec
     match (labels.len(), free.as_slice()) {
         (0, _) => Vec::new(),
         (count, _) if count > ENTRIES_MAX => Vec::new(),
+        // Numbered classes usually have the order of the labels. Among named ones, 1 marks the rare event, which often sorts first.
+        (2, &[one, other]) if classes.len() == 2 && classes.iter().all(|class| is_code(class)) => {
+            vec![zipped(&[one, other]), zipped(&[other, one])]
+        }
         (1 | 2, &[one, other]) if classes.len() == 2 => vec![zipped(&[other, one]), zipped(&[one, other])],
         (1, [_]) if classes.len() == 2 => vec![zipped(&free)],
         (count, _) if count == free.len() && labels.iter().all(|label| is_code(label)) => vec![zipped(&free)],

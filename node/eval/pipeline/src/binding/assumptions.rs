@@ -65,10 +65,12 @@ impl Assumptions {
         }
     }
 
-    /// The refusal for predictions that contradict an assumption. Stated labels are the owner's to judge.
-    pub(crate) fn contradicted(&self, misfit: Misfit) -> Option<Refusal> {
-        let Misfit { evidence, classes } = misfit;
-        if self.codes.len() < 2 {
+    /// The refusal for predictions that contradict an assumption. Stated labels are the owner's to judge. Labels that are `unrelated`
+    /// to the predictions contradict only a guessed column.
+    pub(crate) fn contradicted(&self, misfit: Option<Misfit>, is_unrelated: bool) -> Option<Refusal> {
+        let Some(Misfit { evidence, recoded }) = misfit.clone().filter(|_| self.codes.len() > 1) else {
+            let unrelated = is_unrelated.then(|| "no model predicts it better than chance".to_owned());
+            let evidence = misfit.map(|misfit| misfit.evidence).or(unrelated)?;
             let (column, others) = self.column.clone()?;
             return Some(
                 DataRefusal::ContradictedColumn {
@@ -78,10 +80,10 @@ impl Assumptions {
                 }
                 .into(),
             );
-        }
+        };
         let mut maps = match self.codes.len() <= ENTRIES_MAX {
             true => self
-                .swapped(&classes)
+                .recoded(&recoded)
                 .iter()
                 .chain([&self.codes])
                 .map(map_option)
@@ -93,16 +95,29 @@ impl Assumptions {
         Some(DataRefusal::ContradictedCodes { evidence, maps }.into())
     }
 
-    /// The codes with two labels exchanged: the only two, or the two that are `avoided`.
-    fn swapped(&self, avoided: &[String]) -> Option<BTreeMap<String, String>> {
-        let is_meant = |(label, class): &(&String, &String)| {
-            self.codes.len() == 2 || avoided.contains(label) || avoided.contains(class)
-        };
-        let [(one, first), (other, second)] = Vec::from_iter(self.codes.iter().filter(is_meant))[..] else {
-            return None;
-        };
+    /// The same for a table of predictions, whose labels are read as the classes that they spell.
+    pub(crate) fn contradicted_scores(misfit: Misfit) -> Option<Refusal> {
+        let codes = BTreeMap::from_iter(misfit.recoded.keys().map(|label| (label.clone(), label.clone())));
+        let assumed = codes
+            .keys()
+            .all(|label| is_code(label))
+            .then_some(Self { column: None, codes })?;
+        assumed.contradicted(Some(misfit), false)
+    }
+
+    /// The codes as the predictions suggest them, which spell a class as its label if it has one. Two codes can only be exchanged.
+    fn recoded(&self, suggested: &BTreeMap<String, String>) -> Option<BTreeMap<String, String>> {
         let mut map = self.codes.clone();
-        map.extend([(one.clone(), second.clone()), (other.clone(), first.clone())]);
+        if suggested.is_empty() {
+            let exchanged = self.codes.keys().cloned().zip(self.codes.values().rev().cloned());
+            return (map.len() == 2).then(|| exchanged.collect());
+        }
+        for (label, class) in suggested
+            .iter()
+            .filter(|(label, _)| self.codes.contains_key(*label))
+        {
+            map.insert(label.clone(), self.codes.get(class).unwrap_or(class).clone());
+        }
         Some(map)
     }
 }

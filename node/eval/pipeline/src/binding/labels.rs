@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_node_data::{LabelGroup, ReadOptions, alike, boolean};
+use fieldmark_node_data::{ColumnHeader, LabelGroup, ReadOptions, alike, boolean};
 use fieldmark_prediction::{CLASS_SEPARATOR, LabelRules, binary_names, similar_classes};
 use fieldmark_results::{BindingWarning, DataRefusal, Refusal};
 
 use super::advice::{Advice, describe_map, is_code, listed, map_option, pairs};
-use super::{Binding, Classes, Facts, LabelMapping, Purpose};
+use super::{Binding, Classes, Facts, LabelMapping, Purpose, Records};
 
 /// Most labels that an advised map drops.
 const DROPPED_MAX: usize = 20;
@@ -365,7 +365,7 @@ impl<'a> Labels<'a> {
         let is_binary = own.names.len() == 2 && own.names.iter().all(|class| boolean(class).is_some());
         if model.is_some_and(|model| model.labels.is_empty()) {
             ". The model declares no labels, so its classes are assumed to be 0, 1, …; its author can name them with --labels"
-        } else if is_binary && matches!(self.facts.purpose, Purpose::Local { .. }) {
+        } else if is_binary && self.kept.len() <= 2 && matches!(self.facts.purpose, Purpose::Local { .. }) {
             ", or select the label that the model predicts as 1 with --positive"
         } else {
             ""
@@ -377,9 +377,22 @@ impl<'a> Labels<'a> {
         let [column, _] = self.facts.label_column;
         let is_guessed =
             self.reading.label.is_none() && LabelGroup::Dataset.has(column) && !alike(column, "label");
-        match is_guessed && matches!(self.facts.purpose, Purpose::Local { .. } | Purpose::Task { .. }) {
-            true => format!(". If '{column}' is not the label, select another column with --label"),
-            false => String::new(),
+        let (Records::Readable(file), Purpose::Local { .. }) = (self.facts.records, self.facts.purpose)
+        else {
+            return String::new();
+        };
+        let inputs = Vec::from_iter(self.facts.models.iter().flat_map(|model| model.columns()));
+        let header = is_guessed.then(|| ColumnHeader::read(file.path(), self.reading, &inputs));
+        let mut others = header
+            .map(|header| header.others(self.reading))
+            .unwrap_or_default();
+        others.retain(|other| other != column && !inputs.is_empty());
+        match others.is_empty() {
+            true => String::new(),
+            false => format!(
+                ". If '{column}' is not the label, select one of {} with --label",
+                listed(others)
+            ),
         }
     }
 
