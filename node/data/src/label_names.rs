@@ -3,8 +3,8 @@
 //! Every reader accepts the [`LabelGroup::Explicit`] names. The others depend on the kind of table: `answer` is the label of a
 //! question, but may be a feature of a classifier. Adding a name to a group changes how existing files are read.
 
-use crate::names::{alike, plain};
 use LabelGroup::{Answer, Category, Class, Dataset, Explicit, FreeText, Output, Scores, Summary};
+use fieldmark_results::names::{alike, plain};
 
 /// What a name means, or in which tables it is the label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

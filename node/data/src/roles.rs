@@ -8,12 +8,12 @@ use std::path::Path;
 use crate::error::{DataError, shortened};
 pub(crate) use crate::label_names::LABEL;
 use crate::label_names::{LabelGroup, label_names};
-pub(crate) use crate::names::{alike, position};
 use crate::options::ReadOptions;
 use crate::several;
 use crate::source::TargetKind;
 use crate::table::{Cell, Cells};
 use crate::value::{Shape, is_gap, shape, trimmed};
+pub(crate) use fieldmark_results::names::{alike, position};
 
 /// Names of the id column in every kind of table, in order of priority.
 pub const ID_NAMES: [&str; 5] = ["record_id", "id", "sample_id", "doc_id", "question_id"];

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::names::plain;
 use crate::value::{Decimal, number};
+use fieldmark_results::names::plain;
 
 /// The longest spelling that is kept. Tasks limit the length of texts, and that limit does not see spellings.
 const SPELLING_BYTES_MAX: usize = 256;

@@ -10,6 +10,7 @@ mod evaluation;
 mod findings;
 pub mod isolation;
 mod metrics;
+pub mod names;
 pub mod number;
 mod outputs;
 mod prediction;

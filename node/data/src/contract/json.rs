@@ -9,12 +9,12 @@ use super::{ContractSchema, unprefixed};
 use crate::error::{DataError, Location};
 use crate::file::DatasetFile;
 use crate::json_file::{self, Members, Objects, flattened};
-use crate::names::plain;
 use crate::options::ReadOptions;
 use crate::predicate::Predicate;
 use crate::roles::{ID_NAMES, LABEL, alike, is_id};
 use crate::row::CLEAN;
 use crate::table::{Cell, Cells, Declared, Table};
+use fieldmark_results::names::plain;
 
 /// Columns that exist whether or not any record has them.
 const OPTIONAL: [&str; 2] = ["slice", "group"];

@@ -5,6 +5,7 @@ use fieldmark_fl::registry::KindInfo;
 use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::task::{ColumnKind, Extra, IMPROVEMENT_VERSION, ScoreKind, Task};
 use fieldmark_results::Remedy;
+use fieldmark_results::names::alike;
 
 use super::{Verdict, no, no_with};
 use crate::kernel::output::CommandError;
@@ -38,17 +39,13 @@ fn has_columns(task: &Task, data: &Declaration) -> Verdict<()> {
     no_with(message, Remedy::MapColumns)
 }
 
-/// Whether a dataset has a column, ignoring case, spaces, `-` and `_`. True if its column names were not recorded.
+/// Whether a dataset has a column, ignoring case and separators. True if its column names were not recorded.
 #[must_use]
 pub fn has_column(data: &Declaration, name: &str, kind: ColumnKind) -> bool {
-    let plain = |name: &str| name.replace([' ', '-', '_'], "").to_lowercase();
-    let (wanted, mut names) = (
-        plain(name),
-        data.columns.iter().chain(data.attributes.iter().flatten()),
-    );
+    let mut names = data.columns.iter().chain(data.attributes.iter().flatten());
     let is_unrecorded =
         data.attributes.is_none() || data.kind == "table" && data.columns.len() as u64 != data.features;
-    is_unrecorded || data.kind == "texts" && kind == ColumnKind::Text || names.any(|own| plain(own) == wanted)
+    is_unrecorded || data.kind == "texts" && kind == ColumnKind::Text || names.any(|own| alike(own, name))
 }
 
 /// Whether the data has what the task measures.
