@@ -308,8 +308,8 @@ impl Client {
     fn unreachable(&self, error: &ureq::Error) -> anyhow::Error {
         let (address, data) = (self.endpoint.address, self.data.display());
         let message = format!(
-            "the node for {data} is not responding at {address}: {error}; start it with `fieldmark node run {}`",
-            fieldmark_results::advised("--home", data.to_string())
+            "the node for {data} is not responding at {address}: {error}; start it with `fieldmark node run --home {}`",
+            fieldmark_results::shell_quoted(&data.to_string())
         );
         Failure::new("no-node", message).into()
     }

@@ -146,7 +146,7 @@ pub(crate) struct Reading {
     /// Source record ID column [default: record_id or id]
     #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) id: Option<String>,
-    /// Column that identifies persons, or none [default: one named like patient_id]
+    /// Person column, or none [default: a name like patient_id]
     ///
     /// Privacy budgets and confidence intervals treat all rows of a person as one unit.
     #[arg(long, value_name = "COLUMN")]

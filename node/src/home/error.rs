@@ -72,7 +72,7 @@ pub enum HomeError {
         detail: String,
     },
     /// The node's API is not known to run.
-    #[error("no node is running in {}; start it with `fieldmark node run {}`", path.display(), fieldmark_results::advised("--home", path.to_string_lossy()))]
+    #[error("no node is running in {}; start it with `fieldmark node run --home {}`", path.display(), fieldmark_results::shell_quoted(&path.to_string_lossy()))]
     NotRunning {
         /// The data folder.
         path: PathBuf,

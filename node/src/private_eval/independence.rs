@@ -270,9 +270,15 @@ enum Mode {
 
 /// Compares computed lines with those of a file that a released version wrote.
 pub(super) fn assert_frozen(lines: &[String], frozen: &str) {
-    for (line, frozen) in lines.iter().zip(frozen.lines()) {
-        assert_eq!(line, frozen, "a changed rule needs a new task version");
-    }
+    let changed = lines
+        .iter()
+        .zip(frozen.lines())
+        .filter(|(line, frozen)| line != frozen);
+    let changed = Vec::from_iter(changed.map(|(line, _)| line.as_str())).join("\n");
+    assert!(
+        changed.is_empty(),
+        "a changed rule needs a new task version:\n{changed}"
+    );
     assert_eq!(lines.len(), frozen.lines().count());
 }
 

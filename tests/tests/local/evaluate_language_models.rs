@@ -438,7 +438,7 @@ fn class_indices_that_contradict_a_column_of_names_are_refused() -> Result<()> {
             format!("text,label,label_text\n{}", (0..8).map(row).collect::<String>()),
         )?;
         let output = desk.run(&format!("evaluate {classifier} --dataset t.csv"))?;
-        anyhow::Ok(String::from_utf8_lossy(&output.stderr).contains("--label 'label_text'"))
+        anyhow::Ok(String::from_utf8_lossy(&output.stderr).contains("--label label_text"))
     };
     // Exactly one of the two numberings is the model's.
     assert_ne!(run(["bad", "good"])?, run(["good", "bad"])?);

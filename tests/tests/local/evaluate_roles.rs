@@ -53,10 +53,16 @@ impl Desk {
     }
 
     fn run(&self, line: &str) -> Result<Output> {
-        let home = self.0.path();
+        let (home, program) = (self.0.path(), Programs::beside_this_test()?.fieldmark());
         Ok(Command::new("sh")
-            .args(["-c", &format!("exec \"$0\" {line}")])
-            .arg(Programs::beside_this_test()?.fieldmark().get_program())
+            .args(["-c", &format!("exec \"$0\" \"$@\" {line}")])
+            .arg(program.get_program())
+            .args(program.get_args())
+            .envs(
+                program
+                    .get_envs()
+                    .filter_map(|(name, value)| Some((name, value?))),
+            )
             .current_dir(home)
             .env("FIELDMARK_DATA", home.join("none"))
             .env("HOME", home)

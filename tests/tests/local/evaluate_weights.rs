@@ -86,7 +86,7 @@ fn invalid_weights_and_private_tasks_are_refused_with_the_reason() -> Result<()>
         ),
         (
             "1",
-            "challenge join c --dataset payments.csv --weight w",
+            "data check payments.csv --weight w",
             "private tasks cannot use weights",
         ),
     ] {

@@ -170,7 +170,7 @@ fn mistakes(network: &Consortium) -> Result<()> {
         (
             "plain",
             later("Parcel"),
-            "",
+            "--person none",
             "identifies the persons of population",
             "--no-population",
         ),
@@ -192,10 +192,7 @@ fn mistakes(network: &Consortium) -> Result<()> {
     network.ask(GLOBEX, "data add mistake.csv --name typo --population patients")?;
     let checked = network.ask(GLOBEX, "data check own.csv --person patient")?;
     ensure!(at(&checked, "/persons")? == 30, "{checked}");
-    mentions(
-        &network.run(GLOBEX, "data check own.csv")?,
-        &["--person 'patient'"],
-    )?;
+    mentions(&network.run(GLOBEX, "data check own.csv")?, &["--person patient"])?;
     fs::write(network.path("scores.csv"), "id,score\nanother,1\n")?;
     network.create("scored", &format!("{KEYS}\nrecords_max = 50"))?;
     refused(

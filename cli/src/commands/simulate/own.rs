@@ -156,9 +156,9 @@ fn add_slice(
     let Ok(rule) = reading::corruption(&format!("{slice}={SEVERITY}")) else {
         let message = format!(
             "{lacks}: give each row's slice in a 'slice' column, or register the data with `fieldmark data add {} \
-             {}` and use that dataset",
+             --name NAME --slice {}` and use that dataset",
             fieldmark_results::shell_quoted(data),
-            fieldmark_results::advised("--slice", format!("{slice}=CONDITION"))
+            fieldmark_results::shell_quoted(&format!("{slice}=CONDITION"))
         );
         return Err(Failure::new("invalid", message));
     };
@@ -173,10 +173,10 @@ fn add_slice(
         // Only its owner knows whether a table holds pixels, and in which range.
         let fix = match (corruption, summary.kind) {
             (Ok(Corruption::Image(_)), DataKind::Table) => format!(
-                "generate it with `fieldmark data views {} --out FILE --clean {}` and \
+                "generate it with `fieldmark data views {} --out FILE --clean --severity-of {}` and \
                  use that file",
                 fieldmark_results::shell_quoted(data),
-                fieldmark_results::advised("--severity-of", format!("{slice}={SEVERITY}"))
+                fieldmark_results::shell_quoted(&format!("{slice}={SEVERITY}"))
             ),
             _ => {
                 "remove it from the challenge file for this run, or give each row's slice in a 'slice' column"

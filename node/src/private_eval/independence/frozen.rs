@@ -1,5 +1,5 @@
 //! The reports that version 0.5.0 computes for tasks up to version 12. Nodes of different releases add up their reports, so these
-//! vectors never change: a changed rule needs a new task version.
+//! vectors never change: a changed rule needs a new task version. The one exception is the label -1, which 0.5.0 took for the class 1.
 //!
 //! Every task is spelled out, because the defaults of new tasks change.
 

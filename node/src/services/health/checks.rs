@@ -20,7 +20,7 @@ use fieldmark_node_data::named_person;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
-use fieldmark_results::{advised, shell_quoted};
+use fieldmark_results::shell_quoted;
 
 use super::conditions::{
     AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, ROWS_AS_UNITS, SINGLE_KEYS,
@@ -126,11 +126,11 @@ pub(super) fn units(store: &dyn Read) -> Result<Vec<HealthProblem>, StoreError> 
             .into_iter()
             .find_map(|name| named_person(&[name], |_| true).ok()?)?;
         Some(ROWS_AS_UNITS.problem(format!(
-            "dataset '{}' has the column '{column}', but ε covers single rows; to cover persons, run `fieldmark data add {} {} {}`",
+            "dataset '{}' has the column '{column}', but ε covers single rows; to cover persons, run `fieldmark data add {} --name {} --person {}`",
             data.name,
             shell_quoted(&data.path),
-            advised("--name", &data.name),
-            advised("--person", &column)
+            shell_quoted(&data.name),
+            shell_quoted(&column)
         )))
     };
     Ok(datasets::datasets(store)?

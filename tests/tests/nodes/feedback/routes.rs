@@ -110,7 +110,7 @@ fn routes(here: &Workspace, labels: Labels) -> Result<[String; 6]> {
     let [model, _] = labels.model();
     let (person, population) = match labels {
         Labels::Persons | Labels::SomePersons => ("--person customer", "--population customers"),
-        _ => ("", ""),
+        _ => ("--person none", ""),
     };
     let (columns, target, classes) = match labels {
         Labels::Numbers => ("prediction", "--target value", ""),

@@ -139,7 +139,7 @@ fn a_slice_that_cannot_be_made_is_named_with_the_fix() {
     };
     let night = refused("night");
     assert!(
-        night.contains("no slice 'night'") && night.contains("--slice \"night=CONDITION\""),
+        night.contains("no slice 'night'") && night.contains("--slice night=CONDITION"),
         "{night}"
     );
     let blur = refused("blur");

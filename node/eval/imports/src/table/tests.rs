@@ -187,7 +187,7 @@ fn labels_that_a_model_cannot_predict_are_named() {
     }
     let rows = generated("y,y_pred", |at| format!("{},{}", label(at), label(at % 3 % 2)));
     assert_noted(
-        &table(&rows, ""),
+        &table(&rows, "--label-map neutral=neutral"),
         "33% of the records have a label that no model predicts (`neutral`)",
     );
     let rows = generated("y,a_pred,b_pred", |at| format!("{0},{0},{1}", label(at), at % 3));
@@ -702,7 +702,7 @@ fn a_column_that_is_named_as_a_person_is_the_unit() {
     assert_read(
         "id,teacher,student 1,1,0 2,1,1",
         "",
-        "student 50, teacher 100 of 2",
+        "teacher 100, student 50 of 2",
     );
 }
 

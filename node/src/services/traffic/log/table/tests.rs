@@ -232,7 +232,7 @@ async fn a_log_of_two_models_is_refused_and_can_be_split() {
         .await
         .unwrap();
     assert!(owner.codes("m@a").is_empty());
-    let cars = Vec::from_iter((0..20).map(|model| json!({ "p": 0.5, "model": model })));
+    let cars = Vec::from_iter((0..20).map(|model| json!({ "p": 0.4, "model": model })));
     owner.log("cars", &cars, "scores=p").await.unwrap();
 }
 
