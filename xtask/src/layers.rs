@@ -211,7 +211,7 @@ const LAYERS: &[Layer] = &[
     ),
     layer(SCORERS, "node/eval/scorers", &[]),
     layer(PREDICTION, "node/eval/prediction", &[BASE, DATASETS, &[TENSORS]]),
-    layer(PROMPTS, "node/eval/prompts", &[DATASETS, &[SCORERS]]),
+    layer(PROMPTS, "node/eval/prompts", &[DATASETS, &[RESULTS, SCORERS]]),
     layer(PROVIDERS, "node/eval/providers", &[&[HTTP, PROMPTS]]),
     layer(
         IMPORTS,

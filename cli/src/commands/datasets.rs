@@ -1,5 +1,6 @@
 //! `dataset`
 
+mod contradictions;
 pub(super) mod joining;
 pub(super) mod piped;
 pub(super) mod reading;

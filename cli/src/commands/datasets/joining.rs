@@ -14,8 +14,8 @@ use fieldmark_node_core::privacy::generations;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
-use serde_json::Value;
 
+use super::contradictions::{add_command, refuse_contradictions};
 use super::{roles, waiting};
 use crate::args::datasets::Registration;
 use crate::args::scopes::Fact;
@@ -543,101 +543,6 @@ fn compare(
     found
 }
 
-/// Refuses options that differ from those that a dataset was registered with, which other tasks may be using.
-fn refuse_contradictions(
-    dataset: &Dataset,
-    reading: &ReadOptions,
-    stated: &ReadOptions,
-    args: &DataChoice<'_>,
-    takes_bounds: bool,
-) -> anyhow::Result<()> {
-    let (known, default) = (fields(reading)?, fields(&ReadOptions::default())?);
-    let mut flags = Vec::new();
-    for (key, stated) in fields(stated)? {
-        // These statements change nothing about a dataset that has neither.
-        if key == "no_weight" || key == "no_person" && dataset.persons.is_none() {
-            continue;
-        }
-        // The layout has what the reader detected by itself, such as the label column.
-        let values = [
-            known.get(&key),
-            known.get("layout").and_then(|layout| layout.get(&key)),
-            default.get(&key),
-        ];
-        if !values.into_iter().flatten().any(|value| includes(value, &stated)) {
-            flags.push(match key.as_str() {
-                "mapping" => "--label-map or --column".to_owned(),
-                "image" => "--size or --channels".to_owned(),
-                "no_person" => "--person".to_owned(),
-                "slices" => "--slice".to_owned(),
-                "corruptions" => "--severity-of".to_owned(),
-                key => format!("--{}", key.replace('_', "-")),
-            });
-        }
-    }
-    let (stated, persons) = (args.registration, dataset.persons);
-    let is_other = |name: &String| *name != dataset.source;
-    let others = [
-        (
-            "--in-place",
-            stated.in_place == Some(true) && dataset.snapshot.is_some()
-                || stated.in_place == Some(false) && dataset.in_place,
-        ),
-        ("--source", stated.source.as_ref().is_some_and(is_other)),
-        (
-            "--no-population",
-            stated.population.no_population && !dataset.no_population,
-        ),
-        (
-            "--population",
-            stated
-                .population
-                .population
-                .as_ref()
-                .is_some_and(|name| persons.is_none() || is_other(name)),
-        ),
-        (
-            "--persons-max",
-            (!takes_bounds || persons.is_none())
-                && stated.persons_max.is_some()
-                && stated.persons_max != persons.map(|persons| persons.persons_max),
-        ),
-        (
-            "--rows-max",
-            !takes_bounds
-                && stated
-                    .rows_max
-                    .is_some_and(|rows| rows != dataset.declaration().rows_max),
-        ),
-    ];
-    flags.extend(
-        others
-            .into_iter()
-            .filter(|(_, differs)| *differs)
-            .map(|(flag, _)| flag.to_owned()),
-    );
-    if flags.is_empty() {
-        return Ok(());
-    }
-    let message = format!(
-        "dataset '{0}' was registered with other options: {1}; omit them, or change the dataset by passing them to \
-         `{2}`, and then repeat this command. What it has spent stays spent",
-        dataset.name,
-        flags.join(", "),
-        add_command(dataset)
-    );
-    Err(Failure::usage(message).into())
-}
-
-/// The command that changes how a registered dataset is read.
-fn add_command(dataset: &Dataset) -> String {
-    format!(
-        "fieldmark data add {} --name {}",
-        quoted(&dataset.path),
-        dataset.name
-    )
-}
-
 /// The last warning of a join whose findings count labels outside the contract. Labels may not decide whether a report
 /// is sent, so the join has gone ahead.
 pub(in crate::commands) fn label_advice(
@@ -661,17 +566,6 @@ pub(in crate::commands) fn label_advice(
     Some(format!(
         "{warning}, but the report costs the full ε. Until it is sent, you can withdraw with `{leave}`; then {repair}"
     ))
-}
-
-/// Whether a known value has everything that is stated.
-fn includes(known: &Value, stated: &Value) -> bool {
-    match stated {
-        Value::Null => true,
-        Value::Object(stated) => stated
-            .iter()
-            .all(|(key, value)| includes(known.get(key).unwrap_or(&Value::Null), value)),
-        _ => known == stated,
-    }
 }
 
 /// Under a contract, no record may decide the format, so a Label Studio export is read as a plain table.
