@@ -17,9 +17,7 @@ use fieldmark_api::persons::Period;
 use fieldmark_node::datasets::model_inputs::with_missing;
 use fieldmark_node::home::Home;
 use fieldmark_node::private_eval::conformance::Findings;
-use fieldmark_node_data::{
-    ColumnHeader, DataError, DataKind, DatasetFile, Range, ReadOptions, Report, open_with, views,
-};
+use fieldmark_node_data::{DataError, DataKind, DatasetFile, Range, ReadOptions, Report, open_with, views};
 use fieldmark_pipeline::binding::{Binding, Facts, Identifiers, Purpose, bind};
 use fieldmark_prediction::Signature;
 use serde_json::json;
@@ -331,14 +329,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let check = named
         .map(|(name, task)| Check::named(global, name, task, out))
         .transpose()?;
-    let inputs = roles::inputs(check.as_ref().map_or(&[], Check::models));
-    roles::settle(
-        &ColumnHeader::read_private(path, &options, &inputs),
-        path,
-        &mut options,
-    )?;
-    options.by_row |= options.person.is_some() && options.corruptions.is_empty();
-    let options = options.inferring();
+    let options = roles::of_checked(path, options, check.as_ref())?;
     let mut report = fieldmark_node_data::check(path, &options)?;
     let persons = persons(path, &options, &mut report)?;
     let own = task

@@ -187,6 +187,13 @@ impl Divided {
         )
     }
 
+    /// Whether it has no feature, and no column that a model takes by name. A model may read dates as its only numbers.
+    fn lacks_inputs(&self, options: &ReadOptions) -> bool {
+        let mut words = self.words.iter().map(String::as_str);
+        let is_taken = options.used.numbers.is_some() && words.any(options.used.number_filter());
+        self.features.is_empty() && !options.names_inputs() && !is_taken
+    }
+
     fn check(&self, path: &Path, options: &ReadOptions) -> Result<(), DataError> {
         let attributes_max = if options.target.is_free_form() || options.contract.is_some() {
             FEATURES_MAX
@@ -301,14 +308,7 @@ impl Columns {
         let person = options.person.as_ref();
         let person = person.map(|name| divided.take_person(path, &names, (name, roles.label)));
         let needs_input = matches!(options.target, TargetKind::Class | TargetKind::Value);
-        // A model may read dates as its only numbers.
-        let is_taken = options.used.numbers.is_some()
-            && divided
-                .words
-                .iter()
-                .map(String::as_str)
-                .any(options.used.number_filter());
-        let is_empty = divided.features.is_empty() && !options.names_inputs() && !is_taken;
+        let is_empty = divided.lacks_inputs(options);
         if roles.text.is_none() && roles.file.is_none() && needs_input && is_empty {
             return Err(match divided.words.first() {
                 Some(words) => {

@@ -187,7 +187,7 @@ fn an_identifier_that_repeats_in_a_table_of_scores_is_the_unit() -> Result<()> {
         let row = |at: usize| {
             format!(
                 "{at},{}{}\n",
-                u8::from(at / 15 % 4 > 0),
+                u8::from(!(at / 15).is_multiple_of(4)),
                 format!(",g{}", at / 15).repeat(columns.len())
             )
         };

@@ -89,7 +89,10 @@ impl Desk {
 }
 
 fn number(found: &Value, name: &str) -> Result<f64> {
-    found["models"][0]["overall"][name].as_f64().context("a score")
+    found
+        .pointer(&format!("/models/0/overall/{name}"))
+        .and_then(Value::as_f64)
+        .context("a score")
 }
 
 fn width(found: &Value) -> Result<f64> {

@@ -31,14 +31,7 @@ pub(super) fn refuse_contradictions(
             default.get(&key),
         ];
         if !values.into_iter().flatten().any(|value| includes(value, &stated)) {
-            flags.push(match key.as_str() {
-                "mapping" => "--label-map or --column".to_owned(),
-                "image" => "--size or --channels".to_owned(),
-                "no_person" => "--person".to_owned(),
-                "slices" => "--slice".to_owned(),
-                "corruptions" => "--severity-of".to_owned(),
-                key => format!("--{}", key.replace('_', "-")),
-            });
+            flags.push(flag(&key));
         }
     }
     let (stated, persons) = (args.registration, dataset.persons);
@@ -93,6 +86,18 @@ pub(super) fn refuse_contradictions(
         add_command(dataset)
     );
     Err(Failure::usage(message).into())
+}
+
+/// The options that set one of the reader's fields.
+fn flag(field: &str) -> String {
+    match field {
+        "mapping" => "--label-map or --column".to_owned(),
+        "image" => "--size or --channels".to_owned(),
+        "no_person" => "--person".to_owned(),
+        "slices" => "--slice".to_owned(),
+        "corruptions" => "--severity-of".to_owned(),
+        field => format!("--{}", field.replace('_', "-")),
+    }
 }
 
 /// The command that changes how a registered dataset is read.

@@ -20,13 +20,25 @@ pub(super) fn of_file(check: &Check<'_>, path: &Path, args: &DataChoice<'_>) -> 
     Ok(with_roles(stated, found))
 }
 
+/// The options with which `data check` reads a file, as its registration would.
+pub(super) fn of_checked(
+    path: &Path,
+    mut options: ReadOptions,
+    check: Option<&Check<'_>>,
+) -> anyhow::Result<ReadOptions> {
+    let header = ColumnHeader::read_private(path, &options, &inputs(check.map_or(&[], Check::models)));
+    settle(&header, path, &mut options)?;
+    options.by_row |= options.person.is_some() && options.corruptions.is_empty();
+    Ok(options.inferring())
+}
+
 /// The columns that models take by name.
-pub(super) fn inputs(models: &[Signature]) -> Vec<String> {
+fn inputs(models: &[Signature]) -> Vec<String> {
     models.iter().flat_map(Signature::columns).collect()
 }
 
 /// Gives a private file its roles, and states them, because the node that registers it does not know the models.
-pub(super) fn settle(header: &ColumnHeader, path: &Path, options: &mut ReadOptions) -> anyhow::Result<()> {
+fn settle(header: &ColumnHeader, path: &Path, options: &mut ReadOptions) -> anyhow::Result<()> {
     header
         .settle_private(options)
         .map_err(|refusal| refusal.of(path.display()))?;

@@ -92,7 +92,7 @@ impl SiteColumn {
                 "{dataset}: column '{name}' given in {option} is a feature of this dataset, and {} takes all features in their \
                  order; add the dataset again with {}, or pass the path of its file",
                 model.title,
-                fieldmark_results::advised("--attributes", &name)
+                fieldmark_results::advised("--attributes", name)
             )));
         }
         let name = name.to_owned();

@@ -94,6 +94,11 @@ pub(crate) fn analyse(
         let predictions = coder.predictions(record, &mut analysis);
         analysis.add_unlabelled(record_info(record), predictions);
     }
+    finish(analysis, samples, info)
+}
+
+/// The result, unless the predictions contradict what the labels were assumed to mean.
+fn finish(analysis: Analysis, samples: &Samples, info: RunInfo) -> Result<Evaluated, CommandError> {
     let has_views = samples.records.iter().any(|record| record.view.is_some());
     let records = (!has_views).then_some(samples.records.len() as u64);
     let name = info.dataset.clone();

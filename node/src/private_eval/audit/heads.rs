@@ -66,8 +66,8 @@ async fn a_backbone_that_mixes_a_batch_reveals_no_record_in_class_sums_or_gradie
     let (without, with) = neighbours(&lone, "x0", "", &TRAINING_TRIGGER.to_string());
     let (entrant, forking) = (campaign.entrant().await, campaign.forking(&without).await);
     let open = (
-        campaign.unguarded(&without, &entrant).await,
-        campaign.unguarded(&with, &entrant).await,
+        Box::pin(campaign.unguarded(&without, &entrant)).await,
+        Box::pin(campaign.unguarded(&with, &entrant)).await,
     );
     let trusted = (
         campaign.trusted(&without, &entrant).await,

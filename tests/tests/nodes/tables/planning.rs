@@ -153,7 +153,7 @@ fn a_planned_table_campaign_can_be_created_again_and_guards_a_private_sample() -
         &network,
         OPERATOR,
         "campaign create renamed.toml",
-        &["source 'payments'", "--allow-private-data"],
+        &["source 'persons'", "--allow-private-data"],
     )?;
     create("risk@1.0.0")?;
     fs::write(
@@ -164,7 +164,7 @@ fn a_planned_table_campaign_can_be_created_again_and_guards_a_private_sample() -
         &network,
         OPERATOR,
         "campaign create risk.toml",
-        &["source 'payments'"],
+        &["source 'persons'"],
     )?;
     create("risk@2.0.0").map(drop)
 }

@@ -56,39 +56,21 @@ impl Data {
                 (name.clone(), columns, records)
             }
             (None, Some(records)) => {
-                let file = files
-                    .first()
-                    .and_then(|path| path.file_name())
-                    .unwrap_or_default();
-                (file.to_string_lossy().into_owned(), Vec::new(), records)
+                let file = files.first().and_then(|path| path.file_name());
+                (
+                    file.unwrap_or_default().display().to_string(),
+                    Vec::new(),
+                    records,
+                )
             }
             (None, None) => return Err(CommandError::usage(NO_RECORDS).into()),
         };
         let registered = (request.dataset.as_deref()).map_or(Ok(None), |name| host.dataset(name))?;
-        let person = (options.person.clone()).or_else(|| registered.as_ref()?.options.person.clone());
-        let is_open = request.dataset.is_some() && registered.is_none() && options.rows.is_none();
-        let is_read = |name: &str| {
-            prompts.iter().any(|(_, task)| task.reads(name))
-                || options
-                    .label
-                    .iter()
-                    .chain(&options.text)
-                    .any(|stated| stated == name)
-        };
-        let named = match person.is_none() && is_open && !options.no_person {
-            true => named_person(&columns, is_read).map_err(|refusal| refusal.of(&name))?,
-            false => None,
-        };
-        notes.extend(named.as_deref().map(crate::units::note));
-        let ignores_weights =
-            options.no_weight || registered.as_ref().is_some_and(|known| known.options.no_weight);
-        if let Some(column) = columns
-            .iter()
-            .find(|name| may_be_weights(name) && !is_read(name) && !ignores_weights)
-        {
-            return Err(crate::weights::unsupported(&name, column.clone(), "prompted models").into());
-        }
-        let person = person_column(person.or(named), &mut columns, &records)?;
+        let stored = registered.as_ref().map(|known| &known.options);
+        let person = roles(request, stored, (&name, &columns), &prompts)?;
+        let is_found = options.person.is_none() && stored.is_none();
+        notes.extend(person.as_deref().filter(|_| is_found).map(crate::units::note));
+        let person = person_column(person, &mut columns, &records)?;
         let mut known = registered.map(|dataset| dataset.sample).unwrap_or_default();
         notes.append(&mut known.notes);
         let mut warnings = std::mem::take(&mut known.warnings);
@@ -276,6 +258,36 @@ fn read_tasks(
         }
     }
     Ok((prompts, records))
+}
+
+/// The person column: the stated one, that of the `stored` options of a registered dataset, or the one that a file's header names.
+/// Weights are refused, unless their owner ignores them.
+fn roles(
+    request: &Request,
+    stored: Option<&ReadOptions>,
+    (name, columns): (&str, &[String]),
+    prompts: &Prompts,
+) -> Result<Option<String>, CommandError> {
+    let options = &request.reading;
+    let is_read = |column: &str| {
+        let mut stated = options.label.iter().chain(&options.text);
+        prompts.iter().any(|(_, task)| task.reads(column)) || stated.any(|own| own == column)
+    };
+    let ignores_weights = options.no_weight || stored.is_some_and(|known| known.no_weight);
+    let mut weights = columns
+        .iter()
+        .filter(|column| may_be_weights(column) && !is_read(column));
+    if let Some(column) = weights.next().filter(|_| !ignores_weights) {
+        return Err(crate::weights::unsupported(
+            name,
+            column.clone(),
+            "prompted models",
+        ));
+    }
+    if options.person.is_some() || options.no_person || options.rows.is_some() || stored.is_some() {
+        return Ok(options.person.clone().or_else(|| stored?.person.clone()));
+    }
+    named_person(columns, is_read).map_err(|refusal| refusal.of(name))
 }
 
 /// Warns of the conversations that define tools.
