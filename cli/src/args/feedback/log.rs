@@ -46,7 +46,9 @@ pub(crate) struct Log {
     /// Column with the slices, such as sites or languages
     #[arg(long, value_name = "COLUMN")]
     pub(crate) slice: Option<String>,
-    /// Column that identifies persons; only a keyed hash is stored [default: one such as `customer_id`; or pass none]
+    /// Person column, or none [default: a name like customer_id]
+    ///
+    /// Only a keyed hash is stored.
     #[arg(long, value_name = "COLUMN")]
     pub(crate) person: Option<String>,
     /// Log the rows although they have sample weights, which results on logs do not apply

@@ -186,9 +186,14 @@ fn labels_that_a_model_cannot_predict_are_named() {
         ["sad", "glad", "neutral"][at % 3]
     }
     let rows = generated("y,y_pred", |at| format!("{},{}", label(at), label(at % 3 % 2)));
-    assert_noted(
-        &table(&rows, "--label-map neutral=neutral"),
-        "33% of the records have a label that no model predicts (`neutral`)",
+    assert_refused(
+        &rows,
+        "",
+        &["20 of 60 labelled rows", "no model predicts ('neutral')"],
+    );
+    assert_eq!(
+        summary(&table(&rows, "--label-map neutral=neutral")),
+        "y_pred 67 of 60"
     );
     let rows = generated("y,a_pred,b_pred", |at| format!("{0},{0},{1}", label(at), at % 3));
     assert_refused(&rows, "", &["no value in `b_pred` is a class of `y`"]);
