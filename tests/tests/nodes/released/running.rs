@@ -148,6 +148,15 @@ fn an_unfinished_campaign_finishes_and_its_dataset_keeps_its_unit_and_budget() -
     }
     let [spent_before, spent] = [before, now].map(|own| own.get("epsilon_spent").and_then(Value::as_f64));
     ensure!(Some(0.0) < spent_before && spent_before < spent, "{budget}");
+
+    until("the command that changes its unit", LIMIT, || {
+        let status = network.ask("acme", "status")?.to_string();
+        Ok((status.contains("persons-unprotected") && status.contains("--person customer_id")).then_some(()))
+    })?;
+    let file = network.root.join("next.csv");
+    fs::write(&file, "customer_id,x,label\nc1,1,yes\nc2,2,no\n")?;
+    let refusal = network.ask("acme", &format!("data add {} --name next", file.display()));
+    ensure!(format!("{refusal:?}").contains("may pause"), "{refusal:?}");
     Ok(())
 }
 
