@@ -117,7 +117,7 @@ fn case(check: Check) -> Case {
     match check {
         Check::MissingValues => case("gaps", "--fill", |command| !command.is_log),
         Check::NoMatchingLabel => case("letters", "a class of", with_classes),
-        Check::LabelsByPosition => case("codes", "by position", |_| false),
+        Check::LabelsByPosition => case("codes", "by position (", |_| false),
         Check::DoubtfulLabelMatch => case("puppies", "may be coded differently", with_both),
         Check::LabelsWithoutClass => case("mixed", "'owl'), which is not a class of", with_classes),
         Check::MissingClass => case("mixed", "pets@1.0.0 has no class for 'fox'", |command| {
