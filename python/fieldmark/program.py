@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -18,6 +19,11 @@ BESIDE = Path(__file__).resolve().parent / "bin"
 # What begins the names of temporary folders, which no message repeats.
 SCRATCH = "fieldmark-"
 _ARGUMENTS = {"slice": "slices", "column": "columns", "dataset": "data", "columns-of": "sample", "api-key-env": "key_from"}
+# An option with a name from the data, as one word for a shell. Unless that is quoted, it ends its clause, which prose does not.
+_ADVISED = (
+    r"--(?P<advised>label-map|labels?|person|weight|text-pair|text|id|attributes|types|positive)[ =]"
+    r"(?P<quoted>(?:'[^']*'|\\')+|none\b|[\w./:@=+,-]+?(?=$|[;`)]|[,.] | or | if | to ))"
+)
 
 Isolation: TypeAlias = Literal["auto", "full", "best-effort"]
 _isolation: ContextVar[Isolation | None] = ContextVar("isolation", default=None)
@@ -162,6 +168,8 @@ def _spoken(text: str) -> str:
     text = re.sub(rf"(?:dataset )?('?){scratch}(?:(\w+)\.\w+)?\1", lambda found: found[2] and f"the {found[2]}" or "", text)
 
     def argument(found: re.Match[str]) -> str:
+        if found["advised"]:
+            return _advised(found["advised"], shlex.split(found["quoted"])[0])
         if found["option"] is None:
             return found[0]
         name = _ARGUMENTS.get(found["option"], found["option"].replace("-", "_"))
@@ -171,5 +179,12 @@ def _spoken(text: str) -> str:
     # What is in backticks is for a shell, and the last lines of a usage error say how to get help there.
     words = "best-effort|nan|value|(?<=target )text|comma|point|utf-8|windows-1252"
     value = rf"(?: (?:(?P<value>'[^']*'|\d[\d.]*)|(?P<word>{words})\b))?"
-    option = rf"`fieldmark [^`]*`|'?--(?P<option>[a-z][a-z-]+)(?: <[^>]*>)?(?:'|{value})"
+    option = rf"`fieldmark [^`]*`|{_ADVISED}|'?--(?P<option>[a-z][a-z-]+)(?: <[^>]*>)?(?:'|{value})"
     return re.sub(option, argument, re.split(r"\n\n(?:Usage:|For more information)", text)[0])
+
+
+def _advised(option: str, value: str) -> str:
+    """Returns an option with its value as an argument."""
+    if option == "label-map" and "=" in value and "\\" not in value:
+        return f"label_map={dict(entry.partition('=')[::2] for entry in value.split(','))}"
+    return f"{option.replace('-', '_')}={value!r}"

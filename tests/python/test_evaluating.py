@@ -121,6 +121,7 @@ class Evaluating(unittest.TestCase):
         apart = self.rows[["age"]].assign(height=self.rows.y)
         for rows, arguments, expected in [
             (apart.assign(a=self.rows.outcome, b=self.rows.outcome), {}, "the data: .* label='b'"),
+            (self.rows.assign(student=1), {"label": "outcome"}, "pass person='none' if it does not, or else person='student'"),
             (self.rows, {"label": "truth"}, "the data: column 'truth' given in label= was not found"),
             (self.rows, {"label": "outcome", "fill": "none"}, "invalid value 'none' for fill=: expected a number"),
             (self.rows, {"label": "outcome", "slices": {"young": "age <"}}, "the data: "),
