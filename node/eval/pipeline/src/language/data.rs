@@ -57,11 +57,8 @@ impl Data {
             }
             (None, Some(records)) => {
                 let file = files.first().and_then(|path| path.file_name());
-                (
-                    file.unwrap_or_default().display().to_string(),
-                    Vec::new(),
-                    records,
-                )
+                let name = file.unwrap_or_default().display().to_string();
+                (name, Vec::new(), records)
             }
             (None, None) => return Err(CommandError::usage(NO_RECORDS).into()),
         };
