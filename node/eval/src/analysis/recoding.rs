@@ -51,7 +51,12 @@ pub(super) fn better_classes(confusions: &Confusions, scale: f64) -> Option<BTre
     }
     let (mut gain, mut variance) = (0.0, 0.0);
     for (&label, &class) in chosen.iter().filter(|(label, class)| label != class) {
-        gain += excess((label, class)) - excess((label, label));
+        let own = excess((label, class)) - excess((label, label));
+        // A model that underrates an ordered class would otherwise pay for an exchange with one label alone.
+        if own <= 0.0 {
+            return None;
+        }
+        gain += own;
         variance += count(label, class) + count(label, label);
     }
     // The best of k! orders was chosen. A model without skill passes in about one run of 400.
@@ -96,6 +101,7 @@ mod tests {
     fn a_model_that_favours_a_class_is_no_evidence() {
         assert_eq!(recoded(&[&[300, 600], &[5, 95]]), None);
         assert_eq!(recoded(&[&[900, 0], &[100, 0]]), None);
+        assert_eq!(recoded(&[&[480, 20, 0], &[200, 95, 5], &[20, 160, 20]]), None);
     }
 
     #[test]

@@ -25,11 +25,8 @@ pub(super) fn first_reading(
         .settle_private(&mut options)
         .map_err(|refusal| refusal.of(add.path.display()))?;
     options.by_row |= options.person.is_some() && options.corruptions.is_empty();
-    if let Some(column) = options
-        .person
-        .as_deref()
-        .filter(|_| !is_stated && add.population.is_none())
-        && let Some(doubt) = doubt(store, &add.name, column)?
+    if let Some(column) = options.person.as_deref().filter(|_| !is_stated)
+        && let Some(doubt) = doubt(store, add, column)?
     {
         return Err(Failure::invalid(format!(
             "column '{column}' identifies persons, but {doubt}"
@@ -39,7 +36,8 @@ pub(super) fn first_reading(
 }
 
 /// What the owner must decide before a new dataset gets this person column.
-fn doubt(store: &dyn Read, name: &str, column: &str) -> Result<Option<String>, Failure> {
+fn doubt(store: &dyn Read, add: &AddDataset, column: &str) -> Result<Option<String>, Failure> {
+    let name = add.name.as_str();
     let choice = format!(
         "pass --person none to keep rows as the unit, or accept that with {}",
         advised("--person", column)
@@ -77,7 +75,7 @@ fn doubt(store: &dyn Read, name: &str, column: &str) -> Result<Option<String>, F
             .iter()
             .filter_map(|data| Some((&data.source, crate::datasets::reading(data).person?))),
     );
-    if others.iter().any(|(_, other)| alike(other, column)) {
+    if add.population.is_some() || others.iter().any(|(_, other)| alike(other, column)) {
         others.clear();
     }
     Ok(others.first().map(|(population, other)| {
