@@ -16,7 +16,7 @@ pub fn raw_image_spec(inputs: &[Input]) -> Option<TensorSpec> {
     let is_preprocessed = input.name == "image"
         && input.datatype == "FP32"
         && input.picture.is_some()
-        && matches!(*input.shape.as_slice(), [-1, 3, height, width] if height > 0 && width > 0);
+        && matches!(*input.shape.as_slice(), [-1, 1 | 3, height, width] if height > 0 && width > 0);
     is_preprocessed.then(|| TensorSpec {
         name: input.name.clone(),
         datatype: "UINT8".to_owned(),
