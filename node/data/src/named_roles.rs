@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use fieldmark_results::names::match_columns;
 use fieldmark_results::{DataRefusal, Refusal};
 
 use crate::format::{self, Purpose};
@@ -98,6 +99,13 @@ impl ColumnHeader {
             .cloned()
             .collect();
         Self { names, inputs }
+    }
+
+    /// Whether the table has at least half of these columns, and so may be another export of their records.
+    #[must_use]
+    pub fn resembles(&self, columns: &[String]) -> bool {
+        let shared = match_columns(columns, &self.names).into_iter().flatten().count();
+        shared > 0 && 2 * shared >= columns.len()
     }
 
     /// The stated person column, or else the one that is named as such.

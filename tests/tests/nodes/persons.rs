@@ -302,3 +302,38 @@ fn a_node_that_is_killed_while_it_admits_charges_everyone_before_it_reports() ->
     );
     Ok(())
 }
+
+#[test]
+fn a_person_column_that_nobody_states_closes_no_source() -> Result<()> {
+    let network = with_classifier()?;
+    let write = |name: &str, header: &str, row: &dyn Fn(usize) -> String| {
+        let rows = String::from_iter((0..300).map(|at| row(at) + "\n"));
+        fs::write(network.path(name), format!("{header}\n{rows}"))
+    };
+    let cells = |at: usize| format!("{at}.5,{},{}.25,{}", at * 7, at * 3, at % 2);
+    write("old.csv", "a,b,c,label", &cells)?;
+    network.ask(ACME, "data add old.csv --name old --budget 1")?;
+    let before = network.ask(ACME, "budget")?;
+    for (header, cause) in [
+        (
+            "customer_id,a,b,c,label",
+            "the budget of source 'old' covers single rows",
+        ),
+        ("customer_id,d,e,f,label", "source 'old' has the same records"),
+    ] {
+        write("new.csv", header, &|at| format!("c{at},{}", cells(at + 10)))?;
+        refused(
+            &network,
+            ACME,
+            "data add new.csv --name new",
+            &[cause, "--person customer_id"],
+        )?;
+        assert_eq!(network.ask(ACME, "budget")?, before);
+    }
+    write("other.csv", "customer_id,g,h,label", &|at| {
+        format!("c{at},{at}.1,{at}.7,{}", at % 2)
+    })?;
+    let added = network.ask(ACME, "data add other.csv --name other")?;
+    assert_eq!(at(&added, "/dataset/persons/count")?, &json!(300));
+    Ok(())
+}

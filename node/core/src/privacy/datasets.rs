@@ -40,8 +40,7 @@ mod copies;
 mod narrow;
 mod placement;
 
-pub(super) use copies::overlapping_sources;
-pub use copies::{SHARED_MIN, overlapping_source, source_with_any_row};
+pub use copies::{SHARED_MIN, overlapping_source, overlapping_sources, source_with_any_row};
 pub(crate) use copies::{is_sketch, unreadable};
 pub use narrow::{NarrowSketch, NarrowSketcher};
 pub use placement::Addition;

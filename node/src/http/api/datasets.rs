@@ -245,6 +245,7 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
         }
         sketch.records.merge(other);
     }
+    unit::check_copies(&node.store, add, &dataset, &sketch)?;
     let binding = bind(&Facts {
         reading: &options,
         label_column: [""; 2],

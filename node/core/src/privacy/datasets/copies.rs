@@ -169,10 +169,10 @@ pub fn overlapping_source(store: &dyn Read, sketch: &DatasetSketch) -> Result<Op
 }
 
 /// All sources that share records with the sketched data, by the same criterion.
-pub(in crate::privacy) fn overlapping_sources(
-    store: &dyn Read,
-    sketch: &DatasetSketch,
-) -> Result<Vec<String>, StoreError> {
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn overlapping_sources(store: &dyn Read, sketch: &DatasetSketch) -> Result<Vec<String>, StoreError> {
     let all = compared(store, sketch, None)?.into_iter();
     Ok(all.filter(Common::is_same).map(|common| common.source).collect())
 }

@@ -4,7 +4,8 @@
 
 use fieldmark_api::datasets::AddDataset;
 use fieldmark_node_core::io::Dataset;
-use fieldmark_node_core::privacy::{datasets, populations};
+use fieldmark_node_core::privacy::datasets::{self, DatasetSketch};
+use fieldmark_node_core::privacy::populations;
 use fieldmark_node_core::series::consent;
 use fieldmark_node_data::{ColumnHeader, ReadOptions, alike};
 use fieldmark_protocol::machine::Read;
@@ -26,29 +27,77 @@ pub(super) fn first_reading(
         .map_err(|refusal| refusal.of(add.path.display()))?;
     options.by_row |= options.person.is_some() && options.corruptions.is_empty();
     if let Some(column) = options.person.as_deref().filter(|_| !is_stated)
-        && let Some(doubt) = doubt(store, add, column)?
+        && let Some(doubt) = doubt(store, add, &header, column)?
     {
-        return Err(Failure::invalid(format!(
-            "column '{column}' identifies persons, but {doubt}"
-        )));
+        return Err(refusal(column, &doubt));
     }
     Ok(options)
 }
 
-/// What the owner must decide before a new dataset gets this person column.
-fn doubt(store: &dyn Read, add: &AddDataset, column: &str) -> Result<Option<String>, Failure> {
-    let name = add.name.as_str();
-    let choice = format!(
-        "pass --person none to keep rows as the unit, or accept that with {}",
+/// Refuses a first version with a person column that nobody has stated, if it has the rows of a source without persons. The header
+/// shows that unless the columns were renamed.
+pub(super) fn check_copies(
+    store: &dyn Read,
+    add: &AddDataset,
+    dataset: &Dataset,
+    sketch: &DatasetSketch,
+) -> Result<(), Failure> {
+    let is_stated = add
+        .reading
+        .get("person")
+        .is_some_and(serde_json::Value::is_string);
+    let Some(column) = crate::datasets::reading(dataset).person else {
+        return Ok(());
+    };
+    if is_stated || datasets::dataset(store, &add.name)?.is_some() {
+        return Ok(());
+    }
+    for source in datasets::overlapping_sources(store, sketch)? {
+        if covers_rows(store, &source)? {
+            let doubt = format!(
+                "source '{source}' has the same records, and its budget covers single rows; {}",
+                choice(add, &column)
+            );
+            return Err(refusal(&column, &doubt));
+        }
+    }
+    Ok(())
+}
+
+fn refusal(column: &str, doubt: &str) -> Failure {
+    Failure::invalid(format!("column '{column}' identifies persons, but {doubt}"))
+}
+
+fn covers_rows(store: &dyn Read, source: &str) -> Result<bool, Failure> {
+    Ok(!populations::is_population(store, source)? && populations::joined(store, source)?.is_none())
+}
+
+fn choice(add: &AddDataset, column: &str) -> String {
+    let omitted = add.population.as_ref().map_or("", |_| " without --population");
+    format!(
+        "pass --person none{omitted} to keep rows as the unit, or accept that with {}",
         advised("--person", column)
-    );
-    if populations::datasets_ever(store)?
+    )
+}
+
+/// What the owner must decide before a new dataset gets this person column.
+fn doubt(
+    store: &dyn Read,
+    add: &AddDataset,
+    header: &ColumnHeader,
+    column: &str,
+) -> Result<Option<String>, Failure> {
+    let choice = choice(add, column);
+    for old in populations::datasets_ever(store)?
         .iter()
-        .any(|old| old.persons.is_none() && old.source == name)
+        .filter(|old| old.persons.is_none())
     {
-        return Ok(Some(format!(
-            "the budget of source '{name}' covers single rows, and persons may get a new one; {choice}"
-        )));
+        let source = &old.source;
+        if *source == add.name || header.resembles(&old.columns) && covers_rows(store, source)? {
+            return Ok(Some(format!(
+                "the budget of source '{source}' covers single rows, and persons may get a new one; {choice}"
+            )));
+        }
     }
     let (known, is_first) = (datasets::datasets(store)?, populations::names(store)?.is_empty());
     let is_affected = |data: &Dataset| {
