@@ -219,7 +219,10 @@ fn decoder(
         // A leaderboard knows only what the release declares.
         let mut declared = (*signature).clone();
         declared.rules.inferred.clear();
-        if Decoder::of(&declared).has_probabilities() && !decoder.has_probabilities() {
+        let may_be_probabilities = |own: &Decoder| {
+            own.has_probabilities() || own.class_scores().is_some_and(|(_, role)| role.is_none())
+        };
+        if may_be_probabilities(&Decoder::of(&declared)) && !may_be_probabilities(&decoder) {
             return refuse(&format!(
                 "its scores are not probabilities, so '{}' would be wrong; remove that statistic, or import and publish the model again",
                 statistic.name()

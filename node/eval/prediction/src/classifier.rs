@@ -232,12 +232,6 @@ impl Classifier {
         answer.named = best.map(|(class, _)| Named::Class(class));
     }
 
-    /// Whether the model gives more than the class alone.
-    #[must_use]
-    pub fn has_scores(&self) -> bool {
-        self.scores.is_some()
-    }
-
     /// The answer about each record that a model was asked about.
     ///
     /// # Errors

@@ -94,7 +94,7 @@ pub trait ModelKind {
         "the model outputs no class scores".to_owned()
     }
 
-    /// Whether predictions are displayed with probabilities. Metrics follow the stricter [`Self::provides`].
+    /// Whether predictions are displayed and recorded with probabilities. Scores without a role are none.
     fn has_probabilities(&self) -> bool {
         self.provides() == Needs::Probabilities
     }

@@ -49,3 +49,22 @@ pub fn written(outputs: &[Tensor]) -> Vec<String> {
         .map(|text| String::from_utf8_lossy(text).into_owned())
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scores_without_a_role_are_shown_as_no_probability() {
+        for (role, expected) in [("", None), ("role = 'probabilities'", Some(75.0))] {
+            let tensors = format!(
+                "[[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, 2]\n\
+                 [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\n{role}"
+            );
+            let model = crate::tests::signature(&["no", "yes"], &tensors);
+            let shown = predictions(&model, &[Tensor::fp32("y", [1, 2], &[0.25, 0.75])]).remove(0);
+            assert_eq!(shown.label.as_deref(), Some("yes"));
+            assert_eq!(shown.probability.map(|value| (value * 100.0).round()), expected);
+        }
+    }
+}

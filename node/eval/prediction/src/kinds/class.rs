@@ -118,10 +118,6 @@ impl ModelKind for Classifier {
     fn limitation(&self) -> String {
         Self::limitation(self).unwrap_or_default()
     }
-
-    fn has_probabilities(&self) -> bool {
-        self.has_scores() && self.provides() != Needs::Scores
-    }
 }
 
 impl Classifier {
