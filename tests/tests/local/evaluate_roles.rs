@@ -197,6 +197,50 @@ fn a_table_of_predictions_in_another_coding_is_refused_with_its_map() -> Result<
 }
 
 #[test]
+fn exchanged_codes_are_refused_beside_probabilities_that_are_all_low() -> Result<()> {
+    let desk = Desk::new(&[])?;
+    fs::write(
+        desk.0.path().join("rows.csv"),
+        format!("label,p_1\n{}", "0,0.4\n1,0.1\n1,0.2\n".repeat(50)),
+    )?;
+    let (done, option) = (desk.run("evaluate --scores rows.csv")?, "--label-map 0=1,1=0");
+    assert!(
+        !done.status.success() && String::from_utf8_lossy(&done.stderr).contains(option),
+        "{done:?}"
+    );
+    let done = desk.run(&format!(
+        "evaluate --scores rows.csv --json --metric auroc {option}"
+    ))?;
+    assert!(number(&serde_json::from_slice(&done.stdout)?, "value")? > 0.999);
+    Ok(())
+}
+
+#[test]
+fn the_sign_in_a_column_of_probabilities_selects_its_class() -> Result<()> {
+    let desk = Desk::new(&[])?;
+    for [named, other] in [
+        [">50K", "<=50K"],
+        ["<=50K", ">50K"],
+        ["A+", "A-"],
+        ["A-", "A+"],
+        ["A", "A-"],
+    ] {
+        let rows = format!("{named},0.9\n{other},0.2\n").repeat(50);
+        fs::write(
+            desk.0.path().join("rows.csv"),
+            format!("label,proba_{named}\n{rows}"),
+        )?;
+        let done = desk.run("evaluate --scores rows.csv --json --metric accuracy")?;
+        ensure!(done.status.success(), "{named}: {done:?}");
+        assert!(
+            number(&serde_json::from_slice(&done.stdout)?, "value")? > 0.999,
+            "{named}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn a_model_that_really_fails_is_scored_once_its_labels_are_certain() -> Result<()> {
     let desk = Desk::new(&["0", "1"])?;
     desk.write("label", |at| (1 - at % 2).to_string())?;

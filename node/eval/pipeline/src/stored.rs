@@ -103,8 +103,13 @@ fn finish(analysis: Analysis, samples: &Samples, info: RunInfo) -> Result<Evalua
     let records = (!has_views).then_some(samples.records.len() as u64);
     let name = info.dataset.clone();
     let mut analysed = analysis.finish(RunInfo { records, ..info })?;
-    let misfit = analysed.misfit.take().filter(|_| samples.assumes_classes);
-    match misfit.and_then(crate::binding::Assumptions::contradicted_scores) {
+    let has_classes = samples.assumes_classes && samples.metric == fieldmark_scorers::ACCURACY.name;
+    let misfit = analysed.misfit.take().filter(|_| has_classes);
+    let labels = samples
+        .records
+        .iter()
+        .filter_map(|record| record.truth.as_deref());
+    match misfit.and_then(|misfit| crate::binding::Assumptions::contradicted_scores(misfit, labels)) {
         Some(refusal) => Err(refusal.of(name)),
         None => analysed.identified(),
     }

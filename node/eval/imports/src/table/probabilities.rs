@@ -273,14 +273,17 @@ pub(super) fn split(column: &Column, classes: &[String]) -> (String, String) {
         }
         _ => name.push(last.clone()),
     }
+    // Words have no signs, so `p_1` would also name the class -1, and `p_>50K` the class `<=50K`.
+    let signed = |name: &str| String::from_iter(fieldmark_results::names::plain(name));
+    let is_spelled = |class: &str| signed(&column.name).contains(&signed(class));
     let occurrences = classes.iter().filter_map(|class| {
         let own = words(class);
         let at = name.windows(own.len().max(1)).rposition(|part| part == own)?;
-        // Words have no sign, so `p_1` would also name the class -1.
-        let is_signed = class.starts_with('-');
-        (!is_signed || column.name.contains(class.as_str())).then_some((at..at + own.len(), class))
+        (!class.starts_with('-') || is_spelled(class)).then_some((at..at + own.len(), class))
     });
-    if let Some((place, class)) = occurrences.max_by_key(|(place, class)| (place.end, class.len())) {
+    if let Some((place, class)) =
+        occurrences.max_by_key(|(place, class)| (place.end, is_spelled(class), class.len()))
+    {
         name.drain(place);
         return (bare(&name), class.clone());
     }

@@ -3,7 +3,7 @@
 //! Codes that match a model's classes can still have another order, and a guessed column can hold something else. Only predictions
 //! show that, so these are the only doubts about labels that are refused after the models have run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_eval::Misfit;
 use fieldmark_node_data::{ColumnHeader, LabelGroup, alike};
@@ -96,8 +96,12 @@ impl Assumptions {
     }
 
     /// The same for a table of predictions, whose labels are read as the classes that they spell.
-    pub(crate) fn contradicted_scores(misfit: Misfit) -> Option<Refusal> {
-        let codes = BTreeMap::from_iter(misfit.recoded.keys().map(|label| (label.clone(), label.clone())));
+    pub(crate) fn contradicted_scores<'l>(
+        misfit: Misfit,
+        labels: impl Iterator<Item = &'l str>,
+    ) -> Option<Refusal> {
+        let labels = BTreeSet::from_iter(labels).into_iter();
+        let codes = BTreeMap::from_iter(labels.map(|label| (label.to_owned(), label.to_owned())));
         let assumed = codes
             .keys()
             .all(|label| is_code(label))
