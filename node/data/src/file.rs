@@ -75,7 +75,7 @@ fn examine_decoding(
     // A column such as `doc_id` may repeat or be empty. Where ids are optional, it is then an ordinary column.
     let guessed = found.layout.as_ref().and_then(|layout| layout.id());
     let is_optional =
-        (options.by_row || options.infers_roles && !options.keeps_named_id) && options.id.is_none();
+        (options.by_row || options.infers_roles) && !options.keeps_named_id && options.id.is_none();
     let guessed = guessed.filter(|id| is_id(id) && !has_part(id) && is_optional);
     if let Some(id) = guessed.filter(|_| !scanned.errors.is_empty() && options.layout.is_none())
         && options.contract.is_none()

@@ -242,6 +242,9 @@ fn every_reader_knows_the_same_id_columns() {
     }
     let repeated = read(b"doc_id,a,label\nd,1,x\nd,2,y\n", &options(|o| o.by_row = true));
     assert_eq!(repeated.unwrap().len(), 2);
+    let joined = options(|o| (o.by_row, o.keeps_named_id) = (true, true));
+    let error = read(b"doc_id,a,label\nd,1,x\nd,2,y\n", &joined).unwrap_err();
+    assert!(error.to_string().contains("record 'd' is a duplicate"), "{error}");
 }
 
 #[test]
