@@ -216,6 +216,7 @@ async fn run(
     let classifier = Classifier::new(signature, &[])
         .ok()
         .filter(|found| !found.assumed && Independent::new(signature).is_none());
+    let has_probabilities = fieldmark_prediction::Decoder::of(signature).has_probabilities();
     let mut collector = features.collector();
     let mut calibration = Calibration::default();
     let mut answers = vec![0; release.labels.len()];
@@ -255,8 +256,7 @@ async fn run(
                 .class()
                 .and_then(|label| release.labels.iter().position(|l| l == label));
             let confidence = class.and_then(|class| said.probabilities()?.get(class).copied());
-            // A language model does not tell how certain it is.
-            let confidence = confidence.filter(|_| !signature.is_language);
+            let confidence = confidence.filter(|_| has_probabilities);
             if let (Some(confidence), Some(truth)) = (confidence, truth) {
                 calibration.add(confidence.into(), class == Some(truth));
             }

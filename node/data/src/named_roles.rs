@@ -101,11 +101,11 @@ impl ColumnHeader {
         Self { names, inputs }
     }
 
-    /// Whether the table has at least half of these columns, and so may be another export of their records.
+    /// Whether the table has most of these columns, and more than one. It may then be another export of their records.
     #[must_use]
     pub fn resembles(&self, columns: &[String]) -> bool {
         let shared = match_columns(columns, &self.names).into_iter().flatten().count();
-        shared > 0 && 2 * shared >= columns.len()
+        shared > 1 && 2 * shared > columns.len()
     }
 
     /// The stated person column, or else the one that is named as such.

@@ -331,7 +331,7 @@ fn a_person_column_that_nobody_states_closes_no_source() -> Result<()> {
         assert_eq!(network.ask(ACME, "budget")?, before);
     }
     write("other.csv", "customer_id,g,h,label", &|at| {
-        format!("c{at},{at}.1,{at}.7,{}", at % 2)
+        format!("c{at},{at}.1,{at}.7,{}", at / 7 % 2)
     })?;
     let added = network.ask(ACME, "data add other.csv --name other")?;
     assert_eq!(at(&added, "/dataset/persons/count")?, &json!(300));

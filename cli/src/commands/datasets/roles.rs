@@ -29,6 +29,7 @@ pub(super) fn of_checked(
     let header = ColumnHeader::read_private(path, &options, &inputs(check.map_or(&[], Check::models)));
     settle(&header, path, &mut options)?;
     options.by_row |= options.person.is_some() && options.corruptions.is_empty();
+    options.keeps_named_id = check.is_some();
     Ok(options.inferring())
 }
 

@@ -60,6 +60,29 @@ pub fn named_column(reading: &str, option: &str) -> Option<String> {
     options.get(option)?.as_str().map(str::to_owned)
 }
 
+fn plain(name: &str) -> String {
+    name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "")
+}
+
+/// The columns of a dataset that may identify persons.
+#[must_use]
+pub fn candidate_columns(dataset: &Declaration) -> Vec<String> {
+    let columns = dataset.columns.iter().chain(dataset.attributes.iter().flatten());
+    columns
+        .cloned()
+        .chain(named_column(&dataset.reading, "id"))
+        .collect()
+}
+
+/// The column of a dataset that has the name of a person column, apart from case and punctuation.
+#[must_use]
+pub fn column_like(dataset: &Declaration, person: &str) -> Option<String> {
+    let person = plain(person);
+    candidate_columns(dataset)
+        .into_iter()
+        .find(|own| plain(own) == person)
+}
+
 /// Refuses a dataset without persons that has the person column of a population. If its owner has opted out, returns a warning.
 ///
 /// # Errors
@@ -68,31 +91,18 @@ pub fn covers(store: &dyn Read, dataset: &Declaration) -> Checked<Option<String>
     if dataset.has_persons {
         return Ok(Ok(None));
     }
-    let plain = |name: &str| name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
     let mut known = REMOVED_COLUMNS.all(store)?;
     known.extend(datasets::datasets(store)?.iter().filter_map(PersonColumn::of));
     known.retain(|known| !GENERIC_COLUMNS.contains(&plain(&known.column).as_str()));
-    let id = named_column(&dataset.reading, "id");
-    for column in dataset
-        .columns
-        .iter()
-        .chain(dataset.attributes.iter().flatten())
-        .chain(&id)
-    {
-        if let Some(same) = known.iter().find(|known| plain(&known.column) == plain(column)) {
+    for known in known {
+        if let Some(column) = column_like(dataset, &known.column) {
             let message = format!(
                 "column '{column}' identifies the persons of population '{}', whose budget does not cover dataset '{}'",
-                same.population, dataset.name
+                known.population, dataset.name
             );
             return match dataset.no_population {
                 true => Ok(Ok(Some(message))),
-                false => refuse_with(
-                    "conflict",
-                    message,
-                    Remedy::NamePersons {
-                        column: column.clone(),
-                    },
-                ),
+                false => refuse_with("conflict", message, Remedy::NamePersons { column }),
             };
         }
     }

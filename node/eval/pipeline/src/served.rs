@@ -50,6 +50,8 @@ struct Postprocessing {
     kept: Option<usize>,
     normalises: bool,
     applies_sigmoid: bool,
+    /// Whether the client reads scores without a role as logits.
+    applies_softmax: bool,
     /// The output that is returned as the scores of the classes, because it has no role.
     raw_scores: Option<String>,
 }
@@ -217,6 +219,7 @@ impl ServedPipeline {
         };
         let function = fields.choose("function_to_apply", functions)?;
         wanted.applies_sigmoid = function == "sigmoid";
+        wanted.applies_softmax = function == "softmax" && unstated.is_some();
         wanted.raw_scores = unstated
             .filter(|_| function == "none")
             .map(|(name, _)| name.to_owned());
@@ -414,10 +417,14 @@ impl Postprocessing {
                     _ => vec![Predicted::Json(items.into())],
                 });
             }
-            (Prediction::Class(classes, scores), _) if decoder.has_probabilities() => self.labels(
-                &classes,
-                scores.probabilities().into_iter().flatten().map(f64::from),
-            ),
+            (Prediction::Class(classes, scores), _)
+                if decoder.has_probabilities() || self.applies_softmax =>
+            {
+                self.labels(
+                    &classes,
+                    scores.probabilities().into_iter().flatten().map(f64::from),
+                )
+            }
             (Prediction::Labels(labels, probabilities, _), _) => self.labels(&labels, probabilities),
             (Prediction::Value(value), _) => json!([{ "label": "LABEL_0", "score": scaled(value) }]),
             (class, _) => json!([{ "label": class.text(), "score": null }]),
@@ -483,4 +490,45 @@ fn too_large(what: &str, bytes_max: usize) -> Failure {
 
 fn unusable(cause: impl Display) -> Failure {
     Failure::new(Kind::Model, format!("the model's output is unusable: {cause}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_protocol::manifest::Manifest;
+
+    use super::*;
+
+    #[test]
+    fn a_client_may_ask_for_softmax_over_scores_without_a_role() {
+        let manifest = Manifest::parse(
+            "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'onnx'\nartifact = 'm.onnx'\nlabels = ['no', 'yes']\n\
+             [[input]]\nname = 'text'\ndatatype = 'BYTES'\nshape = [-1]\n\
+             [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]",
+        );
+        let manifest = manifest.unwrap();
+        let served = ServedPipeline::new(Signature {
+            strings: Default::default(),
+            title: "m@1".into(),
+            inputs: manifest.inputs,
+            outputs: manifest.outputs,
+            labels: manifest.model.labels,
+            is_language: false,
+            requests: Default::default(),
+            rules: Default::default(),
+        });
+        let mut fields = Fields(Map::from_iter([(
+            "function_to_apply".to_owned(),
+            json!("softmax"),
+        )]));
+        let (decoder, data) = (&served.decoder, DataKind::Texts);
+        let wanted = served.postprocessing(decoder, data, &mut fields).unwrap();
+        let mut predictions = decoder
+            .decode(&[Tensor::fp32("y", [1, 2], &[3.0, 3.0])], 1)
+            .unwrap();
+        let answer = wanted.apply(decoder, data, predictions.remove(0)).unwrap();
+        let [Predicted::Labels(labels)] = answer.as_slice() else {
+            panic!("no labels");
+        };
+        assert_eq!([&labels[0]["score"], &labels[1]["score"]], [0.5, 0.5]);
+    }
 }

@@ -321,7 +321,7 @@ impl Scores {
         let narrow = |value: f64| value as f32;
         let are_probabilities = match self.role {
             Some(role) => role == Role::Probabilities,
-            // This guess gives the confidence that is displayed. No metric of the registry reads it.
+            // No metric of the registry reads this guess, and it is shown only to a client that asks for softmax.
             None => {
                 row.iter().all(|score| *score >= 0.0) && (row.iter().sum::<f64>() - 1.0).abs() < SUM_TOLERANCE
             }

@@ -117,12 +117,7 @@ pub(super) fn units(store: &dyn Read) -> Result<Vec<HealthProblem>, StoreError> 
         if data.persons.is_some() || data.no_population || reading.no_person || data.path.is_empty() {
             return None;
         }
-        let columns = data
-            .columns
-            .iter()
-            .chain(data.attributes.iter().flatten())
-            .chain(&reading.id);
-        let column = columns
+        let column = populations::candidate_columns(&data.declaration())
             .into_iter()
             .find_map(|name| named_person(&[name], |_| true).ok()?)?;
         Some(ROWS_AS_UNITS.problem(format!(

@@ -4,24 +4,12 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use fieldmark_eval::Samples;
-use fieldmark_node_data::{DataKind, DatasetFile, Source, TableStream, View, is_gap, open_with};
+use fieldmark_node_data::{
+    DataKind, DatasetFile, Source, TableStream, View, is_gap, names_person, open_with,
+};
 
-/// Words in the names of such columns. Those in the second list count only as the whole name, or before an identifying word.
+/// Last words of the names of such columns, besides those that name a person.
 const IDENTIFYING: [&str; 8] = ["id", "uuid", "guid", "mrn", "ssn", "iban", "email", "pseudonym"];
-const PERSONS: [&str; 12] = [
-    "patient",
-    "customer",
-    "user",
-    "person",
-    "subject",
-    "member",
-    "client",
-    "account",
-    "participant",
-    "employee",
-    "student",
-    "kunde",
-];
 /// Most columns that are watched, and values of each that are counted: those with the smallest hashes.
 const COLUMNS_MAX: usize = 32;
 const VALUES_MAX: usize = 4_096;
@@ -85,17 +73,7 @@ fn names_identifier(name: &str) -> bool {
         .rsplit(|c: char| !c.is_alphanumeric())
         .next()
         .unwrap_or_default();
-    let plain: String = lower.chars().filter(|c| c.is_alphanumeric()).collect();
-    let mut rests = PERSONS.iter().filter_map(|person| plain.strip_prefix(person));
-    IDENTIFYING.contains(&last)
-        || name.ends_with("ID")
-        || name.ends_with("Id")
-        || rests.any(|rest| {
-            [
-                "", "id", "no", "nr", "nbr", "num", "number", "key", "code", "ref", "name",
-            ]
-            .contains(&rest)
-        })
+    IDENTIFYING.contains(&last) || name.ends_with("ID") || name.ends_with("Id") || names_person(name)
 }
 
 impl Identifiers {

@@ -93,7 +93,10 @@ fn doubt(
         .filter(|old| old.persons.is_none())
     {
         let source = &old.source;
-        if *source == add.name || header.resembles(&old.columns) && covers_rows(store, source)? {
+        if *source == add.name
+            || old.name == add.name
+            || header.resembles(&old.columns) && covers_rows(store, source)?
+        {
             return Ok(Some(format!(
                 "the budget of source '{source}' covers single rows, and persons may get a new one; {choice}"
             )));
@@ -101,14 +104,9 @@ fn doubt(
     }
     let (known, is_first) = (datasets::datasets(store)?, populations::names(store)?.is_empty());
     let is_affected = |data: &Dataset| {
-        let id = crate::datasets::reading(data).id;
-        let mut columns = data
-            .columns
-            .iter()
-            .chain(data.attributes.iter().flatten())
-            .chain(&id);
         // Traffic has no file.
-        let names_persons = data.path.is_empty() && is_first || columns.any(|own| alike(own, column));
+        let names_persons = data.path.is_empty() && is_first
+            || populations::column_like(&data.declaration(), column).is_some();
         data.persons.is_none() && !data.no_population && names_persons
     };
     for row in consent::list(store)? {
