@@ -8,7 +8,8 @@ impl Ward {
     /// Registers 20 rows of five persons, which no other name's rows resemble.
     async fn add_persons(&self, name: &str, column: &str, reading: Value) -> Result<Dataset, String> {
         let path = self.folder.path().join(format!("{name}-persons.csv"));
-        let rows = (0..20).map(|at| format!("{name}{at},no,{}.{at},{name}-{}\n", name.len(), at % 5));
+        let age = |at: usize| blake3::hash(format!("{name}{at}").as_bytes()).as_bytes()[0];
+        let rows = (0..20).map(|at| format!("{name}{at},no,{}.5,{name}-{}\n", age(at), at % 5));
         fs::write(
             &path,
             format!("id,label,age,{column}\n{}", String::from_iter(rows)),
