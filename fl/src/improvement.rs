@@ -1,7 +1,7 @@
 //! Campaigns that improve a published model: their defaults, their forecast and their verdict.
 
 use fieldmark_protocol::campaign::{Campaign, Improvement};
-use fieldmark_protocol::task::{ConditionFamily, LABEL_VERSION, Measure, SelectionUnits};
+use fieldmark_protocol::task::{ConditionFamily, Measure, SelectionUnits, TaskVersion};
 
 use crate::findings::ConditionScore;
 use crate::head::last_layer;
@@ -18,10 +18,10 @@ pub const LEARNING_RATE: f64 = 0.5;
 
 /// The length of a report to the selection of a campaign with this task version.
 #[must_use]
-pub fn selection_length(terms: &Improvement, version: u32) -> u32 {
-    match version {
-        LABEL_VERSION.. => holdout::current_length(terms.classes.len(), terms.tested().count()),
-        _ => holdout::length(terms.classes.len()),
+pub fn selection_length(terms: &Improvement, version: TaskVersion) -> u32 {
+    match version.has_public_selection() {
+        true => holdout::current_length(terms.classes.len(), terms.tested().count()),
+        false => holdout::length(terms.classes.len()),
     }
 }
 
@@ -50,7 +50,7 @@ pub fn read(campaign: &Campaign, units: Option<SelectionUnits>, sum: &[i128]) ->
     let mut selector = units
         .into_iter()
         .fold(Selector::new(terms.classes.len(), range), Selector::with_units);
-    selector.counts_omissions = task.statistics.extra.counts_omissions;
+    selector.counts_omissions = task.statistics.extra.counts_omissions();
     selector.findings = terms.tested().count();
     selector.prefers_whole = campaign.method.last_layer().is_some();
     let steps = task.round()?.steps;

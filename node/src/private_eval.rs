@@ -201,7 +201,7 @@ pub(crate) fn warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> confor
 /// Reads a dataset for a dry run, and warns of the values that do not fit the task's models, as far as those are downloaded.
 pub(crate) fn input_warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> Vec<String> {
     let statistics = &task.statistics;
-    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
+    let question = Question::new(&statistics.slices, &statistics.extra);
     let check = || {
         let schema = declared::Declared::of(data)
             .schema
@@ -222,7 +222,7 @@ pub(crate) fn input_warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> 
 /// The persons of a dataset, with the records that a task may take from each. It blocks.
 fn roster(task: &Task, file: &DatasetFile, secret: &[u8; 32]) -> Result<Roster, CommandError> {
     let statistics = &task.statistics;
-    let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(file.reading());
+    let question = Question::new(&statistics.slices, &statistics.extra).reading(file.reading());
     let is_positive = |target: &_| question.is_positive(target);
     let quota = statistics.extra.person_rows().map(|rows| Quota {
         records: [rows.negatives, rows.positives].map(|most| most as usize),

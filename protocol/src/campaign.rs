@@ -10,8 +10,7 @@ use crate::decode::{self, DecodeError};
 use crate::id::IdError;
 use crate::record::PAYLOAD_BYTES_MAX;
 use crate::task::{
-    Eligibility, HEAD_VERSION, Privacy, Round, SITES_MAX, SelectionUnits, Statistics, Step, Task, TaskError,
-    Training,
+    Eligibility, Privacy, Round, SITES_MAX, SelectionUnits, Statistics, Step, Task, TaskError, Training,
 };
 use crate::text::{self, TextError};
 use crate::{RecordId, wire};
@@ -20,7 +19,6 @@ mod head;
 mod improvement;
 mod last_layer;
 mod method;
-mod notice;
 
 pub use head::{HeadPlan, RoundPlan};
 pub use improvement::{FINDINGS_MAX, Improvement, ParentFinding, TESTED_FINDINGS_MAX};
@@ -57,9 +55,6 @@ pub enum CampaignError {
     /// A part of the message is missing or not known.
     #[error("the campaign has no {0}")]
     Missing(&'static str),
-    /// The payload of a campaign of version 8 or later is not its notice, or that of an earlier one is.
-    #[error("the campaign is not in the encoding of its protocol version")]
-    Notice,
     /// A number outside its bounds.
     #[error("{what} is {found}, must be {min} to {max}")]
     Range {
@@ -117,7 +112,7 @@ pub struct Campaign {
     /// Scores on the author's own data before and after a rehearsal, in millionths.
     pub rehearsed_micro: Option<[u32; 2]>,
     /// Whether a report to the comparison counts no more records than can be kept from training. Otherwise it counts as many as
-    /// in a round, and one that lies has up to five times its part. Nodes that do not know this field derive the same rounds.
+    /// in a round, and one that lies has up to five times its part.
     pub counts_held_out: bool,
     /// What it trains.
     pub method: Method,
@@ -241,30 +236,15 @@ impl Campaign {
     /// # Errors
     /// [`CampaignError`] naming the field.
     pub fn decode(payload: &[u8]) -> Result<Self, CampaignError> {
-        let mut outer: wire::Campaign = decode::bounded("a campaign", payload, PAYLOAD_BYTES_MAX)?;
-        let is_later = outer.nested.is_empty();
-        let nested = std::mem::take(if is_later {
-            &mut outer.nested_later
-        } else {
-            &mut outer.nested
-        });
-        if nested.is_empty() {
-            let campaign = Self::from_wire(outer)?;
-            return (!campaign.is_nested())
-                .then_some(campaign)
-                .ok_or(CampaignError::Notice);
-        }
-        let inner: wire::Campaign = decode::bounded("a campaign", &nested, PAYLOAD_BYTES_MAX)?;
-        let is_innermost = inner.nested.is_empty() && inner.nested_later.is_empty();
-        let campaign = Self::from_wire(inner)?;
-        let is_in_place = campaign.is_nested() && is_later == (campaign.round.version > HEAD_VERSION);
-        let is_notice = is_innermost && is_in_place && outer == notice::of(&campaign).to_wire();
-        is_notice.then_some(campaign).ok_or(CampaignError::Notice)
-    }
-
-    /// Whether its payload is a notice for earlier releases, with the campaign inside.
-    const fn is_nested(&self) -> bool {
-        self.round.version >= HEAD_VERSION
+        let outer: wire::Campaign = decode::bounded("a campaign", payload, PAYLOAD_BYTES_MAX)?;
+        // Releases up to 0.6.0 stored the campaign inside a placeholder.
+        let nested = [&outer.nested, &outer.nested_later]
+            .into_iter()
+            .find(|inner| !inner.is_empty());
+        Self::from_wire(match nested {
+            Some(inner) => decode::bounded("a campaign", inner, PAYLOAD_BYTES_MAX)?,
+            None => outer,
+        })
     }
 
     fn from_wire(wire: wire::Campaign) -> Result<Self, CampaignError> {
@@ -363,16 +343,7 @@ impl Campaign {
     /// The payload bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let plain = self.to_wire().encode_to_vec();
-        if !self.is_nested() {
-            return plain;
-        }
-        let mut outer = notice::of(self).to_wire();
-        match self.round.version {
-            HEAD_VERSION => outer.nested = plain,
-            _ => outer.nested_later = plain,
-        }
-        outer.encode_to_vec()
+        self.to_wire().encode_to_vec()
     }
 
     fn to_wire(&self) -> wire::Campaign {

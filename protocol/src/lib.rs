@@ -14,6 +14,7 @@
 pub mod access;
 pub mod address;
 pub mod aggregation;
+pub mod archive;
 pub mod campaign;
 pub mod card;
 pub mod challenge;

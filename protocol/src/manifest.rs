@@ -6,7 +6,6 @@ use crate::card::{Card, CardError};
 use crate::release::{
     Artifact, ClassScores, Decision, LANGUAGE_BYTES_MAX, LANGUAGES_MAX, Release, ReleaseError, Threshold,
 };
-use crate::task::{HEAD_VERSION, SCORER_VERSION};
 use crate::{RecordId, Runtime};
 
 mod head;
@@ -20,8 +19,8 @@ pub use language::{ANSWER_TOKENS, Language};
 pub use mlflow::{Mlflow, Returned};
 pub use retrieval::{Retrieval, Similarity};
 pub use tensors::{
-    Colour, DESCRIPTION_VERSION, DescriptionError, Filter, Input, Output, PAIR_TRUNCATION_VERSION, Picture,
-    Resize, Role, Rounding, SIDE_MAX, TEXT_PAIR, Tokenizer,
+    Colour, DescriptionError, Filter, Input, Output, Picture, Resize, Role, Rounding, SIDE_MAX, TEXT_PAIR,
+    Tokenizer,
 };
 
 /// Name of the manifest inside a package folder.
@@ -202,7 +201,7 @@ impl Manifest {
             input_reference: counted.inputs,
             described: self.is_described(),
             trained: None,
-            measured_from: self.measured_from(),
+            compares_whole_pairs: self.tokenizer.is_some() && self.inputs.len() > 1,
             decision: self.decision(),
             origin: None,
             restriction: None,
@@ -276,40 +275,6 @@ impl Manifest {
             ));
         }
         self.decision().check(&self.model.labels)
-    }
-
-    /// The least version of tasks that measure what the release's other fields do not tell.
-    fn measured_from(&self) -> u32 {
-        if self.tokenizer.is_some() && self.inputs.len() > 1 {
-            return PAIR_TRUNCATION_VERSION;
-        }
-        // Earlier versions cannot read such a manifest.
-        if self.decision() != Decision::default()
-            || self.model.refitted
-            || self.has_role(&[Role::DecisionValues])
-        {
-            return crate::task::METRIC_VERSION;
-        }
-        if self.is_language() && self.model.runtime != Runtime::Gguf {
-            return crate::task::METRIC_VERSION;
-        }
-        if self.head.is_some() {
-            return HEAD_VERSION;
-        }
-        if self.inputs.iter().any(Input::has_coded_categories) {
-            return crate::task::METRIC_VERSION;
-        }
-        // Earlier versions tokenize only for ONNX.
-        if self.tokenizer.is_some() && self.model.runtime == Runtime::TorchScript {
-            return SCORER_VERSION;
-        }
-        let are_independent = |output: &Output| output.role.is_some_and(Role::is_independent);
-        let has_prefix = |tokenizer: &Tokenizer| !tokenizer.prefix.is_empty();
-        let mut pictures = self.inputs.iter().filter_map(|input| input.picture.as_ref());
-        let needed = self.tokenizer.as_ref().is_some_and(has_prefix)
-            || self.outputs.iter().any(are_independent)
-            || pictures.any(Picture::is_rounded);
-        if needed { DESCRIPTION_VERSION } else { 0 }
     }
 
     fn check_tokenizer(&self) -> Result<(), DescriptionError> {

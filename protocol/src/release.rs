@@ -27,8 +27,6 @@ pub use version::next_version;
 
 /// Most files of a package. With the usual names of shards, they take 28 KiB of a record's 32.
 pub const ARTIFACTS_MAX: usize = 256;
-/// Most files that versions up to 0.2.0 decode. They store and forward a release with more, but do not show it.
-const EARLIER_ARTIFACTS_MAX: usize = 64;
 /// Largest file of a package, in bytes (64 GiB).
 pub const ARTIFACT_BYTES_MAX: u64 = 64 << 30;
 /// Most inputs or outputs of a model.
@@ -184,8 +182,9 @@ pub struct Release {
     pub input_reference: Vec<u32>,
     pub described: bool,
     pub trained: Option<RecordId>,
-    /// Least version of a task that measures it, where the rest does not tell; else 0.
-    pub measured_from: u32,
+    /// Whether its tokenizer compares the whole lengths of a pair's texts, as transformers does. If both exceed the limit, an earlier
+    /// release may give the odd token to the shorter one.
+    pub compares_whole_pairs: bool,
     /// Where the model was imported from, if it is republished.
     pub origin: Option<HubOrigin>,
     /// Who may download its weights; `None` if anyone may.
@@ -315,32 +314,6 @@ impl Release {
     #[must_use]
     pub fn size(&self) -> u64 {
         self.artifacts.iter().fold(0, |sum, a| sum.saturating_add(a.size))
-    }
-
-    /// The protocol version of tasks that measure this release. Programs of version 1 give every record as a row of single
-    /// precision, or as a text, and take every score for a logit; where that is what the model means, they may take part.
-    #[must_use]
-    pub fn task_version(&self) -> u32 {
-        let takes_rows = match self.inputs.as_slice() {
-            [input] => match input.shape.as_slice() {
-                [-1] => input.datatype == "BYTES",
-                [-1, width] => *width > 0 && input.datatype == "FP32",
-                _ => false,
-            },
-            _ => false,
-        };
-        let answers = matches!(self.outputs.as_slice(), [output] if output.datatype == "FP32"
-            && (self.labels.is_empty() || output.name.to_lowercase().contains("logit")));
-        let least = if self.has_restricted_manifest() {
-            crate::task::LABEL_VERSION
-        } else if self.artifacts.len() > EARLIER_ARTIFACTS_MAX || self.decision.changes_results() {
-            crate::task::METRIC_VERSION
-        } else if takes_rows && answers && !self.described {
-            1
-        } else {
-            2
-        };
-        self.measured_from.max(least)
     }
 
     /// The payload bytes.
@@ -474,7 +447,7 @@ fn from_wire(wire: wire::Release) -> Result<Release, ReleaseError> {
         input_reference: wire.input_reference,
         described: wire.described,
         trained,
-        measured_from: wire.measured_from,
+        compares_whole_pairs: crate::archive::compares_whole_pairs(wire.measured_from),
         origin: wire.origin.map(Into::into),
         restriction: wire.restriction.map(TryInto::try_into).transpose()?,
         languages: wire.languages,
@@ -521,7 +494,7 @@ fn to_wire(release: &Release) -> wire::Release {
         packed_labels: Vec::new(),
         described: release.described,
         trained: release.trained.map(RecordId::to_vec).unwrap_or_default(),
-        measured_from: release.measured_from,
+        measured_from: u32::from(release.compares_whole_pairs) * crate::archive::PAIR_MARK,
         decision: release.decision.to_wire(),
         origin: release.origin.clone().map(Into::into),
         restriction: release.restriction.as_ref().map(Into::into),
@@ -547,26 +520,6 @@ mod tests {
     #[test]
     fn a_release_survives_its_payload() {
         assert_eq!(Release::decode(&sample().encode()).unwrap(), sample());
-    }
-
-    #[test]
-    fn released_programs_measure_what_they_measure_alike() {
-        let version = |change: &dyn Fn(&mut Release)| {
-            let mut release = sample();
-            change(&mut release);
-            release.task_version()
-        };
-        assert_eq!(version(&|_| ()), 1);
-        for change in [
-            (&|r: &mut Release| r.described = true) as &dyn Fn(&mut Release),
-            &|r| r.inputs[0].shape = vec![-1, 28, 28, 1],
-            &|r| r.inputs[0].datatype = "FP64".into(),
-            &|r| r.inputs.push(r.inputs[0].clone()),
-            &|r| r.outputs[0].name = "probabilities".into(),
-        ] {
-            assert_eq!(version(change), 2);
-        }
-        assert_eq!(version(&|r| r.measured_from = 5), 5);
     }
 
     #[test]

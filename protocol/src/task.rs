@@ -24,6 +24,7 @@ mod statistics;
 mod structure;
 mod training;
 
+pub use crate::archive::TaskVersion;
 pub use conditions::{
     CATEGORIES_MAX, CENTROID_VALUES_MAX, ColumnLevels, ConditionFamily, ConditionInputs, Conditions,
     ENTITY_TYPES_MAX, FAMILIES_MAX, Feature, LEVELS_MAX, LevelSet, LossEncoding, Measure, TOPICS_MAX, Topics,
@@ -32,45 +33,17 @@ pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, Cont
 pub use images::SHORT_WINDOW_PIXELS;
 pub use kinds::{ScoreKind, Statistic};
 pub use ranking::{PERSON_ROWS_MAX, Pairing, PersonRows, Ranking};
-pub use recurrence::{EXCHANGE_VERSION, FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};
+pub use recurrence::{FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};
 pub use scoring::{ENGINES, ExternalModel, PROMPT_BYTES_MAX, PromptTask, SCORING_BYTES_MAX, SuppliedScore};
 pub use statistics::{
     BINS_MAX, CLASSES_MAX, Extra, GROUPS_MAX, PIXELS_DEFAULT, PIXELS_RANGE, Statistics, TARGET_MICRO_MAX,
     TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE, TargetRange,
 };
 pub use structure::{COUNT_MAX, PASSAGES_MAX, SECONDS_MAX, Structure};
-pub use training::{
-    GRID_STEPS, HEAD_VERSION, IMPROVEMENT_VERSION, ROUNDS_MAX, Round, SelectionUnits, Step, TRAINING_VERSION,
-    Training, held_out_max,
-};
+pub use training::{GRID_STEPS, ROUNDS_MAX, Round, SelectionUnits, Step, Training, held_out_max};
 
 /// Version of the reports, proofs and seals that this package describes.
 pub const PROTOCOL_VERSION: u32 = 1;
-/// Newest version of tasks. Those of version 2 are of models that programs of version 1 would measure differently; see
-/// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
-/// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
-pub const TASK_VERSION_MAX: u32 = 13;
-/// Version of tasks with [`Extra::counts_omissions`], in which no label is matched with a class by a guess. It also brings
-/// [`Task::is_early_window`] and [`Task::closes_when_complete`].
-pub const LABEL_VERSION: u32 = 13;
-/// Version of tasks with [`Extra::plans_by_size`].
-pub const SIZE_VERSION: u32 = 12;
-/// Version of tasks whose conditions have another loss than [`LossEncoding::Released`], which a family for each column needs.
-pub const COLUMNS_VERSION: u32 = 12;
-/// Version of tasks with paired sums, results for each site, a limit on the positives, expected class shares, a label check, a default label or
-/// conditions.
-pub const PAIRED_VERSION: u32 = 11;
-/// Version of tasks that require one contribution per person or score a structured kind, and of series that score logged predictions.
-pub const PERSON_VERSION: u32 = 10;
-/// Version of tasks with a ranking metric, a threshold or a data contract, and of those whose inputs, labels or outputs earlier
-/// nodes would read differently.
-pub const METRIC_VERSION: u32 = 9;
-/// Version of tasks that name a restricted release. Earlier nodes know neither such a release nor its publisher's terms.
-pub const RESTRICTED_VERSION: u32 = 7;
-/// Version from which a task scores every prediction as local evaluation does: free text by normalised exact match, and a tie
-/// between classes in favour of the model's first. It also brings external models, prompts, supplied scores, limits on a record's
-/// size, the failure rate, and feedback series with several models or slices. Only tasks for which any of this can make a difference carry it.
-pub const SCORER_VERSION: u32 = 6;
 /// Fewest aggregators: with one there is no privacy.
 pub const COMMITTEE_MIN: usize = 2;
 /// Most aggregators.
@@ -129,7 +102,8 @@ pub enum TaskError {
     },
     /// A protocol version this program does not speak.
     #[error(
-        "the task uses protocol version {found}, but this binary supports up to {TASK_VERSION_MAX}; update fieldmark"
+        "the task uses protocol version {found}, but this binary supports up to {}; update fieldmark",
+        TaskVersion::CURRENT
     )]
     Version {
         /// The version found.
@@ -236,16 +210,6 @@ impl Eligibility {
         }
     }
 
-    /// The least version of a task with this eligibility.
-    #[must_use]
-    pub const fn least_version(&self) -> u32 {
-        if matches!(self, Self::Invited(_)) {
-            METRIC_VERSION
-        } else {
-            1
-        }
-    }
-
     /// Its name in output.
     #[must_use]
     pub const fn name(&self) -> &'static str {
@@ -292,8 +256,8 @@ impl Privacy {
 /// A checked Task payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Task {
-    /// The least version of a program that measures it as it is meant, 1 to [`TASK_VERSION_MAX`].
-    pub version: u32,
+    /// The rules under which it was signed.
+    pub version: TaskVersion,
     /// Its name, for people.
     pub name: String,
     /// Leader first.
@@ -337,7 +301,7 @@ impl Task {
     /// earlier versions were calibrated for one record more or less alone.
     #[must_use]
     pub const fn covers_exchange(&self) -> bool {
-        self.recurrence.is_some() && self.version >= EXCHANGE_VERSION
+        self.recurrence.is_some() && self.version.covers_exchange()
     }
 
     /// The round of training that it is, if it is one: its reports hold gradients in place of statistics.
@@ -407,11 +371,7 @@ impl Task {
     /// [`TaskError`] naming the field.
     pub fn decode(payload: &[u8]) -> Result<Self, TaskError> {
         let wire: wire::Task = decode::bounded("a task", payload, PAYLOAD_BYTES_MAX)?;
-        if !(1..=TASK_VERSION_MAX).contains(&wire.protocol_version) {
-            return Err(TaskError::Version {
-                found: wire.protocol_version,
-            });
-        }
+        crate::archive::check_known(wire.protocol_version)?;
         Self::from_wire(wire)
     }
 
@@ -430,12 +390,7 @@ impl Task {
     /// # Errors
     /// [`TaskError`] naming the field.
     pub fn check(&self) -> Result<(), TaskError> {
-        range(
-            "the protocol version",
-            self.statistics.extra.least_version().into(),
-            TASK_VERSION_MAX.into(),
-            self.version.into(),
-        )?;
+        self.check_version()?;
         text::name("the task's name", &self.name)?;
         self.check_committee()?;
         self.statistics.check()?;
@@ -477,10 +432,6 @@ impl Task {
         let length = self.closes_at_ms.saturating_sub(self.opens_at_ms);
         if let Some(recurrence) = &self.recurrence {
             recurrence.check(self.window, length)?;
-            if recurrence.label_delay_ms != 0 || recurrence.follows_releases {
-                let (least, most) = (SCORER_VERSION.into(), TASK_VERSION_MAX.into());
-                range("the protocol version", least, most, self.version.into())?;
-            }
         }
         self.check_purpose()?;
         self.check_labels()?;

@@ -18,7 +18,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::{Artifact, Release, TensorSpec};
-use fieldmark_protocol::task::{HEAD_VERSION, SKEW_MS};
+use fieldmark_protocol::task::SKEW_MS;
 
 use crate::draws::Draws;
 use crate::equivocator;
@@ -408,7 +408,6 @@ pub(crate) fn model(number: u64, has_head: bool) -> Release {
             size: 1_000,
         };
         model.artifacts.insert(0, head);
-        model.measured_from = HEAD_VERSION;
     }
     model
 }
@@ -444,7 +443,7 @@ pub(crate) fn release(name: &str) -> Release {
         input_reference: Vec::new(),
         described: false,
         trained: None,
-        measured_from: 0,
+        compares_whole_pairs: false,
         decision: Default::default(),
         origin: None,
         restriction: None,

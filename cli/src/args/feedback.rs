@@ -384,9 +384,6 @@ pub(crate) struct RequestSeries {
     #[arg(long, value_name = "LOW,HIGH", value_parser = range, allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["ratings", "classes", "positive", "threshold"])]
     pub(crate) target_range: Option<[f64; 2]>,
-    /// 12 measures the series by the earlier rules (see docs/upgrading.md) [default: 13]
-    #[arg(long, value_name = "VERSION", hide_short_help = true)]
-    pub(crate) task_version: Option<u32>,
     /// Score only requests that are replayed, never logged predictions
     #[arg(long, conflicts_with = "ratings", hide_short_help = true)]
     pub(crate) no_logs: bool,

@@ -17,7 +17,7 @@ use fieldmark_node_data::{ReadOptions, Report, TargetKind, alike, boolean, colum
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_pipeline::models::Models;
 use fieldmark_prediction::{Signature, class_of_column};
-use fieldmark_protocol::task::{COLUMNS_VERSION, ColumnKind, Task};
+use fieldmark_protocol::task::{ColumnKind, Task};
 use fieldmark_results::traffic::ServedModel;
 
 use super::challenges::run_time;
@@ -117,7 +117,7 @@ pub(super) fn table_models(global: &Global, task: &Task, out: &Output) -> Vec<Si
         .iter()
         .flat_map(|contract| &contract.columns);
     let has_numbers = columns.any(|column| matches!(column.kind, ColumnKind::Number | ColumnKind::Integer));
-    if !has_numbers || task.version < COLUMNS_VERSION || task.training.is_some() {
+    if !has_numbers || task.training.is_some() {
         return Vec::new();
     }
     Check::new(task, Mode::Isolated).with_models(global, out).models

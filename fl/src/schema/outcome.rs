@@ -240,7 +240,7 @@ impl ViewOutcome {
         })
     }
 
-    /// As [`Self::of_value`] from task version 13: only the error is clipped, at the width of the range.
+    /// As [`Self::of_value`], but only the error is clipped, at the width of the range.
     pub fn of_residual(prediction: f64, target: f64, range: (f64, f64)) -> Option<Self> {
         let (clamped, (low, high)) = (Self::of_value(prediction, target, range)?, range);
         let error = (prediction - target) / (high - low);

@@ -80,7 +80,7 @@ impl Setup {
         );
         let layout = match campaign.method.improvement() {
             Some(improvement) => Layout::of_levels(&improvement.columns, &improvement.classes, range)?
-                .unbounded(extra.counts_omissions)
+                .unbounded(extra.counts_omissions())
                 .testing(improvement.tested().collect()),
             None => Layout::new(extra.contract.as_ref().ok_or_else(unfit)?, range)?,
         };

@@ -15,7 +15,7 @@ use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named, Offer, PrivateN
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::report::{Metadata, Receipt, Report};
 use fieldmark_protocol::submission::{Admission, Decision, Rule, Submission};
-use fieldmark_protocol::task::{HEAD_VERSION, Task};
+use fieldmark_protocol::task::Task;
 use fieldmark_protocol::wire::{announcement, rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, ReportId, SecretKey, merkle, wire};
 use prost::Message;

@@ -391,7 +391,7 @@ fn version_1() -> Vec<Record> {
         input_reference: Vec::new(),
         described: false,
         trained: None,
-        measured_from: 0,
+        compares_whole_pairs: false,
         decision: Default::default(),
         origin: None,
         restriction: None,

@@ -573,7 +573,7 @@ pub struct JoinCampaign {
     /// Run every check, but do not join.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
-    /// The classes of each label, separated by `|`; none for a label that is not scored. It needs task version 13. Default: the map of
+    /// The classes of each label, separated by `|`; none for a label that is not scored. Default: the map of
     /// an earlier join with this data, if it fits.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub label_map: BTreeMap<String, String>,

@@ -395,7 +395,7 @@ pub struct JoinChallenge {
     /// Also join every later window on the same terms, in isolated mode, while the series' total ε per record stays within this bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epsilon_max: Option<f64>,
-    /// The classes of each label, separated by `|`; none for a label that is not scored. It needs task version 13. Default: the map of
+    /// The classes of each label, separated by `|`; none for a label that is not scored. Default: the map of
     /// an earlier join with this data, if it fits.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub label_map: BTreeMap<String, String>,

@@ -284,7 +284,7 @@ pub struct EnrolRelease {
     /// A dataset or data source whose records overlap with the served requests, which then share its budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// The classes of each label, separated by `|`; none for a label that is not scored. It needs task version 13. Default: the map of
+    /// The classes of each label, separated by `|`; none for a label that is not scored. Default: the map of
     /// an earlier join with this data, if it fits.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub label_map: BTreeMap<String, String>,

@@ -242,7 +242,6 @@ pub(crate) const SIZED_PLAN: crate::io::WorkPlan = crate::io::WorkPlan {
 /// Makes a task reserve a part of ε = 2 for its send time.
 pub(crate) fn plan_by_size(task: &mut fieldmark_protocol::task::Task) {
     use crate::aggregation::params;
-    task.version = fieldmark_protocol::task::SIZE_VERSION;
     task.statistics.extra.plans_by_size = true;
     let schema = fieldmark_fl::schema::Schema::new(&params::schema_params(task)).unwrap();
     let l2_squared = params::sensitivity_squared(task, &schema);

@@ -91,7 +91,6 @@ impl Field {
     pub(crate) fn per_site(&mut self, name: &str, releases: &[RecordId], percent: &[&[usize]]) -> RecordId {
         let mut task = self.task(releases, &["clean"]);
         task.statistics.extra.per_site = true;
-        task.version = task.statistics.extra.least_version();
         task.reports_expected = percent.len().try_into().unwrap();
         let schema = Schema::new(&schema_params(&task)).unwrap();
         let site = |percent: &&[usize]| {
@@ -220,7 +219,6 @@ impl Field {
             measure: Measure::Brightness,
             edges_micro: vec![250_000, 750_000],
         }];
-        task.version = task.statistics.extra.least_version();
         task.window = later.map_or(0, |(_, number)| number);
         task.recurrence = Some(Recurrence {
             period_ms: 1_000,
@@ -259,7 +257,6 @@ impl Field {
         outcomes: &[RecordOutcome],
     ) -> RecordId {
         let mut task = self.task(releases, &["clean"]);
-        task.version = extra.least_version();
         task.statistics.extra = extra;
         self.released("measured", task, outcomes)
     }
@@ -314,9 +311,7 @@ impl Field {
         task.privacy.sigma_squared = 1;
         task.min_batch = 3;
         task.eligibility = self.eligibility.clone();
-        if matches!(task.eligibility, Eligibility::Invited(_)) {
-            task.version = fieldmark_protocol::task::TASK_VERSION_MAX;
-        }
+        if matches!(task.eligibility, Eligibility::Invited(_)) {}
         task
     }
 

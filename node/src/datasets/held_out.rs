@@ -14,7 +14,7 @@ use fieldmark_pipeline::Fit;
 use fieldmark_prediction::{ColumnReader, DatasetSchema, Preparation, Record};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{Extra, IMPROVEMENT_VERSION, Task};
+use fieldmark_protocol::task::{Extra, Task};
 
 use super::split::{CHOICE, is_chosen, is_held_out, known_by};
 use crate::support::storage;
@@ -39,8 +39,8 @@ pub(crate) enum Key {
 }
 
 impl Key {
-    pub(crate) const fn of(is_table: bool, extra: &Extra) -> Self {
-        match (is_table, extra.counts_omissions && extra.target_range.is_some()) {
+    pub(crate) fn of(is_table: bool, extra: &Extra) -> Self {
+        match (is_table, extra.counts_omissions() && extra.target_range.is_some()) {
             (false, _) => Self::Content,
             (true, false) => Self::Inputs,
             (true, true) => Self::InputsAndTarget,
@@ -109,7 +109,7 @@ impl Split {
         Ok(has_trained || !generations::is_later(store, source).map_err(storage)?)
     }
 
-    /// The splits that apply to a task with a dataset of this source. One of an earlier version scores the result of an ordinary campaign on all records.
+    /// The splits that apply to a task with a dataset of this source.
     ///
     /// # Errors
     /// The store fails.
@@ -127,7 +127,6 @@ impl Split {
                 splits.push(split);
             }
         }
-        splits.retain(|split| split.is_improvement || task.version >= IMPROVEMENT_VERSION);
         Ok(splits)
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use fieldmark_api::contract::ColumnSpec;
 use fieldmark_node_data::{ID_NAMES, ReadOptions, alike, column_names, detect_kind};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::task::{COLUMNS_VERSION, ColumnKind, Contract, ContractClass, ContractColumn, Task};
+use fieldmark_protocol::task::{ColumnKind, Contract, ContractClass, ContractColumn, Task};
 
 /// The columns that the reader gives a role by their name, besides the id.
 const ROLE_NAMES: [&str; 6] = ["label", "target", "class", "y", "slice", "group"];
@@ -78,10 +78,10 @@ pub fn reading(models: &[Signature], path: &Path, mut options: ReadOptions) -> R
     })
 }
 
-/// Keeps the rows with missing numbers, which a contract would drop, if the task's models accept them. No row has a say in this.
+/// Keeps the rows with missing numbers, which a contract would drop, if a task's models accept them. No row has a say in this.
 #[must_use]
-pub fn with_missing(task: &Task, models: &[Signature], mut options: ReadOptions) -> ReadOptions {
-    let is_accepted = task.version >= COLUMNS_VERSION && Signature::accept_missing(&Vec::from_iter(models));
+pub fn with_missing(models: &[Signature], mut options: ReadOptions) -> ReadOptions {
+    let is_accepted = Signature::accept_missing(&Vec::from_iter(models));
     // A corruption may write the fill value, and must be the same as without these models.
     if is_accepted && options.contract.is_some() && options.corruptions.is_empty() {
         options.fill = options.fill.or(Some(f64::NAN));

@@ -15,7 +15,7 @@ use fieldmark_pipeline::binding::{Facts, Purpose, Records, bind};
 use fieldmark_pipeline::{Candidate, Entrant, Fit, Output, Predicted, Reading, Selection};
 use fieldmark_prediction::{DatasetSchema, Decoder};
 use fieldmark_protocol::PersonId;
-use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
+use fieldmark_protocol::task::Extra;
 
 use super::conditions::{SourceConditions, with_levels};
 use super::conformance::note;
@@ -97,7 +97,7 @@ async fn collect_answers(
              pass its scores to `fieldmark challenge plan` with --score and --gap",
         ));
     }
-    let question = Question::new(slices, extra, TASK_VERSION_MAX).reading(&options);
+    let question = Question::new(slices, extra).reading(&options);
     let titles: Vec<String> = entrants
         .iter()
         .map(|model| model.signature.title.clone())

@@ -38,7 +38,7 @@ pub struct Terms<'a> {
 #[must_use]
 pub fn takes_label_map(task: &Task) -> bool {
     let extra = &task.statistics.extra;
-    extra.counts_omissions && extra.target_range.is_none() && extra.prompt.is_none()
+    extra.counts_omissions() && extra.target_range.is_none() && extra.prompt.is_none()
 }
 
 impl Terms<'_> {
@@ -82,7 +82,7 @@ impl Terms<'_> {
             None => question.needs_distinct_groups()?,
         };
         let reading = crate::datasets::reading(data);
-        let rules = LabelRules::of(&reading).under(question.extra);
+        let rules = LabelRules::of(&reading);
         let own = self.classes().into_iter().filter(|own| own.sets.is_none());
         let is_multi_label = question.extra.ranking.as_ref().is_some_and(|own| own.multi_label);
         let stated = (self.models.is_empty() && !is_multi_label).then(|| question.extra.classes.clone());
@@ -178,22 +178,6 @@ pub(crate) fn on_node(
     })
 }
 
-/// Refuses the labels that a task before version 13 refuses under its data contract. `docs/upgrading.md` lists that as outside ε.
-pub(crate) fn check_released(task: &Task, data: &Dataset, file: &DatasetFile) -> Result<(), CommandError> {
-    let terms = Terms {
-        task,
-        mode: Mode::Isolated,
-        models: &[],
-        trains_network: false,
-    };
-    let refusal = terms
-        .bind(data, Some(&file.profile().labels), Records::Unread)
-        .errors
-        .into_iter()
-        .next();
-    refusal.map_or(Ok(()), |refusal| Err(CommandError::new("refused", refusal)))
-}
-
 /// The label map with which a dataset, or the traffic of that name, joins a task.
 pub(crate) fn join_map(
     node: &NodeHandle,
@@ -202,7 +186,7 @@ pub(crate) fn join_map(
     stated: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>, CommandError> {
     if !takes_label_map(task) {
-        let message = "a join has its own label map only in a task from version 13 whose labels are classes; pass the map when you add \
+        let message = "a join has its own label map only in a task whose labels are classes; pass the map when you add \
             the dataset or import the labels";
         return stated
             .is_empty()

@@ -127,7 +127,7 @@ impl Step {
         let data = self.data.clone();
         blocking(move || {
             let reading = crate::datasets::reading(&data);
-            let rules = LabelRules::of(&reading).under(&base.statistics.extra);
+            let rules = LabelRules::of(&reading);
             let round = reports::Round {
                 base: &base,
                 lesson: &lesson,

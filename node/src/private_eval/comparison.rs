@@ -59,7 +59,7 @@ impl<'a> Comparison<'a> {
         classes: &[String],
     ) -> Result<Self, CommandError> {
         let statistics = &task.statistics;
-        let question = Question::new(&statistics.slices, &statistics.extra, task.version)
+        let question = Question::new(&statistics.slices, &statistics.extra)
             .grouping(&crate::datasets::reading(data), classes);
         let mut models = Vec::new();
         for id in &statistics.releases {

@@ -60,11 +60,7 @@ impl SourceConditions {
         let conditions = &question.extra.conditions;
         let reader = (!conditions.is_empty()).then(|| {
             let first = first.map(|signature| signature.under(question.extra));
-            let prompt = question
-                .extra
-                .prompt
-                .as_ref()
-                .filter(|_| conditions.loss != LossEncoding::Released);
+            let prompt = question.extra.prompt.as_ref();
             let shown = prompt.and_then(|prompt| Some(SignedPrompt::parse(prompt).ok()?.shown_columns()));
             DatasetConditions::new(conditions, schema, first.as_ref())
                 .prompted_with(shown.unwrap_or_default())

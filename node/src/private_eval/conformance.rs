@@ -394,7 +394,7 @@ pub fn open(home: &Path, data: &Dataset) -> Result<DatasetFile, CommandError> {
 }
 
 pub(super) fn question(task: &Task) -> Question<'_> {
-    Question::new(&task.statistics.slices, &task.statistics.extra, task.version)
+    Question::new(&task.statistics.slices, &task.statistics.extra)
 }
 
 fn kind(column: &ColumnSpec) -> ColumnKind {

@@ -142,13 +142,7 @@ async fn scored(
     } else {
         0
     };
-    let scores = public_scores(
-        &entrants,
-        blocking(open).await?,
-        (extra, task.version),
-        bins - fixed,
-    )
-    .await?;
+    let scores = public_scores(&entrants, blocking(open).await?, extra, bins - fixed).await?;
     Ok((scores, fixed))
 }
 

@@ -24,9 +24,7 @@ use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{DatasetFile, ReadOptions, RecordSet, TargetKind, open_with};
 use fieldmark_pipeline::{Entrant, Request};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::{
-    Extra, Pairing, Ranking, SCORER_VERSION, ScoreKind, Statistic, TargetRange, Task,
-};
+use fieldmark_protocol::task::{Extra, Pairing, Ranking, ScoreKind, Statistic, TargetRange, Task};
 use tempfile::TempDir;
 
 use super::audit::{TRIGGER, fails_on_it};
@@ -196,7 +194,6 @@ impl Lone {
             (task.statistics.paired, task.statistics.calibration) =
                 (!extra.missing_views, !extra.missing_views);
             task.statistics.extra = extra.clone();
-            task.version = task.version.max(extra.least_version());
             task
         };
         let (first, declared) = (task(extras.first().unwrap()), Declared::of(usual));

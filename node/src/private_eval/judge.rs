@@ -17,10 +17,8 @@ use fieldmark_prediction::{
     ClassGroups, Classification, DatasetSchema, Decoder, Index, LabelRules, Named, Prediction, Regressor,
     Signature, Unfit,
 };
-use fieldmark_protocol::task::{
-    ExternalModel, Extra, LABEL_VERSION, METRIC_VERSION, SCORER_VERSION, ScoreKind,
-};
-use fieldmark_scorers::{ACCURACY, EXACT_MATCH, EXACT_MATCH_V1, Scorer};
+use fieldmark_protocol::task::{ExternalModel, Extra, ScoreKind};
+use fieldmark_scorers::{ACCURACY, EXACT_MATCH, Scorer};
 
 use crate::inference::drift::InputBins;
 
@@ -36,8 +34,6 @@ pub(super) struct Question<'a> {
     pub(super) slices: &'a [String],
     /// How views are scored, and what is collected beyond that.
     pub(super) extra: &'a Extra,
-    /// The version of the task, which decides the versions of its scorers.
-    pub(super) version: u32,
     /// How the dataset's labels are matched with classes.
     rules: LabelRules<'a>,
     /// The groups among the task's classes. If it lists none, each decoder has its own.
@@ -47,13 +43,12 @@ pub(super) struct Question<'a> {
 }
 
 impl<'a> Question<'a> {
-    /// What a task of this version asks, of a file that declares no class names.
-    pub(super) fn new(slices: &'a [String], extra: &'a Extra, version: u32) -> Self {
+    /// What a task asks, of a file that declares no class names.
+    pub(super) fn new(slices: &'a [String], extra: &'a Extra) -> Self {
         Self {
             slices,
             extra,
-            version,
-            rules: LabelRules::default().under(extra),
+            rules: LabelRules::default(),
             groups: Arc::default(),
             index: None,
         }
@@ -73,10 +68,6 @@ impl<'a> Question<'a> {
     pub(super) fn decoder(&self, signature: &Signature) -> Result<Decoder, Unfit> {
         if let Some(decoder) = self.structured(signature) {
             return decoder;
-        }
-        if self.version < METRIC_VERSION && signature.rules.decision.changes_results() {
-            let message = "its threshold or kind of scores needs task version 9; the operator must update Fieldmark and create the task again";
-            return Err(Unfit::Answer(message.to_owned()));
         }
         if signature.writes() {
             let measurable = text::measurable(self.extra).map(|()| Decoder::Text);
@@ -105,12 +96,6 @@ impl<'a> Question<'a> {
             return Err(super::invalid(format!("{}: {error}", signature.title)));
         }
         let bins = bins.map(|bins| Box::new(bins) as Box<dyn Bins>);
-        let signature = &mut signature.clone();
-        signature.strings.as_written &= self.version >= METRIC_VERSION;
-        signature.strings.fills_nullable = self.version >= LABEL_VERSION;
-        if self.version < METRIC_VERSION {
-            signature.rules.inferred.clear();
-        }
         Fit::new(
             &signature.under(self.extra),
             self.decoder(signature),
@@ -125,7 +110,7 @@ impl<'a> Question<'a> {
     }
 
     /// The classes of answers: the task's, or where it names none the model's own.
-    fn classes<'c>(&'c self, own: &'c [String]) -> &'c [String] {
+    pub(super) fn label_classes<'c>(&'c self, own: &'c [String]) -> &'c [String] {
         if self.extra.classes.is_empty() {
             own
         } else {
@@ -250,29 +235,21 @@ impl<'a> Question<'a> {
     /// The outcome of one prediction.
     pub(super) fn view(&self, target: &Target, said: &Prediction) -> Result<ViewOutcome, String> {
         let nan = || "the model returned NaN".to_owned();
-        let is_current = self.version >= SCORER_VERSION;
         let is_correct =
             |scorer: &Scorer, truth| scorer.score(fieldmark_scorers::Target::Text(truth), said) == 1.0;
         let (own, answer) = match (said, self.extra.target_range) {
             (Prediction::Value(prediction), Some(range)) => {
                 let target = target.value().ok_or("the dataset's labels are not numbers")?;
-                let view = match self.extra.counts_omissions {
-                    true => ViewOutcome::of_residual(*prediction, target, range.ends()),
-                    false => ViewOutcome::of_value(*prediction, target, range.ends()),
-                };
-                return view.ok_or_else(nan);
+                return ViewOutcome::of_residual(*prediction, target, range.ends()).ok_or_else(nan);
             }
             (Prediction::Text(_), None) => {
                 let truth = target.class().ok_or("the dataset's labels are not strings")?;
-                return Ok(of_text(is_correct(
-                    if is_current { &EXACT_MATCH } else { &EXACT_MATCH_V1 },
-                    truth,
-                )));
+                return Ok(of_text(is_correct(&EXACT_MATCH, truth)));
             }
             (Prediction::Class(own, answer), None) => (&**own, answer),
             _ => return Err("the model's output type does not match what the task measures".to_owned()),
         };
-        let classes = self.classes(own);
+        let classes = self.label_classes(own);
         let place = |name: &str| {
             let at = classes.iter().position(|class| class == name);
             at.and_then(|at| u16::try_from(at).ok())
@@ -291,13 +268,8 @@ impl<'a> Question<'a> {
             classes => classes.iter().map(score).collect(),
         };
         let view = ViewOutcome::of_logits(&ordered, truth, positive).ok_or_else(nan)?;
-        if !is_current && answer.named.is_none() {
-            // A tie goes to the first class in the task's order.
-            return Ok(view);
-        }
         Ok(ViewOutcome {
-            // Before version 6, a label outside the task's classes was never correct.
-            correct: is_correct(&ACCURACY, label) && (is_current || truth.is_some()),
+            correct: is_correct(&ACCURACY, label),
             ..view.answering(said.text().and_then(|class| place(&class)), truth, positive)
         })
     }
@@ -306,7 +278,7 @@ impl<'a> Question<'a> {
     pub(super) fn unanswered(&self, source: &Source) -> ViewOutcome {
         let range = self.extra.target_range.map(|range| range.ends());
         let target = source.target.value().zip(range);
-        match self.extra.error_cap() {
+        match range {
             Some(_) => ViewOutcome::unanswered_residual(target),
             None => ViewOutcome::unanswered(target),
         }
@@ -369,7 +341,7 @@ impl<'a> Question<'a> {
         let is_unmatched = has_views && present.all(|view| view.is_unmatched);
         let is_left_out = is_unmatched || self.is_unlabelled(target) && (has_views || !self.needs_models());
         let is_missing = target.class() == Some("") && self.extra.missing_views;
-        is_left_out.then(|| match self.extra.counts_omissions && !is_missing {
+        is_left_out.then(|| match self.extra.counts_omissions() && !is_missing {
             true => Details::unmatched(models, slices),
             false => Details::unlabelled(models, slices),
         })

@@ -45,10 +45,7 @@ pub(super) fn add_target_range(node: &NodeHandle, spec: &mut ChallengeSpec, firs
         && let Some(range) = facts(node, spec, &view).and_then(|facts| facts.target_range)
     {
         spec.target_range = Some(range);
-        // A series that declines the label check is kept open to older nodes.
-        if spec.feedback.as_ref().and_then(|series| series.check_labels) != Some(false) {
-            spec.metric.get_or_insert_with(|| MAE.name.to_owned());
-        }
+        spec.metric.get_or_insert_with(|| MAE.name.to_owned());
     }
 }
 

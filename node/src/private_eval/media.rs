@@ -112,24 +112,9 @@ impl Images {
         room: Duration,
     ) -> Result<Self, CommandError> {
         let extra = task.map(|task| &task.statistics.extra);
-        let stated = extra.map(|extra| extra.pixels_max).filter(|pixels| *pixels > 0);
         let plans_by_size = extra.is_some_and(|extra| extra.plans_by_size);
-        let share = task
-            .filter(|_| stated.is_none() && !plans_by_size)
-            .map(|task| decoding_share(task, now_ms()));
         let planned = task.map_or(PIXELS_DEFAULT, Task::planned_pixels);
-        blocking(move || {
-            let of = |pixels_max: u32| Self::of_size(pixels_max.into(), &options, plans_by_size, room);
-            let mut images = of(planned)?;
-            // In a task of an earlier version that states no size, a slow machine or a late join still takes part.
-            for pixels_max in SHORT_WINDOW_PIXELS.into_iter().filter(|pixels| *pixels < planned) {
-                if share.is_some_and(|share| images.limits.time + lock(&images.processing).largest > share) {
-                    images = of(pixels_max)?;
-                }
-            }
-            Ok(images)
-        })
-        .await
+        blocking(move || Self::of_size(planned.into(), &options, plans_by_size, room)).await
     }
 
     fn of_size(
@@ -272,12 +257,6 @@ impl Images {
             processing.largest += largest.max(slowest) * views;
         });
     }
-}
-
-/// The time for decoding one record, if all records get half of what is left of the window at `at_ms`.
-fn decoding_share(task: &Task, at_ms: u64) -> Duration {
-    let left_ms = task.closes_at_ms.saturating_sub(at_ms.max(task.opens_at_ms));
-    Duration::from_millis(left_ms) / 2 / task.statistics.scored_max().max(1)
 }
 
 async fn blocking(

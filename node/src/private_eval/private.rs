@@ -304,10 +304,9 @@ pub(super) async fn add_dataset(
     sums.drawn = file.restriction().cloned();
     let given = super::without_sizes(DatasetSchema::of(&file), data);
     let (statistics, options) = (&task.statistics, file.reading().clone());
-    let reported = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);
+    let reported = Question::new(&statistics.slices, &statistics.extra).reading(&options);
     let scored = scored_as(task, Some(data));
-    let question =
-        Question::new(&scored.statistics.slices, &statistics.extra, task.version).reading(&options);
+    let question = Question::new(&scored.statistics.slices, &statistics.extra).reading(&options);
     let models = fitted(node, (task, prepared), (&data.name, &given), &question)?;
     let requests = task.recurrence.map(|_| Requests {
         question: reported.clone(),

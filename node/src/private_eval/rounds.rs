@@ -277,7 +277,7 @@ async fn read(
         .evaluations
         .begin(Some(batch.task.to_string()), file.summary().records);
     let options = file.reading().clone();
-    let rules = LabelRules::of(&options).under(&statistics.extra).in_rounds();
+    let rules = LabelRules::of(&options);
     let (mut reading, mut read) = (Reading::in_turn(file, &node.home.dataset_secret), Vec::new());
     while let Some(chunk) = reading.next().await {
         for source in &chunk {

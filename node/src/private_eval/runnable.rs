@@ -5,13 +5,13 @@ use fieldmark_api::contract::ColumnSpec;
 use fieldmark_fl::registry::{KindInfo, STRUCTURED};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::specs::challenges::{Draft, collect_failures};
+use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_prediction::{Decoder, LabelRules, Settings, Signature, Unfit, conditions};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::{ScoreKind, Statistic, TASK_VERSION_MAX, Task};
+use fieldmark_protocol::task::{ScoreKind, Statistic, Task};
 
 use super::judge::Question;
 use super::{invalid, levels, storage};
@@ -34,14 +34,12 @@ pub(crate) fn runnable(
         Ok(prompt) => prompt,
         Err(error) => return Ok((spec, vec![Mistake::new("task", error.message)])),
     };
-    let (question, mut mistakes) = (Question::new(&[], &extra, TASK_VERSION_MAX), Vec::new());
+    let (question, mut mistakes) = (Question::new(&[], &extra), Vec::new());
     for (at, name) in spec.models.clone().iter().enumerate() {
         let Ok(id) = catalogue::resolve(&node.store, name) else {
             continue;
         };
         match decoder(node, id, &question, prompt.as_ref()) {
-            // Released nodes would take its classes from their data.
-            Ok(Some(Decoder::Labels(_))) if spec.feedback.is_none() => collect_failures(&mut spec),
             Ok(_) => {}
             Err(Unrunnable::Outputs(Unfit::PossibleRegressor(_))) => {
                 let mut message = format!(
@@ -152,7 +150,7 @@ fn inputs_of(signature: &Signature) -> InputsSpec {
 /// Checks that a task's models output what its ranking metric and its threshold need, as far as this node knows them.
 pub(crate) fn check_outputs(node: &NodeHandle, task: &Task) -> Result<(), CommandError> {
     let extra = &task.statistics.extra;
-    let question = Question::new(&[], extra, task.version);
+    let question = Question::new(&[], extra);
     for id in task
         .statistics
         .releases
@@ -242,12 +240,7 @@ fn decoder(
             "it reads {names}, which the data contract lacks; add a [[column]] for each"
         ));
     }
-    let is_known = |label: &String| {
-        LabelRules::default()
-            .under(extra)
-            .class(label, decoder.classes())
-            .is_some()
-    };
+    let is_known = |label: &String| LabelRules::default().class(label, decoder.classes()).is_some();
     match (prompt.map(SignedPrompt::labels), &decoder) {
         (Some(labels), Decoder::Class(own)) if !own.assumed && !labels.iter().any(is_known) => {
             refuse(&format!(

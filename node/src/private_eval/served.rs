@@ -66,18 +66,17 @@ fn member(store: &dyn Read, id: &ServedId) -> Result<Vec<served::Prediction>, Co
     }
 }
 
-/// A member with its label, or else the series' default label; `None` without either, or before version 13 if it is outside the contract.
+/// A member with its label, or else the series' default label; `None` without either.
 /// `own` are the classes of its model.
 fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) -> Option<Source> {
     let Some(truth) = kept.reported_truth() else {
         let default = (question.extra.default_label.clone()).filter(|_| !kept.is_too_large())?;
         return Some(source_of(&kept.request_id, Target::Class(default)));
     };
-    // From version 13, a label that was stored by its position is the index that it was given as.
-    let is_index = truth.by_position && question.extra.counts_omissions;
     let target = match question.extra.target_range {
         Some(_) => Target::Value(logs::number(&truth.label)?),
-        None if is_index => Target::Class(kept.label_index(own)?.to_string()),
+        // A label that an earlier release stored by its position is the index that it was given as.
+        None if truth.by_position => Target::Class(kept.label_index(own)?.to_string()),
         // The label is stored in the served model's spelling, which may be 0 or 1.
         None if kept.is_logged() => respelled(
             &truth.label,
@@ -86,12 +85,7 @@ fn labelled(question: &Question<'_>, kept: &served::Prediction, own: &[String]) 
         ),
         None => respelled(&truth.label, own, question.names_for(own)),
     };
-    // Nodes up to 0.5.0 do not store a logged row with such a label, so earlier tasks never count it as an error.
-    let is_inline = kept.is_logged() && truth.at_ms == kept.at_ms;
-    let is_outside = is_inline && kept.unknown_label(own).is_some()
-        || question.is_unlabelled(&target)
-        || truth.by_position && question.extra.contract.is_some();
-    (question.extra.counts_omissions || !is_outside).then(|| source_of(&kept.request_id, target))
+    Some(source_of(&kept.request_id, target))
 }
 
 fn source_of(id: &ServedId, target: Target) -> Source {
@@ -299,7 +293,7 @@ impl<'a> Scorer<'a> {
     ) -> Result<Self, CommandError> {
         let is_trusted = prepared.is_none();
         let statistics = &task.statistics;
-        let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(reading);
+        let question = Question::new(&statistics.slices, &statistics.extra).reading(reading);
         let mut challengers = Vec::new();
         for (id, model) in statistics.releases.iter().zip(models) {
             let (release, signature) = (node.runners.release(*id)?, node.runners.signature(*id)?);
@@ -557,7 +551,7 @@ pub(super) fn views(
     (0..models).flat_map(of_model).collect()
 }
 
-/// What a request adds to a window. The windows of release 0.1.0 that have no place for an unlabelled one do not take its outcome.
+/// What a request adds to a window.
 fn outcome(
     question: &Question<'_>,
     labelled: Option<&Source>,

@@ -226,7 +226,7 @@ pub(super) async fn prepare(
     data: Option<&Declared>,
 ) -> Result<Prepared, CommandError> {
     let statistics = &task.statistics;
-    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
+    let question = Question::new(&statistics.slices, &statistics.extra);
     // A feedback window has served predictions in place of a file.
     let data = data.filter(|_| task.recurrence.is_none());
     let given = data.and_then(|data| data.schema.as_ref());
@@ -296,7 +296,7 @@ async fn time_model(
 ) -> Result<Timed, CommandError> {
     let signature = node.runners.signature(id)?;
     let unfit = |error: String| invalid(format!("{}: {error}", signature.title));
-    let question = Question::new(&task.statistics.slices, &task.statistics.extra, task.version);
+    let question = Question::new(&task.statistics.slices, &task.statistics.extra);
     let decoder = question
         .decoder(&signature)
         .map_err(|error| unfit(error.to_string()))?;

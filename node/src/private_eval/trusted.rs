@@ -130,7 +130,7 @@ impl Trusted<'_> {
 
     pub(super) fn question(&self) -> Question<'_> {
         let statistics = &self.task.statistics;
-        Question::new(&statistics.slices, &statistics.extra, self.task.version)
+        Question::new(&statistics.slices, &statistics.extra)
     }
 
     fn selection(&self) -> Selection {
@@ -150,7 +150,7 @@ impl Trusted<'_> {
             contributor::supports(self.task, Mode::Isolated)?;
         }
         let prompt = statistics.extra.prompt.as_ref().map(SignedPrompt::parse);
-        let prompt = prompt.transpose()?.map(|it| it.at_version(self.task.version));
+        let prompt = prompt.transpose()?;
         let is_prompted = |id: &RecordId| prompt.is_some() && host.generates_text(&id.to_string());
         let columns: Vec<bool> = statistics.releases.iter().map(is_prompted).collect();
         let part = |of_prompted: bool| {

@@ -24,7 +24,7 @@ use fieldmark_results::traffic::{Feedback, FeedbackOutcome, RecordOutcome, Recor
 use fieldmark_spool::{Content, Keys, Spool};
 
 pub use codes::check_codes;
-pub(crate) use codes::{label_of_item, matcher, matching_class};
+pub(crate) use codes::{label_of_item, matching_class};
 
 pub use crate::inference::recordable::{Recordable, Request};
 use crate::services::handle::NodeHandle;
@@ -112,10 +112,7 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
 /// Stores samples and responses.
 pub(crate) async fn record(node: &NodeHandle, recorded: Recorded) -> Result<RecordOutcome, CommandError> {
     let reply = node
-        .command(ServedCommand::Record(
-            recorded,
-            matcher(&node.store).map_err(storage)?,
-        ))
+        .command(ServedCommand::Record(recorded, label_of_item))
         .await?;
     reply.value().ok_or_else(unexpected)
 }
@@ -141,7 +138,7 @@ async fn store_content(
     was_queued: bool,
 ) -> Result<(RecordOutcome, FeedbackOutcome), CommandError> {
     let outcome = if recorded.logged_at_ms.is_some() {
-        let command = ServedCommand::Log(recorded, feedback.clone(), matcher(&node.store).map_err(storage)?);
+        let command = ServedCommand::Log(recorded, feedback.clone(), label_of_item);
         node.command(command).await?.value().ok_or_else(unexpected)?
     } else if recorded == Recorded::default() {
         RecordOutcome::default()
@@ -170,7 +167,7 @@ async fn store(
     while items.peek().is_some() {
         let given = Given {
             items: items.by_ref().take(LABELS_AT_ONCE).collect(),
-            matcher: matcher(&node.store).map_err(storage)?,
+            matcher: label_of_item,
             was_queued,
         };
         match node.command(ServedCommand::Feedback(given)).await? {

@@ -11,7 +11,6 @@ use fieldmark_package::table::largest_corrections;
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::HEAD_VERSION;
 
 use crate::services::handle::NodeHandle;
 use crate::support::storage;
@@ -20,8 +19,7 @@ const LAST_LAYER: &str = "Only the weights and the bias of the last layer change
     **It may be worse on the domain that the parent was trained on.**";
 const NOT_MEASURED: &str = "The campaign did not measure that.";
 
-/// The campaign of a lesson, if its result has a card of its own. Nodes of [`HEAD_VERSION`] refuse to compare a result whose card
-/// differs from its base's.
+/// The campaign of a lesson, if its result has a card of its own.
 pub(super) fn campaign(node: &NodeHandle, lesson: &Lesson) -> Result<Option<CampaignView>, CommandError> {
     let view = ledger::campaign(&node.store, &lesson.campaign).map_err(storage)?;
     let has_card = match lesson.trainer {
@@ -30,7 +28,7 @@ pub(super) fn campaign(node: &NodeHandle, lesson: &Lesson) -> Result<Option<Camp
         }
         Trainer::Part | Trainer::Table(_) => false,
     };
-    Ok(view.filter(|view| has_card && view.campaign.round.version > HEAD_VERSION))
+    Ok(view.filter(|view| has_card && view.campaign.round.version.has_result_cards()))
 }
 
 /// The result's card. It keeps the header of `base_card`, which states the licence and the task.

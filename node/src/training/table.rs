@@ -138,8 +138,7 @@ pub(crate) fn read_for(
             "the campaign's label is a class, but the dataset's labels are read as numbers; omit --target",
         ));
     }
-    let rules = LabelRules::of(&options).by_name();
-    let rules = task.map_or(rules, |extra| rules.under(extra));
+    let rules = LabelRules::of(&options);
     let categorical = layout
         .columns()
         .iter()

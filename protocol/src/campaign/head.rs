@@ -1,7 +1,7 @@
 //! The rounds of a campaign on a head or a table.
 
 use super::{Campaign, CampaignError, MICRO, range};
-use crate::task::{HEAD_VERSION, SQUARE_MAX, WINDOW_MS_MAX};
+use crate::task::{SQUARE_MAX, WINDOW_MS_MAX};
 use crate::wire;
 
 /// How a head is trained: the first round releases sums of features, and later rounds release clipped gradients.
@@ -36,12 +36,9 @@ impl HeadPlan {
     /// Checks every bound against the campaign's first round.
     pub(super) fn check(&self, campaign: &Campaign) -> Result<(), CampaignError> {
         let first = &campaign.round;
-        let versions = (HEAD_VERSION.into(), u32::MAX.into());
-        range(
-            "the protocol version of a head campaign",
-            versions,
-            first.version.into(),
-        )?;
+        if !first.version.has_planned_rounds() {
+            return Err(CampaignError::Missing("protocol version that can train a head"));
+        }
         if campaign.kind().is_table() {
             if first.statistics.extra.contract.is_none() && !campaign.kind().is_improvement() {
                 return Err(CampaignError::Missing("data contract, which a table needs"));

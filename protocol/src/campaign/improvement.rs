@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Campaign, CampaignError, Loss, NO_RELEASE, TaskPosition, range};
 use crate::release::{LABEL_BYTES_MAX, LABELS_MAX};
-use crate::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, LABEL_VERSION, Task};
+use crate::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, Task, TaskVersion};
 use crate::{RecordId, text, wire};
 
 /// Most findings of its parent that a campaign lists.
@@ -66,7 +66,7 @@ pub struct Improvement {
     pub selection_length: u32,
     /// Largest norm of that report, in steps of the grid.
     pub selection_norm_max: u32,
-    /// From [`LABEL_VERSION`], the base release's open findings, the most important first.
+    /// The base release's open findings, the most important first.
     pub findings: Vec<ParentFinding>,
 }
 
@@ -120,8 +120,12 @@ impl Improvement {
         }
     }
 
-    fn check_findings(&self, version: u32) -> Result<(), CampaignError> {
-        let most = if version >= LABEL_VERSION { FINDINGS_MAX } else { 0 };
+    fn check_findings(&self, version: TaskVersion) -> Result<(), CampaignError> {
+        let most = if version.has_public_selection() {
+            FINDINGS_MAX
+        } else {
+            0
+        };
         range(
             "the number of findings",
             (0, most as u64),

@@ -3,7 +3,6 @@
 use super::{Campaign, CampaignError, Improvement, Loss, range};
 use crate::aggregation::{SHARE_BLOB_BYTES_MAX, ShareBlob};
 use crate::id::ContentHash;
-use crate::task::LABEL_VERSION;
 use crate::wire;
 
 /// Most inputs of a last layer.
@@ -71,12 +70,7 @@ impl LastLayer {
 
     /// Checks every bound against its campaign.
     pub(super) fn check(&self, campaign: &Campaign) -> Result<(), CampaignError> {
-        range(
-            "the protocol version of a campaign on a last layer",
-            (LABEL_VERSION.into(), u32::MAX.into()),
-            campaign.round.version.into(),
-        )?;
-        if campaign.loss != Loss::CrossEntropy || !campaign.round.statistics.extra.counts_omissions {
+        if campaign.loss != Loss::CrossEntropy || !campaign.round.statistics.extra.counts_omissions() {
             return Err(CampaignError::Missing(
                 "classes and `counts_omissions`, which a last layer needs",
             ));

@@ -1,7 +1,7 @@
 //! Tests of `campaign`: its rounds follow from the record.
 
 use super::*;
-use crate::task::{ColumnLevels, GRID_STEPS, IMPROVEMENT_VERSION, TRAINING_VERSION};
+use crate::task::{ColumnLevels, GRID_STEPS};
 
 fn sample() -> Campaign {
     let privacy = Privacy {
@@ -397,7 +397,6 @@ fn a_current_selection_lists_findings_and_has_its_shares_in_the_ledger() {
     let mut campaign = improving();
     assert!(campaign.selection().unwrap().has_share_blobs());
     campaign.round.version = crate::task::LABEL_VERSION;
-    campaign.round.statistics.extra.counts_omissions = true;
     let level = |first| ParentFinding::Levels {
         column: 0,
         first,

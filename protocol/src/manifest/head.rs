@@ -134,7 +134,6 @@ mod tests {
     use crate::id::ContentHash;
     use crate::manifest::Counted;
     use crate::release::Artifact;
-    use crate::task::HEAD_VERSION;
 
     const TEXT: &str = "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'gguf'\nartifact = 'm'\nlabels = ['a', 'b']\n\
         [[input]]\nname = 'text'\ndatatype = 'BYTES'\nshape = [-1]\n\

@@ -8,12 +8,6 @@ use serde::Deserialize;
 
 use crate::release::TensorSpec;
 
-/// Version of tasks from which on models are measured that compare two texts or have a prefix for them, of whose labels several
-/// may hold at once, or whose pictures are rounded otherwise than down.
-pub const DESCRIPTION_VERSION: u32 = 5;
-/// Version of releases whose tokenizer compares the whole lengths of a pair's texts, as transformers does. If both exceed the limit,
-/// earlier releases may give the odd token to the shorter one.
-pub const PAIR_TRUNCATION_VERSION: u32 = 13;
 /// Name of the input for the second of two texts that a model compares.
 pub const TEXT_PAIR: &str = "text_pair";
 /// Longest side of a picture that a model is given, in pixels.
@@ -336,11 +330,6 @@ impl Output {
 }
 
 impl Picture {
-    /// Whether it rounds otherwise than down, which programs before [`DESCRIPTION_VERSION`] cannot.
-    pub(super) fn is_rounded(&self) -> bool {
-        [self.resize_rounding, self.crop_rounding].contains(&Rounding::Nearest)
-    }
-
     fn problem(&self) -> Option<String> {
         let sides = match self.resize {
             Some(Resize::ShorterSide(side)) => vec![side],

@@ -37,7 +37,7 @@ impl Release {
             input_reference: Vec::new(),
             described: false,
             trained: None,
-            measured_from: 0,
+            compares_whole_pairs: false,
             decision: Default::default(),
             origin: None,
             restriction: None,

@@ -633,7 +633,7 @@ impl Extra {
             .first()
             .is_some_and(ConditionFamily::is_class);
         let is_run = self.prompt.is_none() && self.supplied.is_none();
-        let is_current = self.counts_omissions && self.conditions.loss != LossEncoding::Released;
+        let is_current = self.counts_omissions() && self.conditions.loss != LossEncoding::Released;
         has_classes && is_run && is_current && self.score == ScoreKind::Correct
     }
 

@@ -322,7 +322,7 @@ fn check_entry(name: &str, description: &str) -> Result<(), TaskError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::task::{METRIC_VERSION, Task};
+    use crate::task::Task;
 
     fn task(change: fn(&mut Contract)) -> Task {
         let class = |name: &str| ContractClass {
@@ -364,7 +364,6 @@ mod tests {
             let mut task = task(|_| {});
             let classes = &mut task.statistics.extra.contract.as_mut().unwrap().classes;
             (classes[0].share_micro, classes[1].share_micro) = shares.into();
-            task.version = task.statistics.extra.least_version();
             Task::decode(&task.encode())
         };
         let sound = with([None, Some([50_000, 200_000])]).unwrap();

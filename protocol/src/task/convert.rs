@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Aggregator, Eligibility, Privacy, Recurrence, Statistics, Task, TaskError, Training};
+use super::{
+    Aggregator, Eligibility, Privacy, Recurrence, Statistics, Task, TaskError, TaskVersion, Training,
+};
 use crate::{PublicKey, wire};
 
 /// One source record with everything derived from it.
@@ -50,7 +52,7 @@ pub(super) fn from_wire(wire: wire::Task) -> Result<Task, TaskError> {
         })
     };
     let task = Task {
-        version: wire.protocol_version,
+        version: TaskVersion::stored(wire.protocol_version),
         name: wire.name,
         committee: wire.committee.into_iter().map(seat).collect::<Result<_, _>>()?,
         statistics: Statistics::from_wire(statistics)?,
@@ -129,7 +131,7 @@ pub(super) fn to_wire(task: &Task) -> wire::Task {
     };
     wire::Task {
         name: task.name.clone(),
-        protocol_version: task.version,
+        protocol_version: task.version.to_wire(),
         committee: task.committee.iter().map(seat).collect(),
         statistics: Some(task.statistics.to_wire()),
         privacy: Some(task.privacy.to_wire(relation(task))),

@@ -1,6 +1,6 @@
 //! A small sound task to begin from, for tests, benches and fuzzing.
 
-use super::{Aggregator, Eligibility, Extra, Privacy, Statistics, Task};
+use super::{Aggregator, Eligibility, Extra, Privacy, Statistics, Task, TaskVersion};
 use crate::{PublicKey, RecordId};
 
 impl Task {
@@ -13,7 +13,7 @@ impl Task {
             hpke_key: PublicKey::new([byte + 20; 32]),
         };
         Self {
-            version: 1,
+            version: TaskVersion::CURRENT,
             name: "field".into(),
             committee: [1, 2, 3].map(seat).into(),
             statistics: Statistics {
@@ -41,6 +41,14 @@ impl Task {
             replicate_groups: 1,
             training: None,
         }
+    }
+
+    /// The same as an earlier release signed it, before records without a class were counted.
+    #[must_use]
+    pub fn of_earlier_rules(mut self, version: u32) -> Self {
+        self.version = TaskVersion::stored(version);
+        self.statistics.extra.has_earlier_labels = self.statistics.extra.can_count_omissions();
+        self
     }
 
     /// The same with another name.

@@ -1,6 +1,6 @@
 //! The largest image of a task. It follows from the task's terms, so it is the same at every company, whenever that joins.
 
-use super::{PIXELS_DEFAULT, SCORER_VERSION, Task};
+use super::{PIXELS_DEFAULT, Task};
 
 /// The most pixels of an image if a window is too short for the default.
 pub const SHORT_WINDOW_PIXELS: [u32; 2] = [512 * 512, 128 * 128];
@@ -18,10 +18,9 @@ impl Task {
         }
     }
 
-    /// States the size of its images, unless it does already or its version cannot. Without it, a node that is slow or joins late
-    /// scales images down further than the others.
+    /// States the size of its images, unless it does already.
     pub fn state_pixels(&mut self) {
-        if self.statistics.extra.pixels_max == 0 && self.version >= SCORER_VERSION {
+        if self.statistics.extra.pixels_max == 0 {
             self.statistics.extra.pixels_max = self.fitting_pixels();
         }
     }

@@ -1,19 +1,13 @@
 //! Recurring windows: a feedback window repeats a task with the same name, author and parameters, each time
 //! as a task record of its own with the next number.
 
-use super::{
-    Eligibility, IMPROVEMENT_VERSION, LABEL_VERSION, SCORER_VERSION, Statistics, Task, TaskError, range,
-};
+use super::{Eligibility, Task, TaskError, range};
 use crate::wire;
 
 /// Shortest and longest time from the opening of one window to that of the next: a second to a year.
 pub const PERIOD_MS: (u64, u64) = (1_000, 366 * 24 * 3600 * 1000);
 /// Most windows of a series.
 pub const WINDOWS_MAX: u32 = 10_000;
-
-/// Version from which on the noise of a feedback window covers one prediction in the place of another. Where more were
-/// served than a report may count, one that is removed makes room for the next.
-pub const EXCHANGE_VERSION: u32 = 3;
 
 /// The slice that takes every request of a feedback window.
 pub const FIELD_SLICE: &str = "field";
@@ -76,7 +70,7 @@ impl Task {
     /// Whether its series opens version windows. A series keeps its task version, so an earlier one opens none.
     #[must_use]
     pub fn has_version_windows(&self) -> bool {
-        self.version >= IMPROVEMENT_VERSION
+        self.version.has_version_windows()
             && self.recurrence.is_some_and(|series| series.follows_releases)
             && self.statistics.extra.external.is_empty()
             && !self.reports_ratings()
@@ -101,7 +95,7 @@ impl Task {
     /// Whether the operator of its series can open early windows. A series keeps its task version, so an earlier one has none.
     #[must_use]
     pub fn has_early_windows(&self) -> bool {
-        self.version >= LABEL_VERSION
+        self.version.has_early_windows()
             && self.recurrence.is_some()
             && self.statistics.extra.external.is_empty()
             && !self.reports_ratings()
@@ -127,7 +121,7 @@ impl Task {
     /// first window with history is open while its companies are still being admitted or invited.
     #[must_use]
     pub const fn closes_when_complete(&self) -> bool {
-        self.version >= LABEL_VERSION
+        self.version.has_early_windows()
             && self.recurrence.is_some()
             && match self.eligibility {
                 Eligibility::List(_) => true,
@@ -206,17 +200,6 @@ impl Task {
 }
 
 impl Recurrence {
-    /// The lowest task version that can express a series. Earlier nodes measure one release in the slice `field`, without a delay.
-    #[must_use]
-    pub fn least_version(&self, statistics: &Statistics) -> u32 {
-        let is_single = statistics.releases.len() == 1 && statistics.slices == [FIELD_SLICE];
-        if is_single && self.label_delay_ms == 0 && !self.follows_releases {
-            1
-        } else {
-            SCORER_VERSION
-        }
-    }
-
     /// Checks every bound against the task it stands in.
     pub(super) fn check(&self, window: u64, length_ms: u64) -> Result<(), TaskError> {
         let least = PERIOD_MS.0.max(length_ms);

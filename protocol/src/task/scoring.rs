@@ -176,7 +176,7 @@ impl SuppliedScore {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{SCORER_VERSION, ScoreKind, Task};
+    use super::super::{ScoreKind, Task};
     use super::*;
 
     fn prompted() -> Task {

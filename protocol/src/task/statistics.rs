@@ -10,10 +10,7 @@ use super::contract::Contract;
 use super::kinds::{ScoreKind, Statistic};
 use super::ranking::{Pairing, PersonRows, Ranking};
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
-use super::{
-    COLUMNS_VERSION, LABEL_VERSION, METRIC_VERSION, PAIRED_VERSION, PERSON_VERSION, RECORDS_MAX,
-    RELEASES_MAX, SCORER_VERSION, SIZE_VERSION, SLICES_MAX, TaskError, WINDOWS_MAX, range,
-};
+use super::{RECORDS_MAX, RELEASES_MAX, SLICES_MAX, TaskError, WINDOWS_MAX, range};
 use crate::text;
 use crate::{RecordId, wire};
 
@@ -113,8 +110,8 @@ pub struct Extra {
     pub starts_with_history: bool,
     /// The conditions under which the score is also measured.
     pub conditions: Conditions,
-    /// Whether a record whose label is no model's class is counted instead of scored, and a regressor has an [`Self::error_cap`].
-    pub counts_omissions: bool,
+    /// Whether an earlier release signed it on classes or numbers without [`Self::counts_omissions`]. Only the decoder sets this.
+    pub has_earlier_labels: bool,
 }
 
 /// What is measured.
@@ -266,7 +263,7 @@ impl Statistics {
             default_label: extra.default_label.clone().unwrap_or_default(),
             conditions: extra.conditions.to_wire(),
             condition_options: extra.conditions.options_to_wire(),
-            counts_omissions: extra.counts_omissions,
+            counts_omissions: extra.counts_omissions(),
         }
     }
 }
@@ -298,8 +295,7 @@ impl Extra {
         self.pairing()?.person_rows
     }
 
-    /// Whether a report's proof bounds the total of each table, and not only each cell. Earlier nodes cannot verify such a proof,
-    /// so only tasks that they refuse anyway have it.
+    /// Whether a report's proof bounds the total of each table, and not only each cell. This is part of the report format.
     #[must_use]
     pub fn proves_totals(&self) -> bool {
         self.pairing().is_some()
@@ -318,49 +314,18 @@ impl Extra {
         self.compares_labels() && self.structure().is_none()
     }
 
-    /// The most that a regressor's absolute error counts: the width of the target range. `None` in a task before version 13, which
-    /// clamps the label and the prediction to that range instead.
+    /// Whether a record whose label is no model's class is counted instead of scored, and a regressor has an [`Self::error_cap`].
     #[must_use]
-    pub fn error_cap(&self) -> Option<f64> {
-        let (low, high) = self.target_range.filter(|_| self.counts_omissions)?.ends();
-        Some(high - low)
+    pub fn counts_omissions(&self) -> bool {
+        self.can_count_omissions() && !self.has_earlier_labels
     }
 
-    /// The lowest task version that can express these choices.
+    /// The most that a regressor's absolute error counts: the width of the target range. `None` in a retired task, which clamped the
+    /// label and the prediction to that range instead.
     #[must_use]
-    pub fn least_version(&self) -> u32 {
-        if self.counts_omissions || !self.conditions.entity_types.is_empty() {
-            return LABEL_VERSION;
-        }
-        if self.version_window != 0 {
-            return super::IMPROVEMENT_VERSION;
-        }
-        if self.plans_by_size {
-            return SIZE_VERSION;
-        }
-        if self.conditions.loss != LossEncoding::Released {
-            return COLUMNS_VERSION;
-        }
-        if self.proves_totals() {
-            return PAIRED_VERSION;
-        }
-        if self.per_person || self.scores_logs() || self.structure().is_some() {
-            return PERSON_VERSION;
-        }
-        if self.ranking.is_some()
-            || self.contract.is_some()
-            || self.threshold_micro != 0
-            || self.collected.contains(&Statistic::Unlabelled)
-        {
-            return METRIC_VERSION;
-        }
-        let is_newer = !self.external.is_empty()
-            || self.prompt.is_some()
-            || self.supplied.is_some()
-            || self.text_bytes_max != 0
-            || self.pixels_max != 0
-            || self.collected.contains(&Statistic::Failures);
-        if is_newer { SCORER_VERSION } else { 1 }
+    pub fn error_cap(&self) -> Option<f64> {
+        let (low, high) = self.target_range.filter(|_| self.counts_omissions())?.ends();
+        Some(high - low)
     }
 
     /// Whether a score for each view is all that is collected, so that no class, probability or number is needed.
@@ -495,11 +460,6 @@ impl Extra {
             "a target range",
             "an empty class list: a target is either a class or a number",
         )?;
-        need(
-            !self.counts_omissions || self.can_count_omissions(),
-            "what its scores leave out",
-            "classes or numbers as labels",
-        )?;
         let is_multi_label = self.ranking.as_ref().is_some_and(|ranking| ranking.multi_label);
         need(
             self.threshold_micro == 0 || positive || is_multi_label || self.structure().is_some(),
@@ -565,7 +525,7 @@ impl Extra {
         if !wire.positive.is_empty() && positive.is_none() {
             return Err(TaskError::Missing("positive class among its classes"));
         }
-        Ok(Self {
+        let mut extra = Self {
             score: ScoreKind::from_wire(wire.score)?,
             ranking: wire.ranking.as_ref().map(Ranking::from_wire),
             threshold_micro: wire.threshold_micro,
@@ -608,8 +568,16 @@ impl Extra {
             starts_with_history: wire.starts_with_history,
             default_label: Some(wire.default_label.clone()).filter(|label| !label.is_empty()),
             conditions: Conditions::from_wire(&wire.conditions, wire.condition_options.as_ref())?,
-            counts_omissions: wire.counts_omissions,
-        })
+            has_earlier_labels: false,
+        };
+        if wire.counts_omissions && !extra.can_count_omissions() {
+            return Err(TaskError::Needs {
+                what: "what its scores leave out",
+                needs: "classes or numbers as labels",
+            });
+        }
+        extra.has_earlier_labels = !wire.counts_omissions && extra.can_count_omissions();
+        Ok(extra)
     }
 }
 

@@ -3,17 +3,11 @@
 //! A fifth of all records never trains. Rounds read the others, and the comparison or the selection reads that fifth.
 //! A table's repeated rows are drawn for the selection one by one.
 
-use super::{LABEL_VERSION, Task, TaskError, range};
+use super::{Task, TaskError, range};
 use crate::release::LABELS_MAX;
 use crate::{RecordId, wire};
 
-/// Version of tasks that belong to a campaign.
-pub const TRAINING_VERSION: u32 = 4;
-/// Version of tasks whose models have a head, and of rounds with a finer grid, shares in blobs, and their own noise and bound.
-pub const HEAD_VERSION: u32 = 8;
-/// Version of the rounds of a campaign that improves a published model.
-pub const IMPROVEMENT_VERSION: u32 = 12;
-/// Steps of the grid in one clip norm, in rounds below [`HEAD_VERSION`].
+/// Steps of the grid in one clip norm, unless a round states its own.
 pub const GRID_STEPS: u32 = 1_024;
 /// Most rounds of a campaign.
 pub const ROUNDS_MAX: u32 = 1_000;
@@ -47,11 +41,11 @@ pub struct Round {
     pub length: u32,
     /// Largest norm of a report, in steps of the grid.
     pub norm_max: u32,
-    /// Steps of the grid in one clip norm; [`GRID_STEPS`] below [`HEAD_VERSION`].
+    /// Steps of the grid in one clip norm.
     pub steps: u32,
     /// Whether it is the last round of an improvement campaign, which scores the candidates and has its own ε and δ.
     pub is_selection: bool,
-    /// From [`LABEL_VERSION`], the units of the selection of a table model or a last layer, so that its result can be read without the training rounds.
+    /// The units of the selection of a table model or a last layer, so that its result can be read without the training rounds.
     pub units: Option<Box<SelectionUnits>>,
 }
 
@@ -144,7 +138,7 @@ impl Task {
     /// Whether it is a selection that is the next version's result: its shares are in the ledger, and it gets a leaderboard.
     #[must_use]
     pub fn is_public_selection(&self) -> bool {
-        self.is_selection() && self.version >= LABEL_VERSION
+        self.is_selection() && self.version.has_public_selection()
     }
 
     /// Whether it is a step that reads only a campaign's held-out records: the comparison or the selection.
@@ -156,7 +150,7 @@ impl Task {
     /// Whether the aggregators publish their shares as blobs, and only hash and length in the ledger.
     #[must_use]
     pub fn has_share_blobs(&self) -> bool {
-        self.version >= HEAD_VERSION && self.round().is_some() && !self.is_public_selection()
+        self.version.has_planned_rounds() && self.round().is_some() && !self.is_public_selection()
     }
 
     /// Most records that a report counts of a dataset with so many: all, or in the comparison of a campaign those that never
@@ -182,12 +176,6 @@ pub fn held_out_max(records: u32) -> u32 {
 impl Training {
     /// Checks every bound against the task it stands in. What gradients can be like is for the package `fl` to say.
     pub(super) fn check(&self, task: &Task) -> Result<(), TaskError> {
-        range(
-            "the protocol version of a campaign's task",
-            TRAINING_VERSION.into(),
-            u64::MAX,
-            task.version.into(),
-        )?;
         let once = u64::from(task.replicate_groups) + u64::from(task.recurrence.is_some());
         range("the number of replicate groups in a campaign", 1, 1, once)?;
         let Step::Round(round) = &self.step else {
@@ -198,13 +186,6 @@ impl Training {
         range("the round number", 0, last, round.number.into())?;
         if round.is_selection {
             range("the round number of a selection", last, last, round.number.into())?;
-            let least = IMPROVEMENT_VERSION.into();
-            range(
-                "the protocol version of a selection",
-                least,
-                u64::MAX,
-                task.version.into(),
-            )?;
         }
         let is_positive =
             |units: SelectionUnits| units.values().iter().all(|one| one.is_normal() && *one > 0.0);
@@ -216,7 +197,7 @@ impl Training {
                 "valid units: only a selection has them, and they are positive",
             ));
         }
-        if task.version < HEAD_VERSION {
+        if !task.version.has_planned_rounds() {
             let grid = GRID_STEPS.into();
             range(
                 "the grid of a round below version 8",

@@ -14,7 +14,7 @@ use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::manifest::Manifest;
-use fieldmark_protocol::task::{ExternalModel, IMPROVEMENT_VERSION};
+use fieldmark_protocol::task::ExternalModel;
 use fieldmark_results::score_text;
 use serde_json::json;
 
@@ -56,10 +56,7 @@ pub(in crate::commands) fn dataset_command(
     let has_versions = spec
         .feedback
         .as_ref()
-        .is_some_and(|series| series.follow_releases)
-        && Draft(spec)
-            .extra()
-            .is_ok_and(|extra| extra.least_version() >= IMPROVEMENT_VERSION);
+        .is_some_and(|series| series.follow_releases);
     let needed =
         loop_budget(forecast.epsilon, forecast.delta, VERSION_WINDOWS_DEFAULT).filter(|_| has_versions);
     let whole = Forecast {

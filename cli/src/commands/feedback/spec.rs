@@ -24,11 +24,9 @@ const FIRST_REPORTS: u32 = 3;
 /// The longest period with which a series needs no history to have an early result, in seconds.
 const SHORT_PERIOD_SECONDS: u64 = 3_600;
 
-/// Whether the first window opens at once, for the requests that companies already have. A label delay would be cut short, and the other
-/// options keep a series open to released nodes.
+/// Whether the first window opens at once, for the requests that companies already have. A label delay would be cut short.
 pub(super) fn has_history(args: &RequestSeries) -> bool {
-    let is_current = !args.ratings && !args.no_logs && !args.no_label_check;
-    is_current && args.label_delay.is_none() && args.every > SHORT_PERIOD_SECONDS && args.windows > 1
+    !args.ratings && args.label_delay.is_none() && args.every > SHORT_PERIOD_SECONDS && args.windows > 1
 }
 
 /// When the first window closes early. By default only that of an endorsed series does: fake identities could fill an open one, and
@@ -81,7 +79,6 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("positive", json!(args.positive)),
         ("classes", json!(classes(args))),
         ("target_range", json!(args.target_range)),
-        ("task_version", json!(args.task_version)),
         ("public_rows", json!(public_rows)),
         (
             "allow_private_data",
@@ -102,11 +99,10 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
     file
 }
 
-/// A regressor is scored in its target's unit, unless an option keeps the series open to older nodes.
+/// A regressor is scored in its target's unit.
 fn metric(args: &RequestSeries) -> Option<&str> {
-    let is_regression = args.target_range.is_some() && !args.no_logs && !args.no_label_check;
     let stated = args.ratings.then_some("rating").or(args.metric.as_deref());
-    stated.or(is_regression.then_some(MAE.name))
+    stated.or(args.target_range.is_some().then_some(MAE.name))
 }
 
 /// A section `[[levels]]` for each column.
@@ -257,21 +253,22 @@ mod tests {
     }
 
     #[test]
-    fn only_a_series_that_released_nodes_measure_alike_keeps_a_low_version() {
-        let of = |options: &str| Draft(&spec(options)).extra().unwrap().least_version();
-        let version = |options: &str| of(&format!("{options} --task-version 12"));
-        let options = [
-            "m --no-logs",
-            "m --no-logs --target-range -5,5",
-            "m --no-label-check --no-conditions",
-            "m",
-            "external:m --metric auroc --positive fraud",
-            "m --no-logs --default-label legit --label-wait 3d",
-        ];
-        assert_eq!(options.map(of), [13; 6]);
-        assert_eq!(options.map(version), [1, 9, 10, 12, 12, 12]);
-        assert_eq!(version("m --no-conditions"), 11);
-        assert_eq!(spec("m --target-range -5,5").metric.as_deref(), Some("mae"));
+    fn an_option_switches_off_only_what_it_names() {
+        let parts = |options: &str| {
+            let spec = spec(&format!("m --target-range -5,5 {options}"));
+            assert_eq!(spec.metric.as_deref(), Some("mae"));
+            let extra = Draft(&spec).extra().unwrap();
+            assert!(extra.starts_with_history, "{options}");
+            [
+                extra.scores_logs(),
+                extra.checks_labels,
+                !extra.conditions.is_empty(),
+            ]
+        };
+        assert_eq!(parts(""), [true, true, true]);
+        assert_eq!(parts("--no-logs"), [false, true, true]);
+        assert_eq!(parts("--no-label-check"), [true, false, true]);
+        assert_eq!(parts("--no-conditions"), [true, true, false]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, edges};
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, SliceRule, TargetKind, alike, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Host, data as source};
-use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
+use fieldmark_protocol::task::Extra;
 
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
@@ -61,7 +61,7 @@ pub(crate) fn answers(
     let public = public.transpose()?.zip(edges::bins(&extra));
     let (answers, more) = models.ask(async |entrants| {
         if let Some((rows, bins)) = public {
-            let found = private_eval::public_scores(entrants, rows, (&extra, TASK_VERSION_MAX), bins).await?;
+            let found = private_eval::public_scores(entrants, rows, &extra, bins).await?;
             if let Some(ranking) = &mut extra.ranking {
                 // A rehearsal reads its sums with the cell scores of the file's task.
                 let pairing = ranking.pairing.clone();

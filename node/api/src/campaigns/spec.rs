@@ -124,9 +124,6 @@ section! {
         /// Cost and default: as for challenges.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub plans_by_size: Option<bool>,
-        /// `12` measures the campaign by the earlier rules that `docs/upgrading.md` lists. Default: the current rules, version 13.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub task_version: Option<u32>,
         /// Eligible companies, as identities or published names. `"@invited"` adds whoever redeems an invite from
         /// `fieldmark invite SERIES --for NAME`; `"@members"` alone means every member of a private network.
         #[serde(default, skip_serializing_if = "Option::is_none")]

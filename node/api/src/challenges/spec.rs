@@ -118,13 +118,9 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub pixels_max: Option<u32>,
         /// Whether isolated mode sends a report after a noisy time that follows the sizes of its records, instead of the worst case.
-        /// It adds 5.4% to the noise. Default: true with a neural text, image or audio model of 8 MB or more, except with
-        /// `paired = false` or in a series of an early task version.
+        /// It adds 5.4% to the noise. Default: true with a neural text, image or audio model of 8 MB or more.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub plans_by_size: Option<bool>,
-        /// `12` measures the task by the earlier rules that `docs/upgrading.md` lists. Default: the current rules, version 13.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub task_version: Option<u32>,
         /// Queries with more passages are left out. Default: 32.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub passages_max: Option<u32>,

@@ -120,7 +120,7 @@ pub fn extra_params(extra: &task::Extra) -> schema::Extra {
         proves_totals: extra.proves_totals(),
         compares_versions: extra.version_window != 0,
         positives_max: Some(extra.positives_max).filter(|most| *most != 0),
-        omitted: extra.counts_omissions.then(|| omitted(extra)),
+        omitted: extra.counts_omissions().then(|| omitted(extra)),
     }
 }
 
@@ -272,7 +272,7 @@ pub(crate) fn total_epsilon(promised: &Privacy, l2_squared: u64, time: Rho) -> R
 #[must_use]
 pub fn sensitivity_squared(task: &Task, schema: &Schema) -> u64 {
     // Equal records are held out together, so a comparison can exceed its cap. One record then displaces another.
-    let is_capped = task.training.is_some() && task.version >= task::HEAD_VERSION;
+    let is_capped = task.training.is_some() && task.version.has_planned_rounds();
     if task.covers_exchange() || is_capped {
         schema.l2_exchange_squared()
     } else {
@@ -337,7 +337,7 @@ pub fn check(task: &Task) -> Result<Rho, ParamsError> {
         return Err(ParamsError::Sensitivity { stated, computed });
     }
     Epsilon::new(task.privacy.epsilon())?;
-    let equal_rounds = task.round().filter(|_| task.version < task::HEAD_VERSION);
+    let equal_rounds = task.round().filter(|_| !task.version.has_planned_rounds());
     let rounds = equal_rounds.map_or(1, |round| u64::from(round.rounds));
     let computed = total_epsilon(&task.privacy, stated.saturating_mul(rounds), time_cost(task))?;
     if computed > task.privacy.epsilon() {

@@ -189,7 +189,11 @@ pub fn next_window(
     changes: &NextWindow,
     now_ms: u64,
 ) -> Result<Next, NextError> {
-    let series = Series::of(store, &tasks::resolve_challenge(store, reference)?)?;
+    let challenge = tasks::resolve_challenge(store, reference)?;
+    if let Some(reason) = retirement(store, &challenge)? {
+        return Err(NextError::Retired(reason));
+    }
+    let series = Series::of(store, &challenge)?;
     match series.filter(|series| series.operator == *operator) {
         Some(series) if series.stopped.is_some() => Err(NextError::Ended(series.name)),
         Some(series) if changes.now || changes.reports_expected.is_some() => {
@@ -242,11 +246,21 @@ pub(crate) fn stop(ctx: &mut Context<'_>, record: &RecordId, reason: String) -> 
 fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, StoreError> {
     let running = Series::of(&ctx.view, id)?.filter(|series| series.stopped.is_none());
     match running.map(|series| series.kind) {
+        Some(SeriesKind::Feedback) if retirement(&ctx.view, id)?.is_some() => Ok(Step::Done),
         Some(SeriesKind::Feedback) => recurring::next_step(&ctx.view, id, ctx.now),
         Some(SeriesKind::Campaign) => campaigns::next_step(ctx, id),
         // The operator of a challenge requests each window.
         Some(SeriesKind::Challenge) | None => Ok(Step::Done),
     }
+}
+
+/// Why the series of a challenge gets no further window.
+fn retirement(store: &dyn Read, challenge: &RecordId) -> Result<Option<String>, StoreError> {
+    let view = tasks::challenge(store, challenge)?;
+    let task = view
+        .map(|view| tasks::task(store, &view.challenge.task))
+        .transpose()?;
+    Ok(task.flatten().and_then(|view| view.task.retirement()))
 }
 
 fn sign(ctx: &mut Context<'_>, task: &Task, challenge: Option<&Challenge>) -> Result<(), StoreError> {

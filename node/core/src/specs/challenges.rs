@@ -18,11 +18,9 @@ use fieldmark_ledger::identity::{self, Certified};
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::{Admission, Rule};
 use fieldmark_protocol::task::{
-    Aggregator, EXCHANGE_VERSION, Eligibility, Extra, METRIC_VERSION, Privacy, RESTRICTED_VERSION,
-    SCORER_VERSION, ScoreKind, Statistics, Task, TaskError,
+    Aggregator, Eligibility, Extra, Privacy, ScoreKind, Statistics, Task, TaskError, TaskVersion,
 };
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -56,7 +54,6 @@ pub use next::{Next, NextError, next};
 pub use persons::per_person;
 pub use plan::PlanOptions;
 pub use plan::statistics;
-pub use scoring::collect_failures;
 pub(crate) use scoring::text_limit;
 pub use send_time::is_slow;
 pub use structure::protection;
@@ -227,11 +224,8 @@ impl Draft<'_> {
                 "the metric needs the classes, and the models declare none; list them with `classes`",
             );
         }
-        let (mut task, mut challenge) =
+        let (task, mut challenge) =
             Draft(&completed).task_and_challenge(releases, committee, eligibility(store, who)?, now_ms)?;
-        task.version = task
-            .version
-            .max(version(store, &task.statistics, task.recurrence.is_none())?);
         let witnesses = self.witnesses.iter().map(|text| identity_of(store, text));
         challenge.witnesses = witnesses.collect::<Result<_, _>>()?;
         Ok((task, challenge))
@@ -257,13 +251,7 @@ impl Draft<'_> {
         let opens_at_ms = now_ms.saturating_add(self.opens_in_seconds.saturating_mul(1_000));
         let recurrence = self.feedback.as_ref().map(recurrence);
         let mut task = Task {
-            version: recurrence
-                .map_or(1, |series| {
-                    series.least_version(&statistics).max(EXCHANGE_VERSION)
-                })
-                .max(self.prompt_version())
-                .max(eligibility.least_version())
-                .max(statistics.extra.least_version()),
+            version: TaskVersion::CURRENT,
             name: self.name.clone(),
             committee,
             statistics,
@@ -298,73 +286,6 @@ impl Draft<'_> {
         };
         Ok((task, challenge))
     }
-}
-
-/// The least protocol version of programs that measure these releases as they are meant.
-fn version(store: &dyn Read, statistics: &Statistics, reads_files: bool) -> Result<u32, StoreError> {
-    let (mut version, is_run) = (1, statistics.extra.score != ScoreKind::Preference);
-    let mut takes_doubles = BTreeSet::new();
-    for id in &statistics.releases {
-        let release = catalogue::release(store, id)?.map(|view| view.release);
-        takes_doubles.extend(
-            release
-                .iter()
-                .map(|release| release.inputs.iter().any(|input| input.datatype == "FP64")),
-        );
-        version = version.max(match release {
-            Some(release) if reads_files && is_run && reads_string_columns(&release) => METRIC_VERSION,
-            Some(release) => {
-                let own = is_run.then(|| release_version(&release, &statistics.extra.classes));
-                own.max(release.restriction.map(|_| RESTRICTED_VERSION))
-                    .unwrap_or(1)
-            }
-            None => 1,
-        });
-    }
-    // Earlier nodes do not replay a request in another float width.
-    if !reads_files && takes_doubles.len() > 1 {
-        version = version.max(fieldmark_protocol::task::IMPROVEMENT_VERSION);
-    }
-    Ok(version)
-}
-
-/// Whether a release may read strings from a table, which earlier task versions normalise (`01067` becomes `1067`). A single text or
-/// a pair of texts is passed unchanged in every version.
-fn reads_string_columns(release: &Release) -> bool {
-    let is_table = match release.inputs.as_slice() {
-        [only] => only.shape.iter().skip(1).any(|size| *size > 1),
-        inputs => inputs
-            .iter()
-            .all(|input| input.name != fieldmark_protocol::manifest::TEXT_PAIR),
-    };
-    is_table && release.inputs.iter().any(|input| input.datatype == "BYTES")
-        || release.measured_from >= METRIC_VERSION
-}
-
-/// Versions before [`SCORER_VERSION`] compare free text exactly, take open classes from the data, and break ties in the order of the
-/// task's `classes`.
-fn release_version(release: &Release, classes: &[String]) -> u32 {
-    // Only then can a model's classes 0 and 1 stand for the task's.
-    if [release.labels.len(), classes.len()] == [2, 2]
-        && !classes.iter().any(|class| release.labels.contains(class))
-    {
-        return METRIC_VERSION;
-    }
-    let is_in_order = match release.labels.as_slice() {
-        [] => classes
-            .iter()
-            .enumerate()
-            .all(|(at, class)| *class == at.to_string()),
-        labels => classes.is_empty() || classes == labels,
-    };
-    let has_scores = release
-        .outputs
-        .iter()
-        .any(|output| output.datatype.contains("FP") || output.datatype == "BF16");
-    if scoring::has_open_classes(release) || has_scores && !is_in_order {
-        return SCORER_VERSION.max(release.task_version());
-    }
-    release.task_version()
 }
 
 /// As the only entry of `eligible`: every member of the private network.
@@ -493,32 +414,6 @@ name = "clean"
 [[slice]]
 name = "blur"
 "#;
-
-    #[test]
-    fn only_tasks_that_released_nodes_would_score_differently_get_the_scorers_version() {
-        let mut release = Release::example();
-        release.labels = vec!["a".into(), "b".into()];
-        let version = |release: &Release, classes: &[&str]| {
-            release_version(
-                release,
-                &classes
-                    .iter()
-                    .map(|class| (*class).to_owned())
-                    .collect::<Vec<_>>(),
-            )
-        };
-        let usual = release.task_version();
-        assert_eq!(
-            [&[][..], &["a", "b"], &["b", "a"]].map(|classes| version(&release, classes)),
-            [usual, usual, SCORER_VERSION]
-        );
-        release.runtime = fieldmark_protocol::Runtime::Gguf;
-        release.outputs.truncate(1);
-        release.outputs[0].datatype = "BYTES".into();
-        assert!(version(&release, &["b", "a"]) < SCORER_VERSION);
-        release.labels.clear();
-        assert_eq!(version(&release, &[]), SCORER_VERSION);
-    }
 
     #[test]
     fn more_records_narrow_the_plan() {

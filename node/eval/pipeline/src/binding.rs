@@ -53,7 +53,7 @@ checks! {
     MissingValues,
     /// A model has a class for none of the labels.
     NoMatchingLabel,
-    /// Codes were matched by position, in an older task or in stored requests.
+    /// Codes were matched by position in stored requests.
     LabelsByPosition,
     /// Some labels match and others do not, as with the codes 1 and 2.
     DoubtfulLabelMatch,
@@ -256,7 +256,7 @@ pub struct Binding {
     /// How columns and labels are mapped.
     pub notes: Vec<String>,
     pub warnings: Vec<Warning>,
-    /// Why the file cannot be used. Labels refuse no task from version 13.
+    /// Why the file cannot be used. Labels refuse no task.
     pub refusals: Vec<String>,
     /// Why the label map should not be stated for a join. It follows from the map and the models alone.
     pub map_refusal: Option<Refusal>,

@@ -24,7 +24,6 @@ pub fn signature(release: &Release, package: &Package) -> Signature {
     let mut signature = Signature::new(release, Some(package.manifest()));
     let artifact = package.folder().join(&package.manifest().model.artifact);
     signature.strings = string_inputs(release, &artifact);
-    signature.strings.fills_nullable = true;
     signature.rules.inferred = inferred_roles(package.manifest(), &artifact);
     signature
 }
@@ -62,7 +61,6 @@ pub fn string_inputs(release: &Release, artifact: &Path) -> StringInputs {
         as_written,
         encoded: encoders.categories,
         nullable: encoders.nullable,
-        fills_nullable: false,
         dates: encoders.dates,
     }
 }

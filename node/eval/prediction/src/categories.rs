@@ -7,7 +7,7 @@ use fieldmark_protocol::manifest::Input;
 
 use crate::{DateUnit, Signature};
 
-/// How a model gets strings and missing values. The default is that of tasks before version 9.
+/// How a model gets strings and missing values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StringInputs {
     /// Whether cells are passed as written. Otherwise `01067` becomes `1067`, and dates are normalised.
@@ -16,8 +16,6 @@ pub struct StringInputs {
     pub encoded: BTreeMap<(String, usize), BTreeSet<String>>,
     /// The numeric columns in which its graph handles missing values, by the same keys.
     pub nullable: BTreeSet<(String, usize)>,
-    /// Whether those columns get NaN for a missing value also if the dataset has them as strings, as it has an empty column.
-    pub fills_nullable: bool,
     /// The numeric columns that hold dates, by the same keys.
     pub dates: BTreeMap<(String, usize), DateUnit>,
 }

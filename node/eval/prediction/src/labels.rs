@@ -7,7 +7,7 @@
 //! 3. the name of the label column: in `is_fraud`, 1 means `fraud`;
 //! 4. two classes whose names imply 0 and 1, such as `no` and `yes`, or `not fraud` and `fraud`.
 //!
-//! A model's own codes become entries of the map, see [`own_codes`]. Nothing is matched by position, except in a task before version 13.
+//! A model's own codes become entries of the map, see [`own_codes`]. Nothing is matched by position.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,11 @@ use fieldmark_node_data::{
     LabelGroup, ReadOptions, alike, boolean, is_boolean_word, is_negative, is_opposite, plain_name,
     whole_number,
 };
-use fieldmark_protocol::task::Extra;
 
 use crate::Signature;
 
 mod groups;
-mod released;
+mod position;
 mod similar;
 #[cfg(test)]
 mod tests;
@@ -43,10 +42,8 @@ pub struct LabelRules<'a> {
     reading: Option<&'a ReadOptions>,
     /// The class names that the file declares, in the order of their indices.
     order: &'a [String],
-    /// Whether a data contract or a label map rules out a match by position.
+    /// Whether a label map rules out a match by position.
     is_by_name: bool,
-    /// Whether the task is of a version before 13.
-    is_released: bool,
 }
 
 impl<'a> LabelRules<'a> {
@@ -59,7 +56,6 @@ impl<'a> LabelRules<'a> {
             reading: Some(reading),
             order: reading.declared_classes(),
             is_by_name: !reading.mapping.labels.is_empty() || !reading.label_map.entries().is_empty(),
-            is_released: false,
         }
     }
 
@@ -72,36 +68,9 @@ impl<'a> LabelRules<'a> {
         }
     }
 
-    /// These rules in a task.
-    #[must_use]
-    pub fn under(mut self, extra: &Extra) -> Self {
-        self.is_by_name |= extra.contract.is_some();
-        self.is_released = !extra.counts_omissions;
-        self
-    }
-
-    /// These rules without matches by position, in any task.
-    #[must_use]
-    pub const fn by_name(mut self) -> Self {
-        self.is_by_name = true;
-        self
-    }
-
-    /// These rules for the rounds that train a part of a model, where released nodes ignore the order of declared classes.
-    #[must_use]
-    pub const fn in_rounds(mut self) -> Self {
-        if self.is_released {
-            self.order = &[];
-        }
-        self
-    }
-
     /// The first class of a label. [`ClassGroups`] has the others.
     #[must_use]
     pub fn class<'c>(&self, label: &str, classes: &'c [String]) -> Option<&'c String> {
-        if self.is_released {
-            return released::class(self, label, classes);
-        }
         let label = whole(label);
         let Some(names) = self.stated(label) else {
             return by_name(label, classes)
@@ -131,17 +100,17 @@ impl<'a> LabelRules<'a> {
         std::iter::once(first).chain(others).collect()
     }
 
-    /// The class at the position that a code or a declared name has. It is a guess, which no task from version 13 uses.
+    /// The class at the position that a code or a declared name has. It is a guess, which no task uses.
     #[must_use]
     pub fn by_position<'c>(&self, label: &str, classes: &'c [String]) -> Option<&'c String> {
         let is_allowed = !self.is_by_name && self.flagged(classes).is_none();
-        released::by_position(label, classes, self.order).filter(|_| is_allowed)
+        position::by_position(label, classes, self.order).filter(|_| is_allowed)
     }
 
     /// What a label map says about a label: class names with [`CLASS_SEPARATOR`] between them, or nothing if it is not scored.
     #[must_use]
     pub fn stated(&self, label: &str) -> Option<&'a str> {
-        let reading = self.reading.filter(|_| !self.is_released)?;
+        let reading = self.reading?;
         let label = whole(label);
         let by_index = || {
             let index = self.order.iter().position(|name| whole(name) == label)?;
@@ -159,7 +128,7 @@ impl<'a> LabelRules<'a> {
 
     /// The labels that a label map has entries for, as records have them. A map that the reader applies leaves its values as labels.
     pub fn stated_labels(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        let reading = self.reading.filter(|_| !self.is_released).into_iter();
+        let reading = self.reading.into_iter();
         let labels =
             reading.flat_map(|own| own.label_map.entries().keys().chain(own.mapping.labels.values()));
         labels.map(String::as_str).filter(|label| !label.is_empty())

@@ -138,8 +138,7 @@ impl Columns {
             Ok(Column {
                 known,
                 is_as_written: is_string && signature.strings.as_written && source != ValueSource::Text,
-                is_nullable: signature.strings.fills_nullable
-                    && signature.strings.nullable.contains(&(input.name.clone(), at)),
+                is_nullable: signature.strings.nullable.contains(&(input.name.clone(), at)),
                 date: signature.strings.dates.get(&(input.name.clone(), at)).copied(),
                 name: own.to_owned(),
                 is_text,

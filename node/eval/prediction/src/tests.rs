@@ -461,9 +461,8 @@ fn an_empty_column_is_nan_where_the_model_accepts_missing_numbers() {
     let mut signature = input("datatype = 'FP32'\nshape = [-1, 2]\ncolumns = ['a', 'empty']");
     let (given, view) = (table(&["a"], &["empty"]), View::Numbers(vec![1.0]));
     let words = BTreeMap::new();
-    for (nullable, fills, is_accepted) in [(1, true, true), (0, true, false), (1, false, false)] {
+    for (nullable, is_accepted) in [(1, true), (0, false)] {
         signature.strings.nullable = [("x".to_owned(), nullable)].into();
-        signature.strings.fills_nullable = fills;
         let record = Record {
             view: &view,
             words: &words,

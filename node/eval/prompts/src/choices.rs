@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::record::{structured, text};
 use crate::task::definition::AnswerIs;
-use crate::{LabelParser, Labels, Record, answer::Unread};
+use crate::{Labels, Record, answer::Unread};
 
 /// Delimiters between the choices of one cell, in order of precedence.
 const DELIMITERS: [&str; 4] = ["|", "\n", ";", ", "];
@@ -102,7 +102,7 @@ pub(crate) fn lettered(choices: &[String]) -> String {
 ///
 /// # Errors
 /// The response picks none or several.
-pub(crate) fn picked(choices: &[String], response: &str, parser: LabelParser) -> Result<usize, Unread> {
+pub(crate) fn picked(choices: &[String], response: &str) -> Result<usize, Unread> {
     // `C++` and `B-` are the texts of choices, not letters.
     let unquoted =
         response.trim_matches(|character: char| character.is_whitespace() || "*`\"'.".contains(character));
@@ -114,7 +114,7 @@ pub(crate) fn picked(choices: &[String], response: &str, parser: LabelParser) ->
         .trim_end_matches(|character: char| !character.is_alphanumeric() && !matches!(character, '+' | '#'));
     let place = match AnswerIs::Letter.place(bare) {
         Some(place) => by_text.unwrap_or(place),
-        None => Labels::with_letters(choices).parse(response, parser)?,
+        None => Labels::with_letters(choices).named(response)?,
     };
     choices
         .get(place)
@@ -127,24 +127,8 @@ pub(crate) fn picked(choices: &[String], response: &str, parser: LabelParser) ->
 mod tests {
     use super::*;
 
-    /// For responses without a discussion, on which all parsers agree.
-    fn picked(choices: &[String], response: &str) -> Result<usize, Unread> {
-        let place = super::picked(choices, response, LabelParser::Conclusion);
-        assert_eq!(
-            place,
-            super::picked(choices, response, LabelParser::Mentions),
-            "{response}"
-        );
-        place
-    }
-
-    fn city(response: &str, parser: LabelParser) -> Option<usize> {
-        super::picked(
-            &["Lyon", "Nice", "Paris", "Lille"].map(str::to_owned),
-            response,
-            parser,
-        )
-        .ok()
+    fn city(response: &str) -> Option<usize> {
+        super::picked(&["Lyon", "Nice", "Paris", "Lille"].map(str::to_owned), response).ok()
     }
 
     const DISCUSSIONS: [&str; 3] = [
@@ -180,8 +164,7 @@ mod tests {
         ] {
             for discussion in DISCUSSIONS {
                 let response = format!("{discussion}\n\n{conclusion}");
-                assert_eq!(city(&response, LabelParser::Conclusion), Some(2), "{response}");
-                assert_ne!(city(&response, LabelParser::Mentions), Some(2), "{response}");
+                assert_eq!(city(&response), Some(2), "{response}");
             }
         }
     }
@@ -207,7 +190,7 @@ mod tests {
             "C\n\nD",
         ] {
             let response = format!("Answer:\n\nA. Lyon\n\nB. Nice\n\n{ending}");
-            assert_eq!(city(&response, LabelParser::Conclusion), None, "{response}");
+            assert_eq!(city(&response), None, "{response}");
         }
     }
 

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LabelParser, Labels, Message, Parameters, Question, Reply, Role, answer::final_answer};
+use crate::{Labels, Message, Parameters, Question, Reply, Role, answer::final_answer};
 
 /// The best grade; the worst is 1.
 const GRADE_MAX: usize = 5;
@@ -75,7 +75,7 @@ impl Judge {
     pub fn read_grade(&self, reply: &Reply) -> Option<f64> {
         let answer = final_answer(reply).ok()?.replace(&format!("/{GRADE_MAX}"), "");
         // "The answer is 4" is about the graded response, so it is not the judge's conclusion.
-        let place = self.grades.parse(&answer, LabelParser::Mentions).ok()?;
+        let place = self.grades.mentioned(&answer).ok()?;
         Some(place as f64 / (GRADE_MAX - 1) as f64)
     }
 
@@ -94,11 +94,7 @@ impl Judge {
     /// Which answer the judge prefers; `None` where it does not say.
     #[must_use]
     pub fn read_preference(&self, reply: &Reply) -> Option<Preference> {
-        match self
-            .sides
-            .parse(final_answer(reply).ok()?, LabelParser::Mentions)
-            .ok()?
-        {
+        match self.sides.mentioned(final_answer(reply).ok()?).ok()? {
             0 => Some(Preference::First),
             1 => Some(Preference::Second),
             _ => Some(Preference::Tie),

@@ -45,15 +45,6 @@ const REFUSALS: [&str; 10] = [
     "je ne peux pas",
 ];
 
-/// A version of the rules that find the label in a response. All contributors to a leaderboard must use the same.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LabelParser {
-    /// The only label that stands alone, or else the only one that is mentioned.
-    Mentions,
-    /// The response's conclusion; without one, as [`Self::Mentions`].
-    Conclusion,
-}
-
 /// Labels to choose from, prepared for reading many answers.
 #[derive(Debug, Clone)]
 pub struct Labels {
@@ -139,15 +130,11 @@ impl Labels {
     /// # Errors
     /// The answer names none or several.
     pub fn named(&self, answer: &str) -> Result<usize, Unread> {
-        self.parse(answer, LabelParser::Conclusion)
+        self.concluded(answer).map_or_else(|| self.mentioned(answer), Ok)
     }
 
-    pub(crate) fn parse(&self, answer: &str, parser: LabelParser) -> Result<usize, Unread> {
-        if parser == LabelParser::Conclusion
-            && let Some(label) = self.concluded(answer)
-        {
-            return Ok(label);
-        }
+    /// The only label that stands alone, or else the only one that is mentioned.
+    pub(crate) fn mentioned(&self, answer: &str) -> Result<usize, Unread> {
         let words = Words::new(answer, self.care);
         let is_refusal = refuses(answer);
         let (mut alone, mut mentioned) = (Named::None, Named::None);

@@ -36,6 +36,6 @@ pub use answer::{Unread, final_answer};
 pub use error::{DefinitionError, TaskError};
 pub use infer::Stated;
 pub use judge::{Judge, Preference};
-pub use labels::{LabelParser, Labels};
+pub use labels::Labels;
 pub use question::{Message, Parameters, Question, Record, Reply, Role};
 pub use task::{Loaded, Scored, Task, definition::Metric};

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    DefinitionError, Judge, LabelParser, Labels, Message, Question, Record, Role, TaskError,
+    DefinitionError, Judge, Labels, Message, Question, Record, Role, TaskError,
     answer::Unread,
     chat::{Chat, Fields},
     checks::{Check, Checks},
@@ -51,7 +51,6 @@ pub struct Task {
     /// Choices that a template makes.
     choices: Option<Template>,
     labels: Labels,
-    label_parser: LabelParser,
     replays_chats: bool,
     /// What the metric `equal` takes out.
     ignored: Vec<Regex>,

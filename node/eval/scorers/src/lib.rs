@@ -13,7 +13,7 @@ mod values;
 
 pub use classification::{Classification, Named};
 pub use prediction::{Prediction, Target};
-pub use text::{CHRF, EXACT_MATCH, EXACT_MATCH_V1, F1, ROUGE_L};
+pub use text::{CHRF, EXACT_MATCH, F1, ROUGE_L};
 pub use values::{ABSOLUTE_ERROR, ACCURACY, COSINE};
 
 /// The current version of every scorer.

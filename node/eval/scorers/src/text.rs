@@ -13,7 +13,7 @@ mod transcript;
 pub use chrf::CHRF;
 pub use normalize::push_case_folded;
 pub use rouge::ROUGE_L;
-pub use squad::{EXACT_MATCH, EXACT_MATCH_V1, F1};
+pub use squad::{EXACT_MATCH, F1};
 pub use transcript::Normaliser;
 
 /// The score against a reference without tokens, such as `?`: 1 for the same symbols, and 0 if the reference is empty.

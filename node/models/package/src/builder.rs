@@ -11,7 +11,7 @@ mod transformers;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest, PAIR_TRUNCATION_VERSION};
+use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Release;
 use fieldmark_serving::{PoolOptions, Processes, Servable};
 use fieldmark_supervisor::{PythonRelease, RunnerSpec, Runtime, SupervisorConfig, TokenizerFile};
@@ -203,7 +203,7 @@ fn tokenizer(release: &Release, source: Source<'_>) -> Result<Option<TokenizerFi
         tokens_max: tokenizer.length_max.unwrap_or(0),
         prefix: tokenizer.prefix,
         pads_to_max: tokenizer.pad_to_max,
-        truncates_pairs_early: release.task_version() < PAIR_TRUNCATION_VERSION,
+        truncates_pairs_early: !release.compares_whole_pairs,
     }))
 }
 

@@ -305,20 +305,14 @@ impl Package {
     fn release(&self, artifacts: Vec<Artifact>) -> Result<Release, PackageError> {
         let origin = self.origin.as_ref().map(|origin| origin.of_release(&artifacts));
         let release = self.manifest.release(&self.card, artifacts, self.counted.clone());
-        let head = self
-            .manifest
-            .head
-            .as_ref()
-            .map(|_| head::read(&self.folder.join(HEAD_FILE)));
-        // Nodes of earlier task versions cannot read a radius.
-        let radius = head.transpose()?.and_then(|head| head.projection.radius());
-        let least_version = radius.map_or(0, |_| fieldmark_protocol::task::METRIC_VERSION);
+        if self.manifest.head.is_some() {
+            head::read(&self.folder.join(HEAD_FILE))?;
+        }
         let checked = release.and_then(|release| {
             let summary = origin.as_ref().and_then(|_| origin::summary(&self.card));
             let release = Release {
                 origin,
                 summary: summary.unwrap_or(release.summary),
-                measured_from: release.measured_from.max(least_version),
                 ..release
             };
             release.check()?;

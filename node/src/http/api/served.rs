@@ -59,8 +59,7 @@ fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<served::lab
         label: Some(label.clone()),
         ..Feedback::default()
     };
-    let matcher = traffic::matcher(store)?;
-    let matched = model.map_or(Ok(None), |model| matcher(&item, &model));
+    let matched = model.map_or(Ok(None), |model| traffic::label_of_item(&item, &model));
     Ok(matched
         .map_err(Failure::invalid)?
         .unwrap_or_else(|| label.as_str().into()))

@@ -147,7 +147,6 @@ async fn a_release_with_a_head_is_refused_with_the_way_to_run_it() {
         .artifacts
         .push(artifact(fieldmark_protocol::manifest::HEAD_FILE, b"head"));
     release.artifacts.sort_by(|a, b| a.path.cmp(&b.path));
-    release.measured_from = fieldmark_protocol::task::HEAD_VERSION;
     crate::http::testing::sign_release(&hub.node, release).await;
     for path in ["/api/models/AUTHOR/m", "/AUTHOR/m/resolve/main/config.json"] {
         let reply = hub.get(path).await;

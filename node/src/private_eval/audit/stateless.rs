@@ -7,7 +7,7 @@ use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::TargetKind;
 use fieldmark_package::inspect::{self, NotStateless};
 use fieldmark_protocol::Runtime;
-use fieldmark_protocol::task::{SCORER_VERSION, Task};
+use fieldmark_protocol::task::Task;
 use fieldmark_supervisor::{Runner, RunnerSpec, SupervisorConfig};
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 use tempfile::NamedTempFile;
@@ -266,7 +266,6 @@ async fn a_record_adds_only_its_own_term_in_a_task_that_mixes_both_paths() {
         [&rows[..], &rows[1..], &rows[..1]].map(|rows| lone.table("x0", TargetKind::Class, rows));
     let mut task = Task::example().with_statistics(&models, &["clean"], 300);
     (task.opens_at_ms, task.closes_at_ms) = (now_ms(), now_ms() + 36_000_000);
-    task.version = SCORER_VERSION;
     let prepared = prepare(&lone.node, &task, Some(&Declared::of(&without)))
         .await
         .unwrap();

@@ -11,7 +11,7 @@ use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
 use fieldmark_pipeline::Entrant;
 use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::campaign::{Improvement, Loss};
-use fieldmark_protocol::task::{ColumnLevels, GRID_STEPS, LABEL_VERSION, ScoreKind, TargetRange};
+use fieldmark_protocol::task::{ColumnLevels, GRID_STEPS, ScoreKind, TargetRange};
 
 use super::*;
 use crate::datasets::held_out::{Key, Split};
@@ -58,8 +58,6 @@ impl Company {
         let id = Box::pin(publish(&lone.node, lone.package(model, &manifest).path())).await;
         let task = Task::example().with_statistics(&[id], &["clean"], RECORDS_MAX);
         let mut task = task.with_window(now_ms(), now_ms() + 3_600_000);
-        task.version = LABEL_VERSION;
-        task.statistics.extra.counts_omissions = true;
         if is_regression {
             task.statistics.extra.score = ScoreKind::Closeness;
             task.statistics.extra.target_range = Some(TargetRange {

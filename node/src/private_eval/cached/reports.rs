@@ -159,7 +159,7 @@ impl Round<'_> {
         );
         let range = self.base.statistics.extra.target_range.map(|range| range.ends());
         let mut selector = Selector::new(self.base.labels.len(), range);
-        selector.counts_omissions = self.base.statistics.extra.counts_omissions;
+        selector.counts_omissions = self.base.statistics.extra.counts_omissions();
         self.score(selector, persons)
     }
 

@@ -15,9 +15,7 @@ use fieldmark_prediction::{DatasetSchema, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::Loss;
-use fieldmark_protocol::task::{
-    self, GRID_STEPS, HEAD_VERSION, Round, ScoreKind, TargetRange, Task, Training,
-};
+use fieldmark_protocol::task::{self, GRID_STEPS, Round, ScoreKind, TargetRange, Task, Training};
 
 use super::{Step, head_of};
 use crate::home::now_ms;
@@ -98,7 +96,6 @@ async fn publish(
 fn open_task(releases: &[RecordId], objective: Objective) -> Task {
     let task = Task::example().with_statistics(releases, &["clean"], RECORDS_MAX);
     let mut task = task.with_window(now_ms(), now_ms() + 3_600_000);
-    task.version = HEAD_VERSION;
     (task.statistics.paired, task.statistics.calibration) = (true, false);
     if objective == VALUE {
         task.statistics.extra.score = ScoreKind::Closeness;

@@ -2,7 +2,7 @@
 
 use fieldmark_api::challenges::Mode as JoinMode;
 use fieldmark_node_data::Mapping;
-use fieldmark_protocol::task::{Contract, ContractClass, ContractColumn, METRIC_VERSION};
+use fieldmark_protocol::task::{Contract, ContractClass, ContractColumn};
 
 use super::*;
 use crate::private_eval::conformance::Findings;

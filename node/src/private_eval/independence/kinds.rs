@@ -212,7 +212,6 @@ impl Case {
             task.statistics.calibration,
             task.statistics.extra,
         ) = (false, false, self.extra());
-        task.version = task.statistics.extra.least_version();
         task
     }
 

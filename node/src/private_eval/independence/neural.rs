@@ -17,7 +17,6 @@ async fn assert_equal_sums(lone: &Lone, model: RecordId, data: &Dataset) {
             pixels_max: 100_000,
             ..of_classes(["no", "yes"]).swap_remove(1)
         };
-        task.version = SCORER_VERSION.max(task.statistics.extra.least_version());
         let declared = Declared::of(data);
         let prepared = Box::pin(prepare(&lone.node, &task, Some(&declared)))
             .await

@@ -25,7 +25,6 @@ fn task(metric: &'static Definition, models: &[RecordId]) -> Task {
         ..Pairing::default()
     };
     knots::set_pairing(extra.ranking.as_mut().unwrap(), Some(pairing));
-    task.version = extra.least_version();
     task.with_window(now_ms(), now_ms() + 3_600_000)
 }
 
@@ -125,7 +124,6 @@ async fn a_person_with_rows_in_every_level_adds_to_one_level_of_each_family() {
     let mut task = task(&registry::AUROC, &models);
     let conditions = conditions::of_columns(&strings(["no", "yes"]));
     task.statistics.extra.conditions = conditions.clone();
-    task.version = task.statistics.extra.least_version();
     let others = OTHERS.replace('\n', ",monthly\n");
     let rows = "eve,yes,-1,monthly\neve,no,0.5,None\neve,no,2,yearly\neve,yes,-3,\n";
     let prepared = prepare(&lone.node, &task, Some(&Declared::of(&lone.visits(&others)))).await;

@@ -179,7 +179,7 @@ impl Case {
         let (file, is_regression) = (self.data(folder.path(), rng), self.extra.target_range.is_some());
 
         let slices = file.summary().slices.clone();
-        let question = Question::new(&slices, &self.extra, SCORER_VERSION);
+        let question = Question::new(&slices, &self.extra);
         let private = question.fit(&signature, None, ("data", &DatasetSchema::of(&file)));
         let (private, local) = (
             private.unwrap(),
@@ -260,7 +260,7 @@ impl Case {
         let ((signature, output), folder) = (self.model(rng), tempfile::tempdir().unwrap());
         let (file, schema, extra) = (self.data(folder.path(), rng), self.schema(), &self.extra);
         let slices = file.summary().slices.clone();
-        let question = Question::new(&slices, extra, METRIC_VERSION);
+        let question = Question::new(&slices, extra);
         let (private, mut local) = (
             question.decoder(&signature).unwrap(),
             Fit::local(&signature, ("data", &file), true).unwrap(),
@@ -361,7 +361,7 @@ fn the_confidence_of_a_multi_label_model_is_the_probability_of_its_set() {
         ..Case::default()
     };
     let (signature, _) = case.model(&mut ChaCha20Rng::seed_from_u64(0));
-    let question = Question::new(&[], &case.extra, SCORER_VERSION);
+    let question = Question::new(&[], &case.extra);
     let decoder = question.decoder(&signature).unwrap();
     let output = Tensor::fp32("y", [2, 2], &[0.75, 0.125, 0.75, 0.875]);
     let view = |prediction: &Prediction| {

@@ -26,7 +26,7 @@ impl Question<'_> {
     pub(in crate::private_eval) fn grouping(self, options: &ReadOptions, classes: &[String]) -> Self {
         let extra = self.extra;
         let positive = extra.positive.and_then(|at| extra.classes.get(usize::from(at)));
-        let groups = ClassGroups::stated(&LabelRules::of(options).under(extra), classes);
+        let groups = ClassGroups::stated(&LabelRules::of(options), classes);
         // In a multi-label task, the separator joins the labels of one record.
         let is_multi_label = extra.ranking.as_ref().is_some_and(|ranking| ranking.multi_label);
         Self {

@@ -2,14 +2,13 @@
 
 use fieldmark_node_data::{ReadOptions, Target, whole_number};
 use fieldmark_prediction::{Decoder, LabelRules, binary_names};
-use fieldmark_protocol::task::METRIC_VERSION;
 
 use super::Question;
 
 impl<'a> Question<'a> {
     /// The same task, for a file that is read with these options.
     pub(in crate::private_eval) fn reading(self, options: &'a ReadOptions) -> Self {
-        let (rules, classes) = (LabelRules::of(options).under(self.extra), &self.extra.classes);
+        let (rules, classes) = (LabelRules::of(options), &self.extra.classes);
         Self { rules, ..self }.grouping(options, classes)
     }
 
@@ -17,21 +16,11 @@ impl<'a> Question<'a> {
         self.rules
     }
 
-    /// The classes that labels are matched with. Before version 9 they are each model's `own`, so an index could mean a different
-    /// class for each model.
-    pub(in crate::private_eval) fn label_classes<'c>(&'c self, own: &'c [String]) -> &'c [String] {
-        if self.version >= METRIC_VERSION {
-            self.classes(own)
-        } else {
-            own
-        }
-    }
-
     /// The task's names for a model's classes 0 and 1, of which 1 is the positive class; `None` for other models.
     pub(in crate::private_eval) fn names_for(&self, own: &[String]) -> Option<Vec<String>> {
         let classes = &self.extra.classes;
         let positive = classes.get(usize::from(self.extra.positive?))?;
-        binary_names(own, classes, positive).filter(|_| self.version >= METRIC_VERSION)
+        binary_names(own, classes, positive)
     }
 
     pub(super) fn with_task_classes(&self, mut decoder: Decoder) -> Decoder {
@@ -45,10 +34,10 @@ impl<'a> Question<'a> {
         decoder
     }
 
-    /// Whether a label is none that a model can predict. Tasks before version 13 count that as an incorrect prediction.
+    /// Whether a label is none that a model can predict. A task on a prompt counts that as an incorrect prediction.
     pub(super) fn is_unmatched(&self, decoder: &Decoder, target: &Target) -> bool {
         let label = target.class().map(|label| whole_number(label).unwrap_or(label));
-        self.extra.counts_omissions
+        self.extra.counts_omissions()
             && match (decoder, label) {
                 (_, Some(label)) if self.rules.stated(label) == Some("") => true,
                 (_, Some(label)) if self.is_undefined(decoder, label) => true,

@@ -10,7 +10,7 @@ use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{DatasetFile, LabelMap, Mapping, ReadOptions, open_with};
 use fieldmark_pipeline::Observer;
 use fieldmark_protocol::manifest::{self, Input, Role};
-use fieldmark_protocol::task::{Ranking, TASK_VERSION_MAX, Task};
+use fieldmark_protocol::task::{Ranking, Task};
 use fieldmark_results::MetricOptions;
 use fieldmark_tensors::Tensor;
 use rand_chacha::ChaCha20Rng;
@@ -72,7 +72,6 @@ fn signature() -> Signature {
 
 fn task(metric: &str, positive: usize) -> Extra {
     Extra {
-        counts_omissions: true,
         classes: CLASSES.map(str::to_owned).into(),
         positive: u16::try_from(positive).ok(),
         ranking: Some(Ranking {
@@ -127,7 +126,7 @@ impl Case {
         let (folder, signature) = (tempfile::tempdir().unwrap(), signature());
         let file = self.file(folder.path(), labels);
         let (slices, options) = (file.summary().slices.clone(), file.reading().clone());
-        let question = Question::new(&slices, extra, TASK_VERSION_MAX).reading(&options);
+        let question = Question::new(&slices, extra).reading(&options);
         let private = question.decoder(&signature).unwrap();
         let local = Fit::local(&signature, ("data", &file), true).unwrap();
         let output = [Tensor::fp32(

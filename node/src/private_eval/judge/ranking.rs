@@ -5,7 +5,7 @@ use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_node_data::{Source, Target, whole_number};
 use fieldmark_prediction::{Decoder, Prediction, Unfit};
 use fieldmark_protocol::release::Threshold;
-use fieldmark_protocol::task::{METRIC_VERSION, ScoreKind};
+use fieldmark_protocol::task::ScoreKind;
 use fieldmark_scorers::Target as Scored;
 
 use super::Question;
@@ -18,10 +18,7 @@ impl Question<'_> {
         let lacks = |metric: &str, what: &str| {
             Unfit::Answer(format!("{metric} needs {what}, but {}", decoder.limitation()))
         };
-        if self.version >= METRIC_VERSION
-            && extra.score == ScoreKind::BrierScore
-            && decoder.provides() == Needs::Scores
-        {
+        if extra.score == ScoreKind::BrierScore && decoder.provides() == Needs::Scores {
             return Err(lacks(extra.score.name(), "probabilities"));
         }
         if let Some(ranked) = Ranked::of(extra) {

@@ -180,7 +180,7 @@ fn a_number_without_a_declared_range_is_not_measured() {
         },
         ["clean".to_owned()],
     );
-    let question = Question::new(&slices, &extra, SCORER_VERSION);
+    let question = Question::new(&slices, &extra);
     assert!(
         question
             .view(&Target::Value(2.0), &Prediction::Value(902.0))

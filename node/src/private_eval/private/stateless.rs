@@ -244,7 +244,7 @@ impl Trial<'_> {
     /// The node's CPU time for reading and counting these outputs, with both a known and an unknown label.
     fn time_scoring(&self, outputs: &[Tensor]) -> Result<Duration, String> {
         let statistics = &self.task.statistics;
-        let question = Question::new(&statistics.slices, &statistics.extra, self.task.version);
+        let question = Question::new(&statistics.slices, &statistics.extra);
         let slice = statistics.slices.first().map_or("", String::as_str);
         let generated = self.generated(slice);
         let classes = question.label_classes(self.decoder.classes());
@@ -359,7 +359,7 @@ impl Trial<'_> {
         sums: Option<Sums>,
     ) -> Result<Duration, CommandError> {
         let statistics = &self.task.statistics;
-        let question = Question::new(&statistics.slices, &statistics.extra, self.task.version);
+        let question = Question::new(&statistics.slices, &statistics.extra);
         let slice = statistics.slices.first().map_or("", String::as_str);
         let columns = self
             .fit

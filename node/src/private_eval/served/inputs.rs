@@ -131,7 +131,7 @@ pub(crate) fn replayable(node: &NodeHandle, task: &Task, traffic: &[String]) -> 
         .releases
         .iter()
         .filter(|_| !task.reports_ratings());
-    let question = Question::new(&[], &task.statistics.extra, task.version);
+    let question = Question::new(&[], &task.statistics.extra);
     let releases: Vec<_> = releases.filter_map(known).collect();
     let models = served::traffic::models(&node.store).map_err(storage)?;
     for name in traffic {

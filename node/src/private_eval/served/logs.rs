@@ -38,7 +38,7 @@ pub(crate) fn log_problems(
     let Some(latest) = samples.last().filter(|_| !task.reports_ratings()) else {
         return Vec::new();
     };
-    let question = Question::new(&[], extra, task.version);
+    let question = Question::new(&[], extra);
     let with_input = samples.iter().rfind(|sample| !sample.input.is_empty());
     let stored =
         with_input.and_then(|sample| Some((sample, packed::decode(sample.input.clone().into()).ok()?)));
@@ -253,7 +253,7 @@ pub(super) fn names(extra: &Extra, own: &[String], wanted: &[String]) -> Option<
     if own == wanted {
         return Some(own.to_vec());
     }
-    let rules = LabelRules::default().by_name().under(extra);
+    let rules = LabelRules::default();
     let by_name: Option<Vec<String>> = own
         .iter()
         .map(|class| rules.class(class, wanted).cloned())

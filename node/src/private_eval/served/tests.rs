@@ -6,7 +6,7 @@ use fieldmark_node_core::aggregation::params::extra_params;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Batch, Column, Store as _};
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Contract, ContractClass, Extra, METRIC_VERSION, Statistic, TargetRange};
+use fieldmark_protocol::task::{Contract, ContractClass, Extra, Statistic, TargetRange};
 use fieldmark_results::traffic::ServedOutput;
 use serde_json::json;
 
@@ -58,7 +58,7 @@ fn the_classes_of_a_log_are_matched_by_name_or_by_the_positive_one_but_never_by_
 fn a_logged_prediction_is_scored_in_the_terms_of_the_task() {
     let view = |extra: &Extra, kept: &served::Prediction, (labels, output)| {
         let model = ServedModel::described("m", "", classes(labels), output, None);
-        let question = Question::new(&[], extra, METRIC_VERSION);
+        let question = Question::new(&[], extra);
         logs::view(
             &question,
             (kept, &model),
@@ -154,7 +154,7 @@ fn under_a_contract_class_indices_and_other_labels_are_not_scored() {
         ..Contract::default()
     }));
     let slices = ["field".to_owned()];
-    let question = Question::new(&slices, &extra, METRIC_VERSION);
+    let question = Question::new(&slices, &extra);
     for (label, counts) in [("Dog", true), ("1", false), ("True", false), ("bird", false)] {
         let matched = crate::services::traffic::matching_class(label, &classes, "", false)
             .unwrap_or_else(|| label.into());
@@ -164,11 +164,8 @@ fn under_a_contract_class_indices_and_other_labels_are_not_scored() {
     }
     assert!(outcome(&question, None, &[None]).details.unwrap().is_unlabelled);
 
-    let extra = Extra {
-        counts_omissions: true,
-        ..extra.clone()
-    };
-    let question = Question::new(&slices, &extra, extra.least_version());
+    let extra = Extra { ..extra.clone() };
+    let question = Question::new(&slices, &extra);
     let bird = labelled(&question, &served(Some("bird"), false), &[]);
     let counted = outcome(&question, bird.as_ref(), &[Some(ViewOutcome::default())]);
     assert!(counted.details.unwrap().is_unmatched);
@@ -177,10 +174,7 @@ fn under_a_contract_class_indices_and_other_labels_are_not_scored() {
 #[test]
 fn from_version_13_an_index_has_a_class_only_by_the_map_of_the_join() {
     let classes = ["cat", "dog"].map(str::to_owned);
-    let extra = Extra {
-        counts_omissions: true,
-        ..Extra::default()
-    };
+    let extra = Extra { ..Extra::default() };
     let mut kept = served(Some("dog"), false);
     kept.truth.as_mut().unwrap().by_position = true;
     for (entries, expected) in [
@@ -191,7 +185,7 @@ fn from_version_13_an_index_has_a_class_only_by_the_map_of_the_join() {
             label_map: LabelMap::new(entries.into_iter().collect()),
             ..ReadOptions::default()
         };
-        let question = Question::new(&[], &extra, extra.least_version()).reading(&reading);
+        let question = Question::new(&[], &extra).reading(&reading);
         let source = labelled(&question, &kept, &classes).unwrap();
         assert_eq!(
             question.rules().class(source.target.class().unwrap(), &classes),
@@ -322,7 +316,7 @@ fn a_request_without_a_label_gets_the_default_label_unless_it_cannot_be_scored()
         default_label: Some("dog".into()),
         ..Extra::default()
     };
-    let question = Question::new(&[], &extra, extra.least_version());
+    let question = Question::new(&[], &extra);
     let label = |truth, too_large| {
         let source = labelled(&question, &served(truth, too_large), &extra.classes)?;
         source.target.class().map(str::to_owned)

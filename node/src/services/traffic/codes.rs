@@ -1,19 +1,15 @@
 //! The class that the label of a request means.
 //!
-//! A code such as 1 has a class only if a name or the model's own codes give it one. Only a series before task version 13, which keeps
-//! its rules, still needs the class at the code's position.
+//! A code such as 1 has a class only if a name or the model's own codes give it one.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use fieldmark_ledger::tasks;
-use fieldmark_node_core::series::feedback;
-use fieldmark_node_core::served::labels::{Matched, Matcher};
+use fieldmark_node_core::served::labels::Matched;
 use fieldmark_node_data::ReadOptions;
 use fieldmark_pipeline::binding::{self, Classes};
 use fieldmark_prediction::{LabelRules, Signature, own_codes};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_results::Refusal;
 use fieldmark_results::traffic::{Feedback, ServedModel};
@@ -24,21 +20,6 @@ use super::structured;
 const CACHED_MAX: usize = 1_024;
 /// How many distinct labels beyond the number of classes can still be another coding of them. More are another column.
 const OTHER_LABELS_MAX: usize = 16;
-
-/// How this node matches the labels that it stores.
-pub(crate) fn matcher(store: &dyn Read) -> Result<Matcher, StoreError> {
-    for enrolment in feedback::enrolments(store)? {
-        let view = enrolment
-            .task
-            .map(|id| tasks::task(store, &id))
-            .transpose()?
-            .flatten();
-        if view.is_none_or(|view| !view.task.statistics.extra.counts_omissions) {
-            return Ok(label_or_position);
-        }
-    }
-    Ok(label_of_item)
-}
 
 /// The class or the structured target that a label means to a model, or why it is malformed.
 pub(crate) fn label_of_item(item: &Feedback, model: &ServedModel) -> Result<Option<Matched>, String> {
@@ -61,7 +42,7 @@ pub(super) fn label_or_position(item: &Feedback, model: &ServedModel) -> Result<
 }
 
 /// The class that a label in a `column` means. Unless it is matched `by_name` alone, a code may get the class at its position, with a
-/// flag that makes results warn and that keeps it out of a task from version 13.
+/// flag that says so.
 pub(crate) fn matching_class(
     label: &str,
     classes: &[String],

@@ -243,7 +243,7 @@ impl Base {
                 .map(Label::Value);
         }
         let label = target.class()?;
-        let class = rules.under(&self.statistics.extra).class(label, &self.labels)?;
+        let class = rules.class(label, &self.labels)?;
         let index = self.labels.iter().position(|known| known == class);
         index.map(Label::Class)
     }

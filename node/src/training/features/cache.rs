@@ -122,7 +122,7 @@ impl Cache {
             mode.name()
         ]);
         // From task version 13, an improvement divides its rows differently.
-        let division = if extra.counts_omissions { " by row" } else { "" };
+        let division = if extra.counts_omissions() { " by row" } else { "" };
         let layer = match base.trainable {
             Trainable::LastLayer(..) => format!(" last layer {}", base.dimension()),
             Trainable::Head(_) | Trainable::Correction(_) => String::new(),

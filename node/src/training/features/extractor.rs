@@ -61,7 +61,7 @@ impl Extractor {
         });
         let key = table.map_or(Key::Content, |base| Key::of(true, &base.statistics.extra));
         let extractor = Self {
-            divides_copies: table.is_some_and(|base| base.statistics.extra.counts_omissions),
+            divides_copies: table.is_some_and(|base| base.statistics.extra.counts_omissions()),
             rule: Rule::new([key].into(), schema, &fit.inputs.preparation, secret),
             inputs: Arc::clone(&fit.inputs),
             levels,

@@ -154,7 +154,7 @@ impl OwnModel {
                 .summary()
                 .labels
                 .iter()
-                .find(|label| rules.under(request.extra()).class(label, classes) == Some(class));
+                .find(|label| rules.class(label, classes) == Some(class));
             let found = (by_name.class(class, own))
                 .or_else(|| rules.class(label?, own))
                 .or_else(|| own.get(binary.iter().position(|named| named == class)?))

@@ -22,7 +22,6 @@ fn task(families: Vec<ConditionFamily>) -> Task {
         families,
         ..Conditions::default()
     };
-    task.version = task.statistics.extra.least_version();
     task
 }
 
@@ -228,7 +227,6 @@ fn churn() -> Conditions {
 fn task_with(conditions: Conditions) -> Task {
     let mut task = Task::example();
     task.statistics.extra.conditions = conditions;
-    task.version = task.statistics.extra.least_version();
     task
 }
 

@@ -11,7 +11,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Store as _};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::report::{LEADER_SEALED_BYTES_MAX, UPLOAD_BYTES_MAX};
-use fieldmark_protocol::task::{HEAD_VERSION, Step, TRAINING_VERSION};
+use fieldmark_protocol::task::Step;
 use fieldmark_protocol::wire::{self, rpc_request};
 use prost::Message;
 

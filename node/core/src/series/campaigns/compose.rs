@@ -8,7 +8,7 @@ use fieldmark_fl::{head, table};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, HeadPlan, Loss, Method, RoundPlan, TaskPosition};
 use fieldmark_protocol::task::{
-    Aggregator, Eligibility, HEAD_VERSION, Privacy, Round, Statistics, Step, TRAINING_VERSION, Task, Training,
+    Aggregator, Eligibility, Privacy, Round, Statistics, Step, Task, TaskVersion, Training,
 };
 
 use crate::aggregation::jobs::gradient_shape;
@@ -120,21 +120,12 @@ pub enum ComposeError {
 /// # Errors
 /// [`ComposeError`] naming what does not fit.
 pub fn compose(wishes: Wishes) -> Result<Campaign, ComposeError> {
-    compose_for(wishes, 1)
-}
-
-/// The same for a base release that needs this task version. The version decides how the noise is calibrated.
-pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign, ComposeError> {
-    let terms = terms(&wishes, base_version)?;
+    let terms = terms(&wishes)?;
     let result = RecordId::new([0xff; 32]);
     let mut compared = wishes.statistics.clone();
     compared.releases.push(result);
     let schema = Schema::new(&statistics_params(&compared))?;
-    let l2_squared = match terms.version {
-        HEAD_VERSION.. => schema.l2_exchange_squared(),
-        _ => schema.l2_sensitivity_squared(),
-    };
-    let comparison = promise_for(&compared.extra, wishes.comparison, l2_squared)?;
+    let comparison = promise_for(&compared.extra, wishes.comparison, schema.l2_exchange_squared())?;
     let TaskPosition { campaign, .. } = TaskPosition::default();
     let first_round_ms = wishes.head.as_ref().map(|head| head.first_round_ms);
     Ok(Campaign {
@@ -145,7 +136,7 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
         learning_rate_micro: whole(wishes.learning_rate * 1e6),
         records: wishes.records,
         round: Task {
-            version: terms.version,
+            version: TaskVersion::CURRENT,
             name: wishes.name,
             committee: wishes.committee,
             statistics: wishes.statistics,
@@ -186,9 +177,8 @@ pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign,
     })
 }
 
-/// Version, grid, bounds and noise of a campaign.
+/// Grid, bounds and noise of a campaign.
 struct Terms {
-    version: u32,
     /// The first round.
     round: Round,
     /// The promise of all rounds, with the noise of the first.
@@ -197,11 +187,8 @@ struct Terms {
     plans: Vec<RoundPlan>,
 }
 
-fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
+fn terms(wishes: &Wishes) -> Result<Terms, ComposeError> {
     let (length, records_max) = (wishes.length, wishes.statistics.records_max);
-    let least_version = wishes.statistics.extra.least_version().max(base_version);
-    let least_version = least_version.max(wishes.eligibility.least_version());
-    let is_inline = wishes.head.is_none() && length <= INLINE_LENGTH_MAX && least_version < HEAD_VERSION;
     let steps = match wishes.head {
         Some(_) => gradient::steps_for(length),
         None => grid(length),
@@ -213,7 +200,6 @@ fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
     let each = |sigma_squared: u64| -> Vec<u64> { (0..rounds).map(|_| sigma_squared).collect() };
     let noise = match &wishes.head {
         Some(head) => head::noise(limit, l2_squared, rounds, head.sums_share)?,
-        None if is_inline => each(training.sigma_squared),
         // The charges are rounded up one by one, and their sum must keep the promise.
         None => {
             let limit = limit.units() / u64::from(rounds);
@@ -241,11 +227,6 @@ fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
     let first = plans.first().copied().ok_or(PrivacyError::NoNoise)?;
     training.sigma_squared = first.sigma_squared;
     Ok(Terms {
-        version: if is_inline {
-            TRAINING_VERSION
-        } else {
-            HEAD_VERSION.max(least_version)
-        },
         round: Round {
             number: 0,
             rounds: wishes.rounds,
@@ -266,8 +247,8 @@ pub(super) fn holds(norm: f64, steps: u32) -> bool {
     norm * f64::from(steps) <= f64::from(NORM_MAX)
 }
 
-/// Steps per clip norm in a campaign that trains `length` parameters inside a model. Small campaigns keep the grid of earlier
-/// releases, so that those can take part.
+/// Steps per clip norm in a campaign that trains `length` parameters inside a model. A coarser grid lets the report of a
+/// small one have a larger norm.
 #[must_use]
 pub fn grid(length: u32) -> u32 {
     if length <= INLINE_LENGTH_MAX {

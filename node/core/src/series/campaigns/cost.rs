@@ -10,7 +10,7 @@ use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, CampaignKind, Loss, TaskPosition};
-use fieldmark_protocol::task::{HEAD_VERSION, Task};
+use fieldmark_protocol::task::Task;
 
 use crate::aggregation::params::{self, ParamsError};
 use crate::series::contributor::Sample;
@@ -49,8 +49,8 @@ impl Cost {
             rounds.push(rho);
         }
         let time = params::time_cost(&campaign.round);
-        // Below this version all rounds are equal, and the check of one covers them all.
-        if campaign.round.version >= HEAD_VERSION {
+        // Otherwise all rounds are equal, and the check of one covers them all.
+        if campaign.round.version.has_planned_rounds() {
             let promised = campaign.round.privacy.epsilon();
             let computed = epsilon(campaign, sum(rounds.iter().copied().chain([time])));
             if computed > promised {

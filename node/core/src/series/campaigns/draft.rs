@@ -15,7 +15,7 @@ use fieldmark_protocol::task::{
 };
 use fieldmark_protocol::{PublicKey, RecordId, text};
 
-use super::compose::{compose_for, holds};
+use super::compose::holds;
 use super::measures::{add_measures, comparison_metric};
 use super::{ComposeError, HeadWishes, Wishes, compose, table, under_way};
 use crate::kernel::context::or_refuse;
@@ -221,9 +221,7 @@ pub fn draft(
     }
     add_measures(spec, &release.labels, &mut wishes)?;
     let outputs = wishes.head.as_ref().map(|_| release.labels.len().max(1));
-    let mut campaign =
-        compose_for(wishes, release.task_version()).map_err(|error| refused(&error, outputs))?;
-    campaign.round.version = campaign.round.version.max(release.task_version());
+    let mut campaign = compose(wishes).map_err(|error| refused(&error, outputs))?;
     campaign.round.state_pixels();
     Ok(campaign)
 }
@@ -288,7 +286,7 @@ pub(super) fn known(spec: &CampaignSpec, store: &dyn Read, author: &PublicKey) -
     Ok(checks)
 }
 
-/// A campaign of version 8 is open only if its author says so.
+/// A campaign on a head, a table or a large part is open only if its author says so.
 fn check_participants(spec: &CampaignSpec, checks: &mut Checks) {
     let is_stated = spec.open || spec.eligible.is_some() || spec.endorsed_by.is_some();
     checks.need(is_stated, "eligible", || {

@@ -11,7 +11,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::campaign::Participation;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{LABEL_VERSION, Task};
+use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, RecordId};
 use fieldmark_results::Remedy;
 use serde::{Deserialize, Serialize};
@@ -216,11 +216,7 @@ pub(crate) fn announce(ctx: &mut Context<'_>, campaign: RecordId, leaves: bool) 
 
 /// This node takes part in a step. If it missed the one before, the author has stopped waiting for it, so it signs that it is back.
 pub(crate) fn returned(ctx: &mut Context<'_>, step: &Task) -> Result<(), StoreError> {
-    let Some(training) = step
-        .training
-        .as_ref()
-        .filter(|_| step.version >= LABEL_VERSION && step.window > 0)
-    else {
+    let Some(training) = step.training.as_ref().filter(|_| step.window > 0) else {
         return Ok(());
     };
     let campaign = training.campaign;

@@ -3,9 +3,7 @@
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::campaign::{Campaign, TaskPosition};
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{
-    Eligibility, LABEL_VERSION, PERSON_VERSION, SCORER_VERSION, TRAINING_VERSION,
-};
+use fieldmark_protocol::task::Eligibility;
 use fieldmark_protocol::{Kind, RecordId, Runtime};
 
 use super::tests::with_head;

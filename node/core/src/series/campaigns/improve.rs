@@ -11,9 +11,7 @@ use fieldmark_ledger::tasks;
 use fieldmark_protocol::campaign::{Campaign, CampaignKind, Improvement, LastLayer, Method};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::next_version;
-use fieldmark_protocol::task::{
-    BATCH_MIN, ColumnLevels, Extra, IMPROVEMENT_VERSION, PIXELS_DEFAULT, RECORDS_MAX, TargetRange,
-};
+use fieldmark_protocol::task::{BATCH_MIN, ColumnLevels, Extra, PIXELS_DEFAULT, RECORDS_MAX, TargetRange};
 
 use super::compose::compose_for;
 use super::draft::{FIRST_ROUND_SECONDS, known, refused, wishes};
@@ -113,7 +111,7 @@ impl Improvable {
             .map(|series| series.parent_findings(&terms))
             .unwrap_or_default();
         let outputs = matches!(self.part, ImprovedPart::Head(_)).then(|| labels.len().max(1));
-        let mut campaign = compose_for(wishes, IMPROVEMENT_VERSION)
+        let mut campaign = compose(wishes)
             .and_then(|campaign| with_selection(campaign, terms))
             .map_err(|error| refused(&error, outputs))?;
         campaign.method = match (campaign.method, &self.part) {
@@ -218,7 +216,6 @@ impl Improvable {
         let stated = stated.unwrap_or_else(|| Extra {
             text_bytes_max: text_limit(release).unwrap_or(0),
             plans_by_size: is_slow(release),
-            counts_omissions: true,
             ..Extra::default()
         });
         let extra = Extra {
@@ -234,8 +231,6 @@ impl Improvable {
                 pixels => pixels,
             },
             plans_by_size: stated.plans_by_size && self.has_backbone(),
-            // The companies of an earlier series may run a release that refuses the new version.
-            counts_omissions: stated.counts_omissions || self.is_last_layer(),
             ..Extra::default()
         };
         extra.with_contract(stated.contract.map(|contract| *contract))

@@ -9,7 +9,7 @@ use fieldmark_protocol::aggregation::ShareBlob;
 use fieldmark_protocol::campaign::{Campaign, LastLayer, TaskPosition};
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{LABEL_VERSION, SKEW_MS};
+use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use super::cost::mismatch;
@@ -90,8 +90,9 @@ pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, St
             false => name_result(&ctx.view, &view, selected),
         };
     }
-    // An author who was offline may have repeated a comparison before learning of its release.
-    if course::final_step(&ctx.view, &view, &steps)?.is_some() {
+    // An author who was offline may have repeated a comparison before learning of its release. A retired campaign gets no
+    // further step.
+    if course::final_step(&ctx.view, &view, &steps)?.is_some() || round.is_retired() {
         return Ok(Step::Done);
     }
     let position = TaskPosition {
@@ -195,8 +196,7 @@ fn present(
     (last, batch): (&TaskView, &BatchView),
 ) -> Result<u32, StoreError> {
     let mut count = members.len() as u64;
-    // A node of an earlier release does not sign that it has returned.
-    if let Some(transcript) = batch.transcript().filter(|_| last.task.version >= LABEL_VERSION) {
+    if let Some(transcript) = batch.transcript() {
         let words = ledger::participations(store, &view.id)?;
         let is_back = |one: &&PublicKey| {
             words
@@ -236,7 +236,7 @@ fn name_result(
         .transpose()?
         .flatten();
     let Some(base) =
-        base.filter(|_| selected.result.is_some() && view.campaign.round.version >= LABEL_VERSION)
+        base.filter(|_| selected.result.is_some() && view.campaign.round.version.has_public_selection())
     else {
         return Ok(Step::Done);
     };

@@ -148,7 +148,6 @@ fn with_measures(
             },
         );
     }
-    omissions::choose(spec.task_version, &mut extra)?;
     statistics.extra = extra;
     Ok(statistics)
 }

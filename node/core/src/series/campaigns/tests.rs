@@ -7,7 +7,7 @@ use fieldmark_ledger::campaigns as ledger;
 use fieldmark_protocol::campaign::{Improvement, Loss, Method, TaskPosition};
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::{Artifact, Release};
-use fieldmark_protocol::task::{Eligibility, Extra, Statistics, TRAINING_VERSION};
+use fieldmark_protocol::task::{Eligibility, Extra, Statistics};
 use fieldmark_protocol::{Kind, RecordId, SecretKey};
 
 use super::*;
@@ -89,7 +89,6 @@ pub(super) fn with_head(mut release: Release) -> Release {
         ..release.artifacts[0].clone()
     };
     release.artifacts.insert(0, head);
-    release.measured_from = fieldmark_protocol::task::HEAD_VERSION;
     release
 }
 

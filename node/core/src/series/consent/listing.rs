@@ -94,16 +94,19 @@ impl Consent {
         })
     }
 
-    /// Why a series that this node follows cannot continue: the committee of its latest window, or a pause.
+    /// Why a series that this node follows cannot continue: its rules, the committee of its latest window, or a pause.
     pub(super) fn blocked(&self, store: &dyn Read) -> Result<Option<String>, StoreError> {
         if self.follows()
             && let Some(view) = self.latest(store)?
-            && let Some(error) = CertifiedCommittee::check(store, &view.task)?
-                .err()
-                .filter(KeyError::is_permanent)
-            && !self.is_over(store)?
         {
-            return Ok(Some(format!("'{}' gets no more reports: {error}", self.name)));
+            let error = CertifiedCommittee::check(store, &view.task)?
+                .err()
+                .filter(KeyError::is_permanent);
+            let lost = error.map(|error| format!("'{}' gets no more reports: {error}", self.name));
+            let reason = view.task.retirement().or(lost);
+            if reason.is_some() && !self.is_over(store)? {
+                return Ok(reason);
+            }
         }
         match self.pause() {
             Some(reason) if self.follows() && !self.is_over(store)? => Ok(Some(reason)),

@@ -3,7 +3,7 @@
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{LABEL_VERSION, Task};
+use fieldmark_protocol::task::Task;
 
 use super::{Consent, Scope};
 
@@ -43,12 +43,12 @@ impl Consent {
 }
 
 /// Which term differs between two windows. Names, times, bin edges and error caps may change. So may the models and their noise, in a
-/// challenge and in a feedback series that follows releases (`feedback::agreed` checks those). From task version 13, a window that
+/// challenge and in a feedback series that follows releases (`feedback::agreed` checks those). In a series with early windows, one that
 /// leaves its series' schedule must be marked as such, because other limits apply to it.
 pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
     // Only the first window of a series with history closes early.
     let drops_early_close = agreed.takes_history() && now.window > 0 && now.reports_expected == 0;
-    let is_moved = agreed.version >= LABEL_VERSION
+    let is_moved = agreed.version.has_early_windows()
         && !now.is_unscheduled()
         && now.schedule_starts_at_ms() != agreed.schedule_starts_at_ms();
     let mut now = Task {

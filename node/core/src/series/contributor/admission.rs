@@ -48,6 +48,7 @@ pub(in crate::series) fn may_report(
     payer: Option<&Payer>,
 ) -> Checked<CertifiedCommittee> {
     let (store, task) = (&ctx.view, &view.task);
+    or_refuse!(is_current(task));
     or_refuse!(consent.objection(store, view)?.map_or(Ok(()), no));
     if let Some(gap) = crate::kernel::coverage::gap(store, &ctx.shared.policy.trust, task)? {
         return refuse_with("refused", gap, Remedy::TrustAggregator);
@@ -100,6 +101,12 @@ pub(in crate::series) fn may_report(
         or_refuse!(consent.affords(store, (&view.id, cost), reserve)?);
     }
     Ok(charge::reserved(ctx, view, (payer, mode))?.map(|_| committee))
+}
+
+/// Refuses a retired task.
+fn is_current(task: &Task) -> Verdict<()> {
+    let refusal = |reason| no(format!("{reason}; its operator must create it again"));
+    task.retirement().map_or(Ok(()), refusal)
 }
 
 /// Whether the task and the policy allow a report with or without persons.
@@ -314,6 +321,7 @@ fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
 /// # Errors
 /// `refused`, naming the mode that can.
 pub fn supports(task: &Task, mode: Mode) -> Result<(), CommandError> {
+    is_current(task)?;
     let extra = &task.statistics.extra;
     let join = |series: &str| Remedy::Join {
         series: series.into(),

@@ -8,7 +8,7 @@ use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{IMPROVEMENT_VERSION, METRIC_VERSION, RELEASES_MAX, Task};
+use fieldmark_protocol::task::{RELEASES_MAX, Task};
 
 use crate::aggregation::params;
 use crate::kernel::context::Checked;
@@ -19,15 +19,15 @@ use crate::specs::challenges::{edges, ranking};
 /// The most new releases of one model that enter a window.
 const NEW_MAX: usize = 2;
 
-/// Whether a release can take the place of another in a task's series: it is the same model, reads and predicts the same things,
+/// Whether a release can take the place of another in a series: it is the same model, reads and predicts the same things,
 /// and is restricted only if the other is.
-fn succeeds(task: &Task, new: &ReleaseView, old: &ReleaseView) -> bool {
+fn succeeds(new: &ReleaseView, old: &ReleaseView) -> bool {
     let (ours, theirs) = (&new.release, &old.release);
     let inputs = |release: &Release| {
         let mut inputs = release.inputs.clone();
-        // Earlier nodes do not convert between float widths.
+        // Requests are converted between float widths.
         for input in &mut inputs {
-            if task.version >= IMPROVEMENT_VERSION && input.datatype == "FP64" {
+            if input.datatype == "FP64" {
                 "FP32".clone_into(&mut input.datatype);
             }
         }
@@ -57,11 +57,9 @@ pub(super) struct Versions {
 /// Whether a task's series can measure a release in the place of one that it has entered.
 pub(super) fn can_follow(task: &Task, view: &ReleaseView, entered: &ReleaseView) -> bool {
     view.withdrawn.is_none()
-        && succeeds(task, view, entered)
+        && succeeds(view, entered)
         // A release without the scores that the metric needs would make every contributor refuse the window.
         && ranking::suits(&task.statistics.extra, &view.release)
-        // A series keeps its version, and nodes of an earlier one would ignore the release's threshold.
-        && (task.version >= METRIC_VERSION || !view.release.decision.changes_results())
 }
 
 /// The versions of each model that has a newer one than the task measures.
@@ -145,7 +143,7 @@ pub(crate) fn agreed(store: &dyn Read, view: &tasks::TaskView) -> Checked<()> {
     let measured = views(store, &view.task.statistics.releases)?;
     let stranger = measured
         .iter()
-        .find(|new| !agreed.iter().any(|old| succeeds(&joined.task, new, old)));
+        .find(|new| !agreed.iter().any(|old| succeeds(new, old)));
     Ok(stranger.map_or(Ok(()), |stranger| {
         let message = format!(
             "the window measures {}, which is not a new release of a model that you agreed to; join the series again to accept it",

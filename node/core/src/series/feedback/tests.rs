@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use fieldmark_fl::schema::Schema;
 use fieldmark_protocol::challenge::{Challenge, Slice};
-use fieldmark_protocol::task::{EXCHANGE_VERSION, Recurrence};
+use fieldmark_protocol::task::Recurrence;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, SecretKey};
 

@@ -3,7 +3,7 @@
 //! Such a window is outside the schedule, so it moves and closes no other. It takes no traffic, because a request enters only the
 //! window of its time. [`crate::series::consent`] limits how many of them a dataset enters.
 //!
-//! From task version 13, a version that an improvement campaign produced gets none. The campaign's held-out round is its result, and
+//! A version that an improvement campaign produced gets none. The campaign's held-out round is its result, and
 //! takes the window's name.
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Eligibility, LABEL_VERSION, Task};
+use fieldmark_protocol::task::{Eligibility, Task};
 
 use super::following::{Versions, can_follow, updated_models, with_releases};
 use crate::privacy::budgets::DELTA_DEFAULT;
@@ -199,7 +199,7 @@ fn next_number(store: &dyn Read, first: &TaskView, windows: &[Window]) -> Result
 /// Whether the held-out round of the campaign that produced a release is its result. A window would score the same records again.
 fn has_campaign_result(store: &dyn Read, release: &ReleaseView) -> Result<bool, StoreError> {
     Ok(campaign_of(store, release)?.is_some_and(|view| {
-        view.campaign.selection().is_some() && view.campaign.round.version >= LABEL_VERSION
+        view.campaign.selection().is_some() && view.campaign.round.version.has_public_selection()
     }))
 }
 

@@ -336,7 +336,7 @@ impl Draft<'_> {
             let Some(task) = tasks::task(store, &known.challenge.task)? else {
                 continue;
             };
-            // Released nodes tell an operator's feedback series apart by name alone.
+            // Companies join a feedback series by its name.
             if task.task.recurrence.is_some() && self.feedback.is_some() {
                 let message = format!(
                     "you already created a feedback series '{}', and its name cannot be reused; choose a different \

@@ -9,7 +9,7 @@ use fieldmark_fl::schema::Schema;
 use fieldmark_protocol::record::PAYLOAD_BYTES_MAX;
 use fieldmark_protocol::task::{
     CATEGORIES_MAX, ColumnLevels, ConditionFamily, ConditionInputs, Conditions, ContractColumn,
-    ENTITY_TYPES_MAX, Extra, LABEL_VERSION, LossEncoding, Statistics,
+    ENTITY_TYPES_MAX, Extra, LossEncoding, Statistics,
 };
 
 use super::ranking::placeholder_classes;
@@ -98,8 +98,7 @@ pub(super) fn choose_outputs(draft: Draft<'_>, extra: &mut Extra) {
             .take(ENTITY_TYPES_MAX)
             .map(|name| name.to_uppercase()),
     );
-    let is_current = draft.task_version.is_none_or(|version| version >= LABEL_VERSION);
-    if types.len() > 1 && is_current && extra.can_test_entities() {
+    if types.len() > 1 && extra.can_test_entities() {
         extra.conditions.entity_types = types.into_iter().collect();
         if !fits(draft, extra) {
             extra.conditions.entity_types.clear();
@@ -125,15 +124,11 @@ fn fits(draft: Draft<'_>, extra: &Extra) -> bool {
         && draft.has_room_for(extra, params.models.saturating_mul(releases))
 }
 
-/// A challenge file keeps its meaning unless it asks for conditions, and a series that is kept open to older nodes stays so.
+/// A challenge file keeps its meaning unless it asks for conditions.
 fn is_default(draft: Draft<'_>, extra: &Extra) -> bool {
-    let Some(series) = &draft.feedback else {
-        return false;
-    };
-    let is_current = (series.score_logs || extra.proves_totals()) && draft.paired != Some(false);
     let is_scored = extra.supplied.is_none() && extra.has_record_scores();
     let is_large = draft.epsilon * f64::from(draft.records_max) >= EPSILON_RECORDS_MIN;
-    is_current && is_scored && is_large && !draft.per_site
+    draft.feedback.is_some() && is_scored && is_large && !draft.per_site
 }
 
 /// Whether a series can take these conditions by default. The interval of a ranking metric may be mostly noise, so that is bounded.

@@ -1,9 +1,7 @@
 //! A feedback series in a challenge's specification.
 
 use fieldmark_fl::cast::to_u32;
-use fieldmark_protocol::task::{
-    Extra, FIELD_SLICE, METRIC_VERSION, PERIOD_MS, Recurrence, ScoreKind, Statistic, SuppliedScore,
-};
+use fieldmark_protocol::task::{Extra, PERIOD_MS, Recurrence, ScoreKind, Statistic, SuppliedScore};
 
 use super::scoring::invalid;
 use super::{ChallengeSpec, Draft, FeedbackSpec, SpecError};
@@ -47,13 +45,11 @@ pub(super) fn collect(spec: &ChallengeSpec, extra: &mut Extra) -> Result<(), Spe
         );
     }
     extra.starts_with_history = series.history;
-    // Means such as the failure rate divide by the number of labelled records.
-    let has_means = !extra.collected.is_empty();
     extra
         .collected
         .extend(series.score_logs.then_some(Statistic::Logged));
-    // The count also keeps released nodes, which record no regressor, from paying for empty reports.
-    if has_means && extra.least_version() >= METRIC_VERSION || extra.target_range.is_some() {
+    // Means such as the failure rate divide by the number of labelled records.
+    if extra.supplied.is_none() {
         extra.collected.insert(Statistic::Unlabelled);
     }
     Ok(())
@@ -69,10 +65,7 @@ fn choose_labels(spec: &ChallengeSpec, series: &FeedbackSpec, extra: &mut Extra)
                 "`check_labels` needs models that predict a class or a number; remove it",
             );
         }
-        // A series that is kept open to older nodes stays so.
-        let is_current = series.score_logs || extra.ranking.is_some() || extra.proves_totals();
-        let is_default = has_labels && is_current && spec.paired != Some(false);
-        extra.checks_labels = series.check_labels.unwrap_or(is_default);
+        extra.checks_labels = series.check_labels.unwrap_or(has_labels);
         return Ok(());
     };
     let problem = if !has_labels || extra.target_range.is_some() || spec.multi_label {
@@ -88,23 +81,6 @@ fn choose_labels(spec: &ChallengeSpec, series: &FeedbackSpec, extra: &mut Extra)
         return Ok(());
     };
     invalid("feedback", format!("the default label '{label}' {problem}"))
-}
-
-/// Whether it is a series that released nodes can report to.
-pub(super) fn is_single(spec: &ChallengeSpec) -> bool {
-    let is_plain = |series: &FeedbackSpec| {
-        series.label_delay.is_none()
-            && !series.follow_releases
-            && !series.score_logs
-            && !series.history
-            && series.check_labels != Some(true)
-    };
-    let is_field = matches!(spec.slice.as_slice(), [slice] if slice.name == FIELD_SLICE);
-    spec.feedback.as_ref().is_some_and(is_plain)
-        && is_field
-        && spec.conditions != Some(true)
-        && spec.models.len() == 1
-        && !Draft(spec).is_ranked()
 }
 
 /// Checks that a specification with `[feedback]` measures what production traffic can tell.

@@ -79,8 +79,7 @@ impl Draft<'_> {
             Some((metric, info)) => self.apply_structure(metric, info, &mut extra)?,
             None => self.keys().apply(&mut extra, self.models.len())?,
         }
-        // Released nodes refuse such a task anyway, so the failure rate excludes nobody.
-        if extra.least_version() > 1 && extra.score != ScoreKind::Preference {
+        if extra.score != ScoreKind::Preference {
             extra.collected.insert(Statistic::Failures);
         }
         super::feedback::collect(self, &mut extra)?;
@@ -92,7 +91,6 @@ impl Draft<'_> {
         extra.windows_per_person = self.windows_per_person.unwrap_or(0);
         super::conditions::choose(*self, &mut extra)?;
         super::send_time::choose(*self, &mut extra)?;
-        super::omissions::choose(self.task_version, &mut extra)?;
         super::conditions::choose_outputs(*self, &mut extra);
         extra.check().map_err(SpecError::Measures)?;
         self.comparing(&extra)?;

@@ -8,7 +8,9 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Eligibility, ExternalModel, Extra, RELEASES_MAX, Statistics, Task};
+use fieldmark_protocol::task::{
+    Eligibility, ExternalModel, Extra, RELEASES_MAX, Statistics, Task, TaskVersion,
+};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{SpecError, aggregator, edges, eligibility, submissions};
@@ -40,9 +42,12 @@ pub enum NextError {
     /// The series was stopped, or its last window is signed.
     #[error("'{0}' was stopped or has had its last window; create a new series")]
     Ended(String),
+    /// The series is scored by rules that are known to be wrong.
+    #[error("{0}; create it again")]
+    Retired(String),
     /// An early window was requested of a series that has none.
     #[error(
-        "'{0}' has no early windows; they need a feedback series that takes datasets and has task version 13 or later"
+        "'{0}' has no early windows; they need a feedback series that takes datasets, and was created with task version 13"
     )]
     NoEarlyWindows(String),
     /// An early window was requested while this window takes reports.
@@ -133,6 +138,7 @@ pub fn next(
     let opens_at_ms = now_ms.max(before.closes_at_ms.min(ended_at(store, last)?));
     let name = format!("{name}-w{window}");
     let mut task = Task {
+        version: TaskVersion::CURRENT,
         name: name.clone(),
         statistics: Statistics {
             releases,
@@ -186,7 +192,6 @@ pub(crate) fn amend(store: &dyn Read, task: &mut Task, changes: &NextWindow) -> 
     };
     if let Some(participants) = participants {
         task.eligibility = eligibility(store, participants)?;
-        task.version = task.version.max(task.eligibility.least_version());
         // Closing at the previous count would shut out those who were added.
         if task.reports_expected > 0 {
             task.reports_expected = listed(task).unwrap_or(0);
@@ -235,7 +240,7 @@ fn enter(
     Ok((entered, waiting))
 }
 
-/// Sets the bin edges, text limit, version and noise that the task's models need.
+/// Sets the bin edges, text limit and noise that the task's models need.
 fn adapt(store: &dyn Read, before: &Task, task: &mut Task) -> Result<(), NextError> {
     edges::inherit(store, &before.statistics, &mut task.statistics)?;
     let mut added = task.statistics.clone();
@@ -249,11 +254,6 @@ fn adapt(store: &dyn Read, before: &Task, task: &mut Task) -> Result<(), NextErr
             extra.text_bytes_max = limit;
         }
     }
-    task.version = (task.version.max(extra.least_version())).max(super::version(
-        store,
-        &added,
-        task.recurrence.is_none(),
-    )?);
     // The same ε and δ, with the noise that these models need.
     let schema = Schema::new(&schema_params(task))?;
     let promised = (task.privacy.epsilon(), task.privacy.delta());

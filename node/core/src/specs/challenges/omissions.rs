@@ -1,4 +1,4 @@
-//! Whether a new task counts what its scores leave out, and the caps of a regressor's next window.
+//! The caps of a regressor's next window.
 //!
 //! The caps follow from released results alone. They change neither the sensitivity nor the cost, so they are not among the terms
 //! that a company agrees to.
@@ -8,30 +8,9 @@ use fieldmark_fl::omissions::Omissions;
 use fieldmark_ledger::batch;
 use fieldmark_ledger::series::Window;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{
-    Extra, FIELD_SLICE, LABEL_VERSION, LossEncoding, TARGET_MICRO_MAX, TargetRange, Task,
-};
+use fieldmark_protocol::task::{Extra, FIELD_SLICE, LossEncoding, TARGET_MICRO_MAX, TargetRange, Task};
 
-use super::SpecError;
-use super::scoring::invalid;
 use crate::aggregation::noisy::noisy_sum;
-
-/// The version of the last release that did not count omissions.
-const EARLIER_VERSION: u32 = LABEL_VERSION - 1;
-
-/// Applies the key `task_version`. It comes last, so that the new version changes no other default.
-pub(crate) fn choose(task_version: Option<u32>, extra: &mut Extra) -> Result<(), SpecError> {
-    match task_version {
-        None | Some(LABEL_VERSION) => extra.counts_omissions = extra.can_count_omissions(),
-        Some(EARLIER_VERSION) => {}
-        Some(found) => {
-            let message =
-                format!("expected {EARLIER_VERSION} for older nodes, or {LABEL_VERSION}; found {found}");
-            return invalid("task_version", message);
-        }
-    }
-    Ok(())
-}
 
 /// Gives `now` the caps of `agreed`, so that the two can be compared. The range of a data contract is a term, and stays.
 pub(crate) fn disregard(now: &mut Extra, agreed: &Extra) {

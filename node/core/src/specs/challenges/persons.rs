@@ -47,7 +47,6 @@ fn terms(windows: Option<u32>, (epsilon, delta): (f64, f64)) -> PerPerson {
 mod tests {
     use fieldmark_api::challenges::{ChallengeSpec, NextWindow};
     use fieldmark_protocol::Kind;
-    use fieldmark_protocol::task::PERSON_VERSION;
     use fieldmark_protocol::trust::TrustPolicy;
 
     use super::super::golden::{NOW_MS, Node};

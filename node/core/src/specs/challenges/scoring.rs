@@ -4,8 +4,8 @@ use fieldmark_ledger::catalogue;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
-    ENGINES, ExternalModel, METRIC_VERSION, PIXELS_RANGE, PROMPT_BYTES_MAX, PromptTask, SCORER_VERSION,
-    ScoreKind, Statistic, SuppliedScore, TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE,
+    ENGINES, ExternalModel, PIXELS_RANGE, PROMPT_BYTES_MAX, PromptTask, ScoreKind, Statistic, SuppliedScore,
+    TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE,
 };
 
 use super::measures::target_range;
@@ -76,23 +76,6 @@ impl Draft<'_> {
         };
         let (toml, scorer) = (toml.clone(), scorer.to_owned());
         Ok(Some((PromptTask { toml, scorer }, kind)))
-    }
-
-    /// The task version that a new challenge needs for its prompt. Before [`METRIC_VERSION`], the parser of labels and choices
-    /// ignored a response's conclusion.
-    pub(super) fn prompt_version(&self) -> u32 {
-        let table: toml::Table = self
-            .task
-            .as_ref()
-            .and_then(|task| task.parse().ok())
-            .unwrap_or_default();
-        let is = |key: &str, value: &str| table.get(key).and_then(toml::Value::as_str) == Some(value);
-        let has_choices = table.contains_key("choices") && !table.contains_key("lm_eval");
-        if (is("metric", "accuracy") || has_choices) && !is("read", "likeliest") {
-            METRIC_VERSION
-        } else {
-            1
-        }
     }
 
     /// The score that contributors compute.
@@ -199,11 +182,7 @@ impl Draft<'_> {
         let is_run_isolated = [None, Some(ScoreKind::Preference), Some(ScoreKind::Supplied)]
             .iter()
             .all(|kind| *kind != self.score().ok());
-        if !is_run_isolated
-            || self.kind().is_some()
-            || self.task.is_some()
-            || super::feedback::is_single(self)
-        {
+        if !is_run_isolated || self.kind().is_some() || self.task.is_some() {
             return Ok(spec);
         }
         for &id in &ids {
@@ -214,19 +193,8 @@ impl Draft<'_> {
                 let limits = spec.text_bytes_max.into_iter().chain(text_limit(&view.release));
                 spec.text_bytes_max = limits.min();
             }
-            if super::release_version(&view.release, &self.classes) >= SCORER_VERSION {
-                collect_failures(&mut spec);
-            }
         }
         Ok(spec)
-    }
-}
-
-/// Adds the failure rate to a specification, which gives its task version 6.
-pub fn collect_failures(spec: &mut ChallengeSpec) {
-    let name = Statistic::Failures.name().to_owned();
-    if !spec.statistics.contains(&name) {
-        spec.statistics.push(name);
     }
 }
 
@@ -236,19 +204,6 @@ pub(crate) fn text_limit(release: &Release) -> Option<u32> {
     match release.is_language() {
         true => Some(LANGUAGE_TEXT_BYTES),
         false => (takes_text && release.runtime.is_code()).then_some(TEXT_BYTES_DEFAULT),
-    }
-}
-
-/// Whether a release may predict classes that it does not list: words, or sets of labels. Versions before 6 took those from the
-/// labels in the data. A multi-label model of images cannot be told from its release alone.
-pub(super) fn has_open_classes(release: &Release) -> bool {
-    let names_words = release.outputs.iter().any(|output| output.datatype == "BYTES");
-    let is_multi_label =
-        release.measured_from > 0 && matches!(release.inputs.as_slice(), [input] if input.shape.len() < 3);
-    if release.labels.is_empty() {
-        names_words
-    } else {
-        is_multi_label
     }
 }
 

@@ -26,23 +26,21 @@ pub fn is_slow(release: &Release) -> bool {
     is_neural && release.size() >= SLOW_BYTES_MIN
 }
 
-/// Whether a task on these releases plans by size unless its file says otherwise. One that is kept open to older nodes stays so.
+/// Whether a task on these releases plans by size unless its file says otherwise.
 pub(super) fn is_default(
     draft: Draft<'_>,
     store: &dyn Read,
     releases: &[RecordId],
 ) -> Result<bool, StoreError> {
-    let is_suitable =
-        |extra: Extra| can_run_isolated(&extra) && (draft.feedback.is_none() || extra.proves_totals());
     for id in releases {
         if catalogue::release(store, id)?.is_some_and(|view| is_slow(&view.release)) {
-            return Ok(draft.paired != Some(false) && draft.extra().is_ok_and(is_suitable));
+            return Ok(draft.extra().is_ok_and(|extra| can_run_isolated(&extra)));
         }
     }
     Ok(false)
 }
 
-/// Applies the key. It comes last, so that its version changes no other default.
+/// Applies the key.
 pub(super) fn choose(draft: Draft<'_>, extra: &mut Extra) -> Result<(), SpecError> {
     extra.plans_by_size = draft.plans_by_size == Some(true);
     if extra.plans_by_size && !can_run_isolated(extra) {
@@ -62,7 +60,7 @@ fn can_run_isolated(extra: &Extra) -> bool {
 #[cfg(test)]
 mod tests {
     use fieldmark_protocol::Kind;
-    use fieldmark_protocol::task::{SIZE_VERSION, Task};
+    use fieldmark_protocol::task::Task;
 
     use super::*;
     use crate::aggregation::params::{self, ParamsError};

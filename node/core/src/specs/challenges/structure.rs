@@ -237,7 +237,7 @@ pub(super) fn suits(info: &KindInfo, structure: &Structure, release: &Release) -
 mod tests {
     use fieldmark_fl::registry::STRUCTURED;
     use fieldmark_protocol::RecordId;
-    use fieldmark_protocol::task::{Eligibility, PAIRED_VERSION, Task};
+    use fieldmark_protocol::task::{Eligibility, Task};
 
     use super::*;
     use crate::specs::challenges::{ChallengeSpec, PlanOptions, ranking};

@@ -105,7 +105,7 @@ fn column(spec: &ColumnSpec) -> Result<ContractColumn, TaskError> {
 #[cfg(test)]
 mod tests {
     use fieldmark_api::contract::DataContract;
-    use fieldmark_protocol::task::{METRIC_VERSION, Statistic};
+    use fieldmark_protocol::task::Statistic;
 
     use crate::specs::challenges::golden::{NOW_MS, Node};
     use crate::specs::challenges::{ChallengeSpec, Draft};

@@ -5,7 +5,7 @@ use fieldmark_fl::interval::Release;
 use fieldmark_fl::sites::Sites;
 use fieldmark_ledger::board::ResultInputs;
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::{ContractClass, PAIRED_VERSION, Task};
+use fieldmark_protocol::task::{ContractClass, Task};
 use fieldmark_results::sites::SiteAnalysis;
 
 use super::{Board, Fixed, estimate, model_name};
@@ -32,8 +32,7 @@ pub(super) fn complete(board: &mut Board, inputs: &ResultInputs, release: &Relea
              and curves pool the records of all companies."
                 .to_owned(),
         );
-    } else if ORDER_METRICS.contains(&board.metric.as_str()) && task.version >= PAIRED_VERSION {
-        // Leaderboards of earlier versions stay identical on all nodes that can read them.
+    } else if ORDER_METRICS.contains(&board.metric.as_str()) && task.version.notes_pooled_order() {
         board.notices.push(
             "This metric also compares records of different companies. Where their shares of positives differ, a model can score well \
              by recognising the company. A challenge with `per_site` ranks within companies."

@@ -7,7 +7,6 @@ use fieldmark_ledger::batch;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue::{Model, ReleaseView};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::LABEL_VERSION;
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{News, NewsKind, news_id, published, warning_text};
@@ -119,7 +118,9 @@ pub(super) fn add(
             found.extend(verdict(store, model, (&view, &course), policy, about)?);
         }
         // An upgrade must not announce the campaigns that ended before it.
-        if view.campaign.round.version >= LABEL_VERSION || is_open(course::progress(store, &view)?.stage) {
+        if view.campaign.round.version.has_public_selection()
+            || is_open(course::progress(store, &view)?.stage)
+        {
             found.push(item);
         }
     }

@@ -2,9 +2,7 @@
 
 use fieldmark_ledger::batch::Phase;
 use fieldmark_protocol::endorsement::Endorsement;
-use fieldmark_protocol::task::{
-    CONTRIBUTOR_ROLE, Eligibility, IMPROVEMENT_VERSION, LABEL_VERSION, Recurrence,
-};
+use fieldmark_protocol::task::{CONTRIBUTOR_ROLE, Eligibility, Recurrence};
 
 use super::*;
 

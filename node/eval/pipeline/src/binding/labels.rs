@@ -15,8 +15,6 @@ const DROPPED_MAX: usize = 20;
 pub(super) struct Labels<'a> {
     facts: &'a Facts<'a>,
     reading: &'a ReadOptions,
-    /// The rules of the newest version, and those of the task.
-    current: LabelRules<'a>,
     rules: LabelRules<'a>,
     /// The labels that no map drops, the most frequent first.
     kept: Vec<&'a String>,
@@ -27,12 +25,8 @@ pub(super) struct Labels<'a> {
 impl<'a> Labels<'a> {
     /// `reading` has the complete label map.
     pub(super) fn new(facts: &'a Facts<'a>, reading: &'a ReadOptions) -> Self {
-        let mut current = LabelRules::of(reading);
-        current.column = facts.label_column;
-        let rules = match facts.purpose {
-            Purpose::Task { extra, .. } => current.under(extra),
-            _ => current,
-        };
+        let mut rules = LabelRules::of(reading);
+        rules.column = facts.label_column;
         let mut kept = Vec::from_iter(
             facts
                 .labels
@@ -43,7 +37,6 @@ impl<'a> Labels<'a> {
         let mut labels = Self {
             facts,
             reading,
-            current,
             rules,
             kept,
             mappings: Vec::new(),
@@ -90,7 +83,7 @@ impl<'a> Labels<'a> {
         }
     }
 
-    /// Local scores are refused, and so are the joins that released versions refused.
+    /// Only local scores are refused, because no label may decide a join.
     pub(super) fn check_any_match(&self, binding: &mut Binding) {
         for (own, mapping) in self.named().filter(|(_, mapping)| self.matches_none(mapping)) {
             let (labels, owner, classes) = (
@@ -99,14 +92,7 @@ impl<'a> Labels<'a> {
                 listed(&own.names),
             );
             let advice = self.advice(own, mapping).text + self.numbered_hint(own) + &self.column_hint();
-            let is_refused = match self.facts.purpose {
-                Purpose::Local { .. } => true,
-                Purpose::Task {
-                    extra, is_campaign, ..
-                } => is_campaign && !extra.counts_omissions && extra.contract.is_none(),
-                Purpose::Registration | Purpose::Log(_) => false,
-            };
-            match is_refused {
+            match matches!(self.facts.purpose, Purpose::Local { .. }) {
                 true => {
                     let cause = format!("no label ({labels}) is a class of {owner} ({classes})");
                     binding.refuse(DataRefusal::NoLabelIsAClass {
@@ -122,7 +108,6 @@ impl<'a> Labels<'a> {
                 }),
             }
         }
-        binding.refusals.extend(self.released_refusal());
     }
 
     pub(super) fn check_guesses(&self, binding: &mut Binding) {
@@ -198,7 +183,7 @@ impl<'a> Labels<'a> {
                 extra,
                 is_campaign: false,
                 ..
-            } if !extra.counts_omissions && extra.contract.is_none() => {
+            } if !extra.counts_omissions() && extra.contract.is_none() => {
                 "this task counts them as incorrect".to_owned()
             }
             Purpose::Task {
@@ -312,7 +297,7 @@ impl<'a> Labels<'a> {
             return mapping;
         }
         let is_guess = |(label, classes): &(&String, &Vec<String>)| {
-            self.current.class(label, &own.names) != classes.first()
+            self.rules.class(label, &own.names) != classes.first()
         };
         mapping.guessed = mapping
             .classes
@@ -331,33 +316,6 @@ impl<'a> Labels<'a> {
             labels.push(positive.to_owned());
         }
         binary_names(classes, &labels, positive)
-    }
-
-    /// Before version 13, a data contract refuses labels that are mostly codes without a meaning. The majority decides: if all labels
-    /// had to be codes, the refusal would reveal that no record has another.
-    fn released_refusal(&self) -> Option<String> {
-        let Purpose::Task { extra, .. } = self.facts.purpose else {
-            return None;
-        };
-        let (own, mapping) = self
-            .named()
-            .next()
-            .filter(|_| !extra.counts_omissions && extra.contract.is_some())?;
-        let codes = self.facts.labels.iter().filter(|(label, _)| is_code(label));
-        let has_meaning = !self.reading.mapping.labels.is_empty()
-            || !self.reading.declared_classes().is_empty()
-            || own.names.iter().any(|class| is_code(class))
-            || ["0", "1"]
-                .iter()
-                .any(|code| self.rules.class(code, &own.names).is_some());
-        (!has_meaning && codes.map(|(_, count)| count).sum::<u64>() > self.facts.count / 2).then(|| {
-            format!(
-                "most labels are numbers or booleans, but the classes are {}, so no record would count with such a label. {}; \
-                 for a registered dataset, pass it to `fieldmark data add` with the same --name",
-                own.names.join(", "),
-                self.advice(own, mapping).text
-            )
-        })
     }
 
     fn numbered_hint(&self, own: &Classes) -> &'static str {

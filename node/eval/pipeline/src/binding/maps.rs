@@ -7,7 +7,7 @@ use fieldmark_prediction::{CLASS_SEPARATOR, Decoder, LabelRules, Signature, own_
 
 use super::{Classes, Purpose};
 
-/// A file's label map with the models' own codes. A data contract names its classes, and older tasks have no such map.
+/// A file's label map with the models' own codes. A data contract names its classes, and a prompt has its own labels.
 #[must_use]
 pub fn complete_map(
     models: &[&Signature],
@@ -18,7 +18,7 @@ pub fn complete_map(
         Purpose::Task { extra, .. } => {
             let positive = extra.positive.and_then(|at| extra.classes.get(usize::from(at)));
             (
-                extra.counts_omissions && extra.contract.is_none(),
+                extra.counts_omissions() && extra.contract.is_none(),
                 positive.map(String::as_str),
             )
         }

@@ -80,21 +80,15 @@ fn a_new_task_guesses_no_code_and_no_label_refuses_it() {
         ..Contract::default()
     };
     let options = "`--label-map 0=legit,1=fraud` or `--label-map 0=fraud,1=legit`";
-    for (counts_omissions, has_contract, code, is_refused) in [
-        (true, false, "no-matching-label", false),
-        (true, true, "no-matching-label", false),
-        (false, false, "labels-by-position", false),
-        (false, true, "no-matching-label", true),
-    ] {
+    for has_contract in [false, true] {
         let extra = Extra {
-            counts_omissions,
             contract: has_contract.then(|| contract.clone().into()),
             ..Extra::default()
         };
         let found = bound("0;1", &["fraud;legit"], &[], task(&extra));
         assert_eq!(
             (codes(&found), !found.refusals.is_empty()),
-            (vec![code], is_refused)
+            (vec!["no-matching-label"], false)
         );
         assert!(found.warnings[0].message.contains(options), "{found:?}");
         assert_eq!(found.suggestions.len(), 2);
@@ -116,10 +110,7 @@ fn local_scores_match_nothing_by_position() {
 
 #[test]
 fn a_partial_match_of_codes_refuses_local_scores_but_no_task() {
-    let extra = Extra {
-        counts_omissions: true,
-        ..Extra::default()
-    };
+    let extra = Extra { ..Extra::default() };
     for (labels, classes) in [
         ("1;2", "no;yes"),
         ("0;1;2", "NEGATIVE;POSITIVE"),

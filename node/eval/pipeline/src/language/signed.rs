@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use fieldmark_node_data::{DatasetFile, Fields};
-use fieldmark_prompts::{LabelParser, Question, Record, Task};
+use fieldmark_prompts::{Question, Record, Task};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::{ExternalModel, METRIC_VERSION, PromptTask};
+use fieldmark_protocol::task::{ExternalModel, PromptTask};
 use fieldmark_providers::Responses;
 use fieldmark_results::CommandError;
 
@@ -102,15 +102,6 @@ impl SignedPrompt {
             )));
         }
         Ok(Self(task))
-    }
-
-    /// Parses responses as every contributor to a task of this version does.
-    #[must_use]
-    pub fn at_version(self, version: u32) -> Self {
-        Self(self.0.with_label_parser(match version {
-            METRIC_VERSION.. => LabelParser::Conclusion,
-            _ => LabelParser::Mentions,
-        }))
     }
 
     /// The columns that the prompt shows as they are.
@@ -367,7 +358,6 @@ mod tests {
             text: "**Refund**\nUnlikely.\n\nAnswer: billing".into(),
             ..Reply::default()
         };
-        let score = |version| prompt.clone().at_version(version).0.score(&record, &reply).score;
-        assert_eq!([METRIC_VERSION - 1, METRIC_VERSION].map(score), [0.0, 1.0]);
+        assert_eq!([prompt.0.score(&record, &reply).score], [1.0]);
     }
 }

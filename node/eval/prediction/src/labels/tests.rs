@@ -82,33 +82,6 @@ fn a_label_matches_by_what_it_says_and_never_by_position() {
 }
 
 #[test]
-fn tasks_before_version_13_keep_their_matches() {
-    let released = |column| LabelRules::of_column(column).under(&Extra::default());
-    for (rules, labels, classes, expected) in [
-        (
-            released("label"),
-            "0;1.0;True;2;FRAUD",
-            "fraud;legit",
-            "fraud;legit;legit;;fraud",
-        ),
-        (released("label"), "0;1;Y", "yes;no", "yes;no;"),
-        (released("label"), "1;0", "1.0;2.0", "1.0;"),
-        (released("label"), "tabby;0", IMAGENET, ";tabby, tabby cat"),
-        (released("is_fraud"), "1;no;Y", "fraud;legit", "fraud;legit;"),
-        (released("label").by_name(), "0;1;NO", "no;yes", ";;no"),
-    ] {
-        assert_eq!(matched(rules, labels, classes), expected, "{labels}");
-    }
-    let order = names("neg;pos");
-    let declared = LabelRules {
-        order: &order,
-        ..released("label")
-    };
-    assert_eq!(matched(declared, "neg;pos", "bad;good"), "bad;good");
-    assert_eq!(matched(declared.in_rounds(), "neg;pos", "bad;good"), ";");
-}
-
-#[test]
 fn a_map_overrides_every_rule_and_can_drop_a_label() {
     let reading = mapped(&[("1", "no"), ("0", "YES"), ("No", "")]);
     assert_eq!(

@@ -95,7 +95,6 @@ fn prepared(definition: Definition, is_checked: bool) -> Result<Task, Definition
             .transpose()
             .map_err(|detail| DefinitionError::new("choices", detail))?,
         labels: Labels::new(labels),
-        label_parser: crate::LabelParser::Conclusion,
         replays_chats: false,
         ignored: ignored.map_err(|error| DefinitionError::new("ignore", error.to_string()))?,
         pattern: pattern

@@ -6,15 +6,9 @@ use serde_json::Value;
 use super::definition::{Metric, Read};
 use super::{Scored, Task, lm_eval::filters::is_invalid};
 use crate::answer::{Unread, final_answer};
-use crate::{LabelParser, Record, Reply, choices, json};
+use crate::{Record, Reply, choices, json};
 
 impl Task {
-    /// Selects the rules for labels and choices. The default is the newest.
-    #[must_use]
-    pub fn with_label_parser(self, label_parser: LabelParser) -> Self {
-        Self { label_parser, ..self }
-    }
-
     /// What an answer is worth. Any text has a score. With the metric `judge` it is 0 until the judge's grade takes its place.
     #[must_use]
     pub fn score(&self, record: &Record, reply: &Reply) -> Scored {
@@ -76,10 +70,10 @@ impl Task {
             answer = self.found(answer).ok_or(Unread::NoMatch)?;
         }
         if self.is_multiple_choice() {
-            return choices::picked(&self.choices_of(record), answer, self.label_parser).map(choices::letter);
+            return choices::picked(&self.choices_of(record), answer).map(choices::letter);
         }
         match self.definition.metric {
-            Metric::Accuracy => self.labels.parse(answer, self.label_parser).and_then(label),
+            Metric::Accuracy => self.labels.named(answer).and_then(label),
             Metric::Json => json::found(answer)
                 .map(|value| value.to_string())
                 .ok_or(Unread::NoJson),

@@ -18,16 +18,6 @@ pub static EXACT_MATCH: Scorer = Scorer {
     score: |target, prediction| of_texts(target, prediction, exact_match),
 };
 
-/// Exact match as private tasks below version 6 score it: only surrounding whitespace is ignored.
-pub static EXACT_MATCH_V1: Scorer = Scorer {
-    name: "exact_match",
-    version: 1,
-    title: "exact match",
-    kind: Kind::ShortText,
-    companion: None,
-    score: |target, prediction| of_texts(target, prediction, same_but_for_whitespace),
-};
-
 /// F1 of the words that both texts share.
 pub static F1: Scorer = Scorer {
     name: "f1",
@@ -37,10 +27,6 @@ pub static F1: Scorer = Scorer {
     companion: Some("exact_match"),
     score: |target, prediction| of_texts(target, prediction, token_f1),
 };
-
-fn same_but_for_whitespace(answer: &str, reference: &str) -> f64 {
-    f64::from(!reference.trim().is_empty() && answer.trim() == reference.trim())
-}
 
 /// 1 if both texts have the same tokens. A prediction far longer than its reference is no match and is not normalised, so a
 /// hostile model cannot choose how long scoring takes.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_package::starter::{self, Start, Started};
 use fieldmark_package::{Package, RunnerBuilder, Source, pack};
-use fieldmark_protocol::manifest::{DESCRIPTION_VERSION, Manifest, Role};
+use fieldmark_protocol::manifest::{Manifest, Role};
 use fieldmark_supervisor::{Runner, SupervisorConfig};
 use fieldmark_tensors::values;
 use serde_json::Value;

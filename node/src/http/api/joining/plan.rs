@@ -1,7 +1,7 @@
 //! One plan for joining a challenge, a feedback series or a campaign. The routes and the console build it, show it and carry it out.
 //!
 //! Building a plan changes nothing. The core repeats its own checks when it gets the command, and refuses one that lacks an approval.
-//! Values in the data only cause warnings, except for coded labels in a task before version 13.
+//! Values in the data only cause warnings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -395,7 +395,7 @@ fn challenge_command(offer: &Offer, request: &JoinChallenge) -> Result<Command, 
 /// Checks the file of a registered dataset. That takes a time that depends on its records, so it is done before anything is scheduled.
 pub(crate) async fn check_file(handle: &NodeHandle, task: &Task, dataset: &str) -> Result<(), Failure> {
     if let Some(data) = file_of(handle, task, dataset)? {
-        binding::check_released(task, &data, &Box::pin(private_eval::file(handle, &data)).await?)?;
+        Box::pin(private_eval::file(handle, &data)).await?;
         private_eval::check_corpus(task, &data)?;
     }
     Ok(())

@@ -137,11 +137,10 @@ impl Stored {
         self.has_earlier_logs |= logged_order(kept).0.is_some_and(|at_ms| at_ms < joined_at_ms);
     }
 
-    /// The warnings of the binding of the stored labels, in a task that guesses no code.
+    /// The warnings of the binding of the stored labels.
     pub(super) fn label_warnings(&self, task: &Task, label_map: &BTreeMap<String, String>) -> Vec<String> {
         let extra = &task.statistics.extra;
-        let applies = extra.counts_omissions && !task.reports_ratings();
-        let Some((classes, labels)) = self.labels.clone().filter(|_| applies) else {
+        let Some((classes, labels)) = self.labels.clone().filter(|_| extra.counts_omissions()) else {
             return Vec::new();
         };
         let reading = ReadOptions {

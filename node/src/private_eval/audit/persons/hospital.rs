@@ -269,7 +269,6 @@ impl Hospital {
         let task = task.with_statistics(&[self.release], &[slice], records_max);
         let mut task = task.with_window(self.now + 1_000 * from, self.now + 1_000 * to);
         change(&mut task);
-        task.version = task.version.max(task.statistics.extra.least_version());
         task.privacy.l2_squared =
             params::sensitivity_squared(&task, &Schema::new(&params::schema_params(&task)).unwrap());
         task.privacy.sigma_squared = 8 * task.privacy.l2_squared;

@@ -12,7 +12,7 @@ use fieldmark_ledger::{campaigns, endorsement};
 use fieldmark_protocol::campaign::TaskPosition;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Eligibility, RESTRICTED_VERSION, Task};
+use fieldmark_protocol::task::{Eligibility, Task};
 use fieldmark_protocol::text::NAME_BYTES_MAX;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::Remedy;
@@ -74,9 +74,7 @@ pub fn objection(
         let publisher = BTreeSet::from([view.author]);
         let agreement = endorsement::standing(store, &publisher, operator, &role, task.closes_at_ms)?;
         let is_open = task.eligibility == Eligibility::Open && task.recurrence.is_none();
-        let cause = if task.version < RESTRICTED_VERSION {
-            format!("its task must have version {RESTRICTED_VERSION}; the operator must update fieldmark")
-        } else if view.author != *operator && agreement != endorsement::Standing::Endorsed {
+        let cause = if view.author != *operator && agreement != endorsement::Standing::Endorsed {
             let error = refused(format!(
                 "{label} is restricted, and its vendor, {}, has not agreed to this operator's challenges until the end of the window",
                 view.author.short()

@@ -7,7 +7,7 @@ use fieldmark_protocol::access::{Body, Content, Decision, Outcome, Statement, Su
 use fieldmark_protocol::aggregation::Transcript;
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Eligibility, RESTRICTED_VERSION, Recurrence};
+use fieldmark_protocol::task::{Eligibility, Recurrence};
 use fieldmark_protocol::{Kind, PublicKey, RecordId, ReportId, merkle, text, wire};
 
 use super::challenges::{objection, operator_role};

@@ -4,7 +4,7 @@ use fieldmark_api::audit::AuditEntry;
 use fieldmark_api::challenges::{LocalCounts, ScoredSums};
 use fieldmark_fl::head::{Objective, Start};
 use fieldmark_fl::privacy::Rho;
-use fieldmark_protocol::task::{HEAD_VERSION, Round, Step, Task};
+use fieldmark_protocol::task::{Round, Step, Task};
 
 use super::*;
 use crate::aggregation::params::{self, ParamsError};
@@ -179,7 +179,6 @@ fn a_round_must_state_the_sensitivity_of_its_length_and_grid() {
     let odd = checked(&|task| first_round(task).steps = 1_500);
     assert!(matches!(odd, ParamsError::Gradient { .. }));
     let inline = checked(&|task| {
-        task.version = TRAINING_VERSION;
         first_round(task).length = 1_901;
     });
     assert!(matches!(
@@ -289,7 +288,6 @@ fn whether_a_company_says_that_it_is_back_does_not_show_when_scoring_ended() {
         let mut company = Company::new(|campaign| {
             let mut wishes = head_wishes(campaign.base().unwrap(), 3);
             wishes.statistics.extra.missing_views = true;
-            wishes.statistics.extra.counts_omissions = true;
             *campaign = compose(wishes).unwrap();
         });
         company.join(Mode::Isolated, 10.0).unwrap();

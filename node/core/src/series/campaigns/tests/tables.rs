@@ -4,7 +4,7 @@ use fieldmark_fl::interval::Release as Aggregate;
 use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_protocol::campaign::CampaignKind;
-use fieldmark_protocol::task::{TRAINING_VERSION, Task};
+use fieldmark_protocol::task::Task;
 use fieldmark_protocol::wire;
 use fieldmark_results::isolation::IsolationLevel;
 use prost::Message as _;

@@ -3,7 +3,7 @@
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::registry::KindInfo;
 use fieldmark_protocol::campaign::NO_RELEASE;
-use fieldmark_protocol::task::{ColumnKind, Extra, IMPROVEMENT_VERSION, ScoreKind, Task};
+use fieldmark_protocol::task::{ColumnKind, Extra, ScoreKind, Task};
 use fieldmark_results::Remedy;
 use fieldmark_results::names::alike;
 
@@ -53,11 +53,11 @@ pub fn has_column(data: &Declaration, name: &str, kind: ColumnKind) -> bool {
 /// # Errors
 /// `refused` with what does not fit.
 pub fn fitting(task: &Task, data: &Declaration, mode: Mode) -> Result<(), CommandError> {
+    super::is_current(task)?;
     let extra = &task.statistics.extra;
     // A record of a feedback series is in the slices that it names, and needs none.
     // Nor does one of an improvement, which is the only campaign with missing views.
-    let is_improvement =
-        task.training.is_some() && task.version >= IMPROVEMENT_VERSION && extra.missing_views;
+    let is_improvement = task.training.is_some() && extra.missing_views;
     let slices = if task.recurrence.is_some() || is_improvement {
         &[]
     } else {

@@ -1,7 +1,6 @@
 //! A first window that opens at once: what it takes, when it is reported, and what later windows inherit.
 
 use fieldmark_protocol::aggregation::{Abort, AbortReason};
-use fieldmark_protocol::task::PAIRED_VERSION;
 
 use super::traffic::{id_of, record, sample};
 use super::*;

@@ -504,7 +504,6 @@ fn the_task_alone_decides_whether_a_series_pauses_when_its_trusted_mode_ends() {
         let mut node = operating(|task| {
             let logged = scores_logs.then_some(fieldmark_protocol::task::Statistic::Logged);
             task.statistics.extra.collected.extend(logged);
-            task.version = task.version.max(task.statistics.extra.least_version());
         });
         node.options.policy.trust.models_by = [node.options.keys.identity.public()].into();
         let mut node = node.restart();

@@ -85,7 +85,6 @@ fn after(stream: &[Option<Said>], records_max: u32, terms: impl Into<Terms>) -> 
             history::with_history(task);
             task.recurrence.as_mut().unwrap().label_delay_ms = 0;
         }
-        task.version = task.version.max(task.statistics.extra.least_version());
     });
     for step in 1..=report_step.map_or(60, |_| 85) {
         for (place, said) in (0..).zip(stream) {

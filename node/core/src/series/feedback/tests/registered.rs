@@ -2,7 +2,6 @@
 
 use fieldmark_api::feedback::DatasetPlan;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::SCORER_VERSION;
 
 use super::*;
 use crate::io::{PrivacyCommand, RegistryCommand};

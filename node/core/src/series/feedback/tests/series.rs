@@ -1,7 +1,6 @@
 //! Slices, the label delay, new releases, and what a series costs.
 
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::SCORER_VERSION;
 use fieldmark_results::traffic::Sample;
 
 use super::traffic::{record, sample};

@@ -9,7 +9,6 @@ use fieldmark_fl::regression;
 use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::Kind as Record;
-use fieldmark_protocol::task::{METRIC_VERSION, PAIRED_VERSION};
 
 use super::*;
 use crate::series::campaigns::{CampaignSpec, comparison_metric};

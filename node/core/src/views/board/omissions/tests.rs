@@ -18,10 +18,7 @@ fn board(
     outcome: impl Fn(usize) -> Details,
 ) -> Board {
     let outcomes = Vec::from_iter((0..2_000).map(outcome).map(RecordOutcome::detailed));
-    let extra = Extra {
-        counts_omissions: true,
-        ..extra
-    };
+    let extra = Extra { ..extra };
     let challenge = field.measuring(releases, extra, &outcomes);
     crate::views::board::board(&field.store, &challenge, &field.policy()).unwrap()
 }

@@ -2,7 +2,6 @@
 
 use fieldmark_api::challenges::NextWindow;
 use fieldmark_ledger::series as windows;
-use fieldmark_protocol::task::{IMPROVEMENT_VERSION, LABEL_VERSION};
 
 use super::versions::{agree, following_at, has_report, publish, window};
 use super::*;

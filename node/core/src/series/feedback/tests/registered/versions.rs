@@ -1,7 +1,6 @@
 //! Version windows: when they open, who reports to them, and what they cost.
 
 use fieldmark_ledger::series as windows;
-use fieldmark_protocol::task::IMPROVEMENT_VERSION;
 
 use super::*;
 
@@ -270,7 +269,6 @@ fn a_restricted_version_opens_its_window_at_once_too() {
     };
     node.release = restricted(&mut node, "1.0.0");
     let (mut task, challenge) = example_terms(&node);
-    task.version = IMPROVEMENT_VERSION;
     task.recurrence.as_mut().unwrap().follows_releases = true;
     calibrate(&mut task);
     node.command(Command::Series(SeriesCommand::CreateChallenge {

@@ -1,35 +1,8 @@
-//! How tasks before version 13 match a label. Released nodes do the same, except that they ignore signs, and take -1 for 1.
+//! The class at the position of a code. Checks use it to recognise codes, and a model's own codes confirm it.
 
-use fieldmark_node_data::{alike, boolean, whole_number};
+use fieldmark_node_data::alike;
 
-use super::{LabelRules, only};
-
-pub(super) fn class<'c>(rules: &LabelRules<'_>, label: &str, classes: &'c [String]) -> Option<&'c String> {
-    let label = whole_number(label).unwrap_or(label);
-    let flagged = rules.flagged(classes);
-    if !rules.is_by_name && flagged.is_none() {
-        return by_position(label, classes, rules.order);
-    }
-    let number = |text: &str| boolean(text).map(f64::from).or_else(|| text.parse().ok());
-    let by_value = || match number(label) {
-        Some(value) => only(classes, |class| number(class) == Some(value)),
-        None => only(classes, |class| !label.is_empty() && alike(class, label)),
-    };
-    let by_column = || {
-        let flagged = flagged?;
-        let word = || {
-            ["no", "yes"]
-                .iter()
-                .position(|word| alike(word, label))
-                .map(|at| at == 1)
-        };
-        let holds = boolean(label).or_else(word)?;
-        only(classes, |class| (class == flagged) == holds)
-    };
-    only(classes, |class| class == label)
-        .or_else(by_value)
-        .or_else(by_column)
-}
+use super::only;
 
 /// By name, or else by the position that the label is as a number, or has in the `order` that its file declares.
 pub(super) fn by_position<'c>(label: &str, classes: &'c [String], order: &[String]) -> Option<&'c String> {
