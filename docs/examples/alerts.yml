@@ -105,6 +105,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: a dataset names persons, but its budget covers single rows"
+      - alert: FieldmarkSeriesRetired
+        expr: fieldmark_node_condition{condition="series-retired"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a series is retired, and gets no further report"
       - alert: FieldmarkAggregatorGone
         expr: fieldmark_node_condition{condition="aggregator-gone"} == 1
         for: 5m

@@ -379,7 +379,7 @@ shape = [-1, 10]
     }
 
     #[test]
-    fn a_release_carries_its_threshold_and_needs_a_newer_task() {
+    fn a_release_carries_its_threshold() {
         let release = |keys: &str, role: &str| {
             let text = TEXT.replace("[model]", &format!("[model]\nlabels = ['no', 'yes']\n{keys}"));
             let manifest = Manifest::parse(&format!("{text}role = '{role}'"))?;
@@ -392,7 +392,6 @@ shape = [-1, 10]
         let both = "positive = 'yes'\nthreshold = 0.2";
         for (keys, role) in [(both, "logits"), ("", "decision-values")] {
             let release = release(keys, role).unwrap();
-            assert_eq!(release.task_version(), crate::task::METRIC_VERSION);
             assert_eq!(Release::decode(&release.encode()).unwrap(), release);
         }
         for (keys, role, expected) in [
@@ -427,20 +426,7 @@ shape = [-1, 10]
     }
 
     #[test]
-    fn pictures_that_are_rounded_otherwise_need_newer_tasks() {
-        for (rounding, least) in [("down", 0), ("nearest", DESCRIPTION_VERSION)] {
-            let picture = format!("shape = [-1, 3, 8, 8]\n[input.picture]\ncrop_rounding = \"{rounding}\"\n");
-            let text = TEXT.replacen("shape = [-1, 64]\n", &picture, 1);
-            assert_eq!(
-                Manifest::parse(&text).unwrap().measured_from(),
-                least,
-                "{rounding}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_tokenizer_of_torchscript_or_of_pairs_needs_newer_tasks() {
+    fn only_torchscript_pads_to_a_stated_length() {
         let parse = |runtime: &str, keys: &str| {
             Manifest::parse(&format!(
                 "[model]\nname = 'a'\nversion = '1.0.0'\nruntime = '{runtime}'\nartifact = 'm'\n\
@@ -448,13 +434,6 @@ shape = [-1, 10]
                  [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\n"
             ))
         };
-        assert_eq!(parse("onnx", "").unwrap().measured_from(), 0);
-        assert_eq!(parse("torchscript", "").unwrap().measured_from(), SCORER_VERSION);
-        let second = "[[input]]\nname = 'text_pair'\ndatatype = 'BYTES'\nshape = [-1]";
-        assert_eq!(
-            parse("onnx", second).unwrap().measured_from(),
-            PAIR_TRUNCATION_VERSION
-        );
         assert!(parse("torchscript", "pad_to_max = true\nlength_max = 8").is_ok());
         assert!(parse("torchscript", "pad_to_max = true").is_err());
         assert!(parse("onnx", "pad_to_max = true\nlength_max = 8").is_err());

@@ -14,6 +14,7 @@ mod graph;
 mod modules;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use graph::Graph;
 
@@ -393,6 +394,7 @@ impl fmt::Display for Violation {
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let graph = Graph::from_metadata(&workspace.metadata()?)?;
     let mut violations = modules::check(workspace.root())?;
+    violations.extend(versions::check(workspace.root())?);
     violations.extend(check(&graph).iter().map(Violation::to_string));
     for violation in &violations {
         eprintln!("layers: {violation}");

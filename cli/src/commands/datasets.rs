@@ -78,7 +78,7 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
             person,
             ..roles::as_found(options, checked)
         };
-        options = with_missing(&task, &models, contract::reading(&task, &path, options)?);
+        options = with_missing(&models, contract::reading(&task, &path, options)?);
     }
     let copies = piped_copies(&client, &kept)?;
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
@@ -323,7 +323,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let mut label_map = BTreeMap::new();
     if let Some(task) = &task {
         label_map = joining::take_join_map(task, &mut options);
-        options = with_missing(task, &models, contract::reading(task, path, options)?);
+        options = with_missing(&models, contract::reading(task, path, options)?);
     }
     let named = args.task.as_deref().zip(task.as_ref());
     let check = named

@@ -207,7 +207,7 @@ fn head_campaign() -> Option<Campaign> {
         prior_micro: 500_000,
         round_ms: 60_000,
     });
-    campaign.round.version = HEAD_VERSION;
+    campaign.round.version = fieldmark_protocol::task::TaskVersion::CURRENT;
     Some(campaign)
 }
 

@@ -230,7 +230,7 @@ pub(super) fn open_checked(
 pub async fn public_scores(
     entrants: &[Entrant],
     file: DatasetFile,
-    (extra, version): (&Extra, u32),
+    extra: &Extra,
     bins: u16,
 ) -> Result<PublicScores, CommandError> {
     let (name, slices) = (file.path().display().to_string(), file.summary().slices.clone());
@@ -239,7 +239,7 @@ pub async fn public_scores(
         usize::try_from(file.summary().records).map_err(invalid)?,
     );
     let (question, reading) = (
-        Question::new(&slices, extra, version),
+        Question::new(&slices, extra),
         Reading::ahead(file, &[0; 32], selection),
     );
     let (mut candidates, mut scores) = (Vec::new(), vec![Vec::new(); entrants.len()]);

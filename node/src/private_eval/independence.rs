@@ -8,7 +8,6 @@ mod conditions;
 mod contracts;
 mod datasets;
 mod formats;
-mod frozen;
 mod heads;
 mod kinds;
 mod neural;
@@ -186,11 +185,7 @@ impl Lone {
     ) {
         let task = |extra: &Extra| {
             let mut task = Task::example().with_statistics(models, &["clean"], 100);
-            (task.version, task.opens_at_ms, task.closes_at_ms) = (
-                SCORER_VERSION.max(extra.least_version()),
-                now_ms(),
-                now_ms() + 3_600_000,
-            );
+            (task.opens_at_ms, task.closes_at_ms) = (now_ms(), now_ms() + 3_600_000);
             (task.statistics.paired, task.statistics.calibration) =
                 (!extra.missing_views, !extra.missing_views);
             task.statistics.extra = extra.clone();
@@ -263,20 +258,6 @@ type Neighbours = (Dataset, Vec<(Dataset, Dataset)>);
 enum Mode {
     Isolated(Prepared),
     Trusted(Vec<Entrant>),
-}
-
-/// Compares computed lines with those of a file that a released version wrote.
-pub(super) fn assert_frozen(lines: &[String], frozen: &str) {
-    let changed = lines
-        .iter()
-        .zip(frozen.lines())
-        .filter(|(line, frozen)| line != frozen);
-    let changed = Vec::from_iter(changed.map(|(line, _)| line.as_str())).join("\n");
-    assert!(
-        changed.is_empty(),
-        "a changed rule needs a new task version:\n{changed}"
-    );
-    assert_eq!(lines.len(), frozen.lines().count());
 }
 
 pub(super) fn input(width: usize) -> String {
@@ -608,7 +589,7 @@ async fn an_image_of_another_size_changes_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn codes_reach_a_model_as_written_from_task_version_9() {
+async fn codes_reach_a_model_as_written() {
     let lone = Lone::start();
     let code = PREDICT.replace("OUTPUT", "[0.0, 1.0] if x == 0 else [1.0, 0.0]");
     let categories = "columns = ['zip']\ncategories = { zip = ['01067', '10115'] }";
@@ -619,8 +600,6 @@ async fn codes_reach_a_model_as_written_from_task_version_9() {
     let models = [lone
         .publish(("python", "predict.py", code.as_bytes()), &rest)
         .await];
-    let version = lone.node.runners.release(models[0]).unwrap().task_version();
-    assert_eq!(version, fieldmark_protocol::task::METRIC_VERSION);
     let [coded, correct, incorrect] = ["yes,north,01067", "no,north,10115", "yes,north,80331"]
         .map(|row| lone.table("zip", TargetKind::Class, &[row]));
     let mut task = Task::example().with_statistics(&models, &["clean"], 100);
@@ -632,15 +611,9 @@ async fn codes_reach_a_model_as_written_from_task_version_9() {
         Mode::Isolated(prepared),
         Mode::Trusted(lone.entrants(&models).await),
     ] {
-        for (version, same, other) in [
-            (version - 1, &incorrect, &correct),
-            (version, &correct, &incorrect),
-        ] {
-            task.version = version;
-            let report = lone.report(&task, &mode, &coded).await;
-            assert_eq!(report, lone.report(&task, &mode, same).await);
-            assert_ne!(report, lone.report(&task, &mode, other).await);
-        }
+        let report = lone.report(&task, &mode, &coded).await;
+        assert_eq!(report, lone.report(&task, &mode, &correct).await);
+        assert_ne!(report, lone.report(&task, &mode, &incorrect).await);
     }
     for warnings in [
         super::input_warnings(&lone.node, &task, &incorrect),

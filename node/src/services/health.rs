@@ -5,6 +5,7 @@
 
 mod checks;
 pub(crate) mod conditions;
+mod retired;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -207,6 +208,7 @@ fn check_accounts(node: &NodeHandle) {
         or_failure(stale_datasets(node)),
         or_failure(exposed(node)),
         or_failure(checks::units(&node.store)),
+        or_failure(retired::campaigns(&node.store, &node.home.identity.public())),
     ]
     .concat();
 }

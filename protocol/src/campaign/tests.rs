@@ -1,7 +1,7 @@
 //! Tests of `campaign`: its rounds follow from the record.
 
 use super::*;
-use crate::task::{ColumnLevels, GRID_STEPS};
+use crate::task::{ColumnLevels, GRID_STEPS, TaskVersion};
 
 fn sample() -> Campaign {
     let privacy = Privacy {
@@ -25,7 +25,7 @@ fn sample() -> Campaign {
         &["clean", "dark"],
         240,
     );
-    first.version = TRAINING_VERSION;
+    first = first.of_earlier_rules(4);
     first.statistics.paired = true;
     first.privacy = privacy;
     (first.min_batch, first.reports_expected) = (3, 5);
@@ -102,8 +102,6 @@ fn a_comparison_counts_no_more_than_can_be_kept_from_training() {
     let (before, now) = (compared(sample()), compared(held_out()));
     assert_eq!(before.statistics.records_max, 240);
     assert_eq!(now.statistics.records_max, 99);
-    // Aggregators that do not know the field take the task as it is.
-    assert_eq!(now.version, TRAINING_VERSION);
     // A company with as many records as a round counts has no more than that to count.
     assert_eq!(now.counted(240), 99);
 }
@@ -117,7 +115,7 @@ fn what_rounds_cannot_follow_from_is_refused() {
     };
     assert!(refused(&|c| c.round.opens_at_ms = 1).contains("first round"));
     assert!(refused(&|c| c.round.training = None).contains("first round"));
-    assert!(refused(&|c| c.round.version = 3).contains("protocol version"));
+    assert!(refused(&|c| c.round.version = TaskVersion::stored(3)).contains("protocol version"));
     assert!(refused(&|c| c.loss = Loss::SquaredError).contains("target range"));
     assert!(refused(&|c| c.parameters.clear()).contains("number of parameters"));
     assert!(refused(&|c| c.clip_micro = 0).contains("clip norm"));
@@ -159,7 +157,7 @@ fn a_participation_survives_its_payload() {
 /// A head campaign of three rounds, whose first takes an hour.
 fn with_head() -> Campaign {
     let mut campaign = held_out();
-    campaign.round.version = HEAD_VERSION;
+    campaign.round.version = TaskVersion::stored(8);
     campaign.round.closes_at_ms = 3_600_000;
     if let Some(Training {
         step: Step::Round(round),
@@ -206,7 +204,10 @@ fn each_round_of_a_head_campaign_has_its_own_noise_bound_and_window() {
     ];
     assert_eq!(terms, expected);
     let compared = campaign.compared(&position(0), RecordId::new([8; 32]));
-    assert_eq!((compared.closes_at_ms, compared.version), (31_000, HEAD_VERSION));
+    assert_eq!(
+        (compared.closes_at_ms, compared.version),
+        (31_000, TaskVersion::stored(8))
+    );
     assert!(!compared.has_share_blobs());
 }
 
@@ -235,82 +236,23 @@ fn a_head_plan_must_match_the_first_round() {
 }
 
 #[test]
-fn earlier_releases_read_a_version_8_campaign_as_a_notice_to_update() {
-    let mut regression = with_head();
-    regression.loss = Loss::SquaredError;
-    regression.round.statistics.extra.score = crate::task::ScoreKind::Closeness;
-    regression.round.statistics.extra.target_range = Some(crate::task::TargetRange {
-        low_micro: 0,
-        high_micro: 1,
-    });
-    let large = Campaign {
-        method: Method::Part,
-        ..with_head()
-    };
-    for campaign in [with_head(), regression, large] {
-        assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
-        // They skip the field that they do not know.
-        let mut outer = wire::Campaign::decode(campaign.encode().as_slice()).unwrap();
-        outer.nested.clear();
-        let notice = Campaign::decode(&outer.encode_to_vec()).unwrap();
-        assert_eq!((notice.name(), notice.base()), (campaign.name(), campaign.base()));
-        assert_eq!(
-            notice.about,
-            "This campaign needs a newer version of Fieldmark. Update Fieldmark to see its settings and progress, or to \
-             join it. The values shown here are placeholders."
-        );
-        let round = &notice.round;
-        assert_eq!(round.version, TRAINING_VERSION);
-        assert_eq!(round.committee, campaign.round.committee);
-        assert_eq!(
-            round.statistics.slices,
-            ["update-fieldmark-to-join-this-campaign"]
-        );
-        assert_eq!(round.statistics.records_max, 240);
-        assert_eq!(
-            (round.privacy.epsilon_micro, round.privacy.delta_pico),
-            (10_000, 1)
-        );
-    }
-}
-
-#[test]
-fn only_the_notice_of_a_campaign_may_carry_it() {
-    let outer = wire::Campaign::decode(with_head().encode().as_slice()).unwrap();
-    let around = |campaign: &Campaign, nested| wire::Campaign {
-        nested,
-        ..notice::of(campaign).to_wire()
-    };
-    let twice = wire::Campaign {
-        nested: sample().encode(),
-        ..with_head().to_wire()
-    };
-    let refused = [
-        // Earlier releases would see a campaign that they can join.
-        wire::Campaign {
-            nested: outer.nested.clone(),
+fn a_campaign_is_read_from_the_placeholder_that_earlier_releases_stored() {
+    let campaign = with_head();
+    for (nested, nested_later) in [(campaign.encode(), Vec::new()), (Vec::new(), campaign.encode())] {
+        let outer = wire::Campaign {
+            nested,
+            nested_later,
             ..sample().to_wire()
-        },
-        wire::Campaign {
-            about: "Something else".into(),
-            ..outer
-        },
-        with_head().to_wire(),
-        around(&sample(), sample().encode()),
-        around(&with_head(), twice.encode_to_vec()),
-    ];
-    for message in refused {
-        assert_eq!(
-            Campaign::decode(&message.encode_to_vec()),
-            Err(CampaignError::Notice)
-        );
+        };
+        assert_eq!(Campaign::decode(&outer.encode_to_vec()).unwrap(), campaign);
     }
+    assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
 }
 
 #[test]
 fn a_campaign_without_a_backbone_cannot_plan_by_size() {
     let mut campaign = sample();
-    campaign.round.version = crate::task::SIZE_VERSION;
+    campaign.round.version = TaskVersion::stored(12);
     campaign.check().unwrap();
     campaign.round.statistics.extra.plans_by_size = true;
     assert!(matches!(campaign.check(), Err(CampaignError::Missing(_))));
@@ -319,7 +261,7 @@ fn a_campaign_without_a_backbone_cannot_plan_by_size() {
 /// A table's improvement, with two training rounds.
 fn improving() -> Campaign {
     let mut campaign = with_head();
-    campaign.round.version = IMPROVEMENT_VERSION;
+    campaign.round.version = TaskVersion::stored(12);
     campaign.round.statistics.slices.truncate(1);
     campaign.comparison.sigma_squared = 7;
     let mut plan = campaign.method.plan().unwrap().clone();
@@ -364,7 +306,7 @@ fn an_invalid_improvement_is_refused() {
         change(&mut campaign);
         Campaign::decode(&campaign.encode()).unwrap_err().to_string()
     };
-    assert!(refused(&|it| it.round.version = 11).contains("version of a selection"));
+    assert!(refused(&|it| it.round.version = TaskVersion::stored(11)).contains("protocol version"));
     let planless = wire::Campaign {
         head: None,
         ..improving().to_wire()
@@ -396,7 +338,8 @@ fn terms_of(campaign: &mut Campaign) -> &mut Improvement {
 fn a_current_selection_lists_findings_and_has_its_shares_in_the_ledger() {
     let mut campaign = improving();
     assert!(campaign.selection().unwrap().has_share_blobs());
-    campaign.round.version = crate::task::LABEL_VERSION;
+    campaign.round.version = TaskVersion::CURRENT;
+    campaign.round.statistics.extra.has_earlier_labels = false;
     let level = |first| ParentFinding::Levels {
         column: 0,
         first,

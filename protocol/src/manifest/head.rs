@@ -160,7 +160,6 @@ mod tests {
         assert!(manifest.embeds() && !manifest.is_refitted());
         let found = release(&manifest, &["m", HEAD_FILE]).unwrap();
         assert!(found.has_head() && found.described);
-        assert_eq!(found.task_version(), HEAD_VERSION);
         assert_eq!(found.outputs, [Output::of_head(2).spec()]);
         assert!(release(&manifest, &["m"]).unwrap_err().contains("has no file"));
         manifest.head = None;

@@ -136,11 +136,9 @@ mod tests {
     }
 
     #[test]
-    fn a_generator_in_safetensors_needs_a_newer_task_version_and_has_no_adapters() {
+    fn a_generator_in_safetensors_has_no_adapters() {
         let generator = parsed("transformers", TEXTS, "[language]").unwrap();
         assert!(generator.is_language() && !parsed("onnx", TEXTS, "").unwrap().is_language());
-        assert_eq!(generator.measured_from(), 9);
-        assert_eq!(parsed("gguf", TEXTS, "").unwrap().measured_from(), 0);
         let error = parsed("transformers", TEXTS, "[language]\nadapters = ['a']").unwrap_err();
         assert!(error.contains("only to GGUF"), "{error}");
     }

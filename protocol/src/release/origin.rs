@@ -93,7 +93,6 @@ mod tests {
         let release = republished("hf:acme/cats");
         assert_eq!(Release::decode(&release.encode()).unwrap(), release);
         assert!(release.encode().starts_with(&Release::example().encode()));
-        assert_eq!(release.task_version(), Release::example().task_version());
     }
 
     #[test]

@@ -271,7 +271,6 @@ mod tests {
             4
         );
         assert!(release.is_restricted_file("fieldmark.toml"));
-        assert_eq!(release.task_version(), crate::task::LABEL_VERSION);
     }
 
     #[test]

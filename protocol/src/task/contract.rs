@@ -344,7 +344,6 @@ mod tests {
         task.statistics.extra.classes = contract.class_names();
         change(&mut contract);
         task.statistics.extra = task.statistics.extra.with_contract(Some(contract));
-        task.version = METRIC_VERSION;
         task
     }
 
@@ -354,7 +353,7 @@ mod tests {
         let golden = b"\xf2\x01\x1f\x0a\x10\x0a\x01x\x12\x06number\x22\x01g\x28\x00\x12\x01y\x22\x03\x0a\x01a\x22\x03\x0a\x01b";
         assert!(task.encode().windows(golden.len()).any(|bytes| bytes == golden));
         assert_eq!(Task::decode(&task.encode()).unwrap(), task);
-        task.version -= 1;
+        task = task.of_earlier_rules(8);
         assert!(matches!(task.check(), Err(TaskError::Range { min: 9, .. })));
     }
 

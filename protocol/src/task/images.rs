@@ -45,7 +45,7 @@ mod tests {
 
     fn task(records_max: u32, seconds: u64) -> Task {
         let mut task = Task::example().with_window(0, seconds * 1_000);
-        (task.statistics.records_max, task.version) = (records_max, SCORER_VERSION);
+        task.statistics.records_max = records_max;
         task
     }
 

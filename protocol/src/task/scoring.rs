@@ -180,10 +180,7 @@ mod tests {
     use super::*;
 
     fn prompted() -> Task {
-        let mut task = Task {
-            version: SCORER_VERSION,
-            ..Task::example()
-        };
+        let mut task = Task::example();
         task.statistics.releases.clear();
         let extra = &mut task.statistics.extra;
         extra.external = ["ollama:qwen3:8b", "external:Qwen/Qwen3-8B"]
@@ -211,15 +208,6 @@ mod tests {
             ["ollama:qwen3:8b", "external:Qwen/Qwen3-8B"]
         );
         assert_eq!(ExternalModel::parse("digits-cnn"), None);
-    }
-
-    #[test]
-    fn released_nodes_cannot_be_given_what_they_would_misread() {
-        let task = Task {
-            version: SCORER_VERSION - 1,
-            ..prompted()
-        };
-        assert!(task.check().unwrap_err().to_string().contains("protocol version"));
     }
 
     #[test]

@@ -17,7 +17,7 @@ fn sample() -> Task {
     (task.privacy.sigma_squared, task.privacy.l2_squared) = (90_000, 12_000);
     task.eligibility = Eligibility::List((40..45).map(key).collect());
     (task.min_batch, task.reports_expected) = (4, 5);
-    task
+    task.of_earlier_rules(1)
 }
 
 fn refused(change: impl Fn(&mut Task)) -> TaskError {
@@ -300,7 +300,7 @@ fn more_groups_than_reports_can_fill_are_refused() {
 #[test]
 fn a_feedback_window_says_whether_its_noise_covers_an_exchange() {
     let window = |version| Task {
-        version,
+        version: TaskVersion::stored(version),
         recurrence: Some(Recurrence {
             period_ms: 60_000,
             windows: 2,
@@ -311,7 +311,7 @@ fn a_feedback_window_says_whether_its_noise_covers_an_exchange() {
         }),
         ..sample()
     };
-    for (version, covers) in [(1, false), (2, false), (EXCHANGE_VERSION, true)] {
+    for (version, covers) in [(1, false), (2, false), (3, true)] {
         let task = window(version);
         assert_eq!(Task::decode(&task.encode()).unwrap(), task);
         assert_eq!(task.covers_exchange(), covers);
@@ -328,7 +328,7 @@ fn a_feedback_window_says_whether_its_noise_covers_an_exchange() {
         ));
     }
     let task = Task {
-        version: EXCHANGE_VERSION,
+        version: TaskVersion::stored(3),
         ..sample()
     };
     assert!(!task.covers_exchange());
@@ -337,7 +337,7 @@ fn a_feedback_window_says_whether_its_noise_covers_an_exchange() {
 #[test]
 fn a_default_label_and_a_label_check_need_a_series_of_version_11() {
     let mut task = rich();
-    task.version = PAIRED_VERSION;
+    task.version = TaskVersion::stored(11);
     task.recurrence = Some(Recurrence {
         period_ms: PERIOD_MS.1,
         windows: WINDOWS_MAX,
@@ -356,7 +356,7 @@ fn a_default_label_and_a_label_check_need_a_series_of_version_11() {
     };
     for valid in [&task, &checked] {
         assert_eq!(&Task::decode(&valid.encode()).unwrap(), valid);
-        assert!(is_refused(valid, |task| task.version = 10));
+        assert!(is_refused(valid, |task| task.version = TaskVersion::stored(10)));
         assert!(is_refused(valid, |task| task.recurrence = None));
     }
     assert!(is_refused(&task, |task| task.statistics.extra.checks_labels = true));
@@ -373,9 +373,9 @@ fn a_default_label_and_a_label_check_need_a_series_of_version_11() {
 fn planning_by_size_needs_version_12() {
     let mut task = sample();
     task.statistics.extra.plans_by_size = true;
-    task.version = 11;
+    task.version = TaskVersion::stored(11);
     assert!(Task::decode(&task.encode()).is_err());
-    task.version = 12;
+    task.version = TaskVersion::stored(12);
     assert_eq!(Task::decode(&task.encode()).unwrap(), task);
 }
 
@@ -390,9 +390,9 @@ fn an_early_window_needs_version_13_and_is_on_no_schedule() {
         follows_releases: false,
         early_window: 2,
     });
-    task.version = 12;
+    task.version = TaskVersion::stored(12);
     assert!(Task::decode(&task.encode()).is_err());
-    task.version = 13;
+    task.version = TaskVersion::stored(13);
     assert_eq!(Task::decode(&task.encode()).unwrap(), task);
     assert_eq!(task.window_name(), format!("{}-e2", task.name));
     assert_eq!(task.schedule_starts_at_ms(), None);

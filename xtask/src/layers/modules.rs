@@ -50,7 +50,7 @@ fn check_module(path: &Path, depth: usize, allowed: &[&str], violations: &mut Ve
 }
 
 /// A file without its comment lines and its top-level test items.
-fn production_code(file: &Path) -> Result<String> {
+pub(super) fn production_code(file: &Path) -> Result<String> {
     let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
     let (mut code, mut is_test) = (Vec::new(), false);
     for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
@@ -64,7 +64,7 @@ fn production_code(file: &Path) -> Result<String> {
 }
 
 /// The modules that are declared with `mod NAME;`.
-fn children(code: &str) -> impl Iterator<Item = &str> {
+pub(super) fn children(code: &str) -> impl Iterator<Item = &str> {
     let items = code.lines().filter(|line| !line.starts_with(' '));
     items.filter_map(|line| line.split_once("mod ")?.1.strip_suffix(';'))
 }

@@ -589,7 +589,6 @@ fn read_for<T>(
 ) -> anyhow::Result<T> {
     let read = |options: &ReadOptions| {
         read(&model_inputs::with_missing(
-            task,
             args.models,
             options.clone().inferring(),
         ))

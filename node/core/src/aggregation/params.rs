@@ -321,11 +321,11 @@ fn sensitivities(task: &Task) -> Result<(u64, u64), ParamsError> {
 }
 
 /// Checks that sensitivity, noise and promise of a task belong together, and returns what its report costs, without the
-/// [`time_cost`]. A round of training costs its part of the promise, which is that of all rounds. A feedback window of an earlier
-/// version than [`task::EXCHANGE_VERSION`] costs more than it promises, because its noise was made for less than one prediction
+/// [`time_cost`]. A round of training costs its part of the promise, which is that of all rounds. A feedback window without
+/// [`Task::covers_exchange`] costs more than it promises, because its noise was made for less than one prediction
 /// can change.
 ///
-/// From [`task::HEAD_VERSION`] on, rounds may differ in noise, so a round is checked alone. [`crate::series::campaigns::Cost::of`] checks
+/// Planned rounds may differ in noise, so a round is checked alone. [`crate::series::campaigns::Cost::of`] checks
 /// their sum, and a contributor runs it before every step.
 ///
 /// # Errors

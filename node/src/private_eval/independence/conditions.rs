@@ -17,7 +17,7 @@ fn with(conditions: Conditions) -> Extra {
 async fn check_distinguished(lone: &Lone, model: RecordId, extra: &Extra, [one, other]: [&Dataset; 2]) {
     let mut task = Task::example().with_statistics(&[model], &["clean"], 100);
     (task.opens_at_ms, task.closes_at_ms) = (now_ms(), now_ms() + 3_600_000);
-    (task.version, task.statistics.extra) = (extra.least_version(), extra.clone());
+    task.statistics.extra = extra.clone();
     let mode = Mode::Isolated(
         prepare(&lone.node, &task, Some(&Declared::of(one)))
             .await

@@ -59,7 +59,7 @@ async fn models(lone: &Lone) -> [RecordId; 2] {
 
 fn task(models: &[RecordId]) -> Task {
     let mut task = Task::example().with_statistics(models, &["clean"], 100);
-    (task.version, task.statistics.extra) = (METRIC_VERSION, extra(true));
+    task.statistics.extra = extra(true);
     (task.statistics.paired, task.statistics.calibration) = (false, false);
     task
 }

@@ -255,7 +255,7 @@ fn a_join_is_refused_only_if_overlapping_groups_leave_its_metric_undefined() {
         ("auroc", "c|d", false),
     ] {
         let mut example = Task::example();
-        (example.version, example.statistics.extra) = (TASK_VERSION_MAX, task(metric, 0));
+        example.statistics.extra = task(metric, 0);
         let terms = Terms {
             task: &example,
             mode: Mode::Isolated,

@@ -189,25 +189,22 @@ fn a_number_without_a_declared_range_is_not_measured() {
 }
 
 #[test]
-fn tasks_of_earlier_versions_are_scored_as_released_nodes_score_them() {
+fn texts_are_normalised_and_a_tie_goes_to_the_first_class_of_the_model() {
     let slices = ["clean".to_owned()];
     let correct = |extra: &Extra, truth: &str, said: &Prediction| {
-        [SCORER_VERSION - 1, SCORER_VERSION].map(|version| {
-            let question = Question::new(&slices, extra, version);
-            question
-                .view(&Target::Class(truth.to_owned()), said)
-                .unwrap()
-                .correct
-        })
+        let view = Question::new(&slices, extra).view(&Target::Class(truth.to_owned()), said);
+        view.unwrap().correct
     };
-    assert_eq!(
-        correct(&Extra::default(), "Paris", &Prediction::Text("paris".to_owned())),
-        [false, true]
-    );
-    assert_eq!(
-        correct(&classes(), "yes", &scores(&own(&["yes", "no"]), &[0.5, 0.5])),
-        [false, true]
-    );
+    assert!(correct(
+        &Extra::default(),
+        "Paris",
+        &Prediction::Text("paris".to_owned())
+    ));
+    assert!(correct(
+        &classes(),
+        "yes",
+        &scores(&own(&["yes", "no"]), &[0.5, 0.5])
+    ));
 }
 
 #[test]

@@ -26,6 +26,7 @@ use super::conditions::{
     AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, ROWS_AS_UNITS, SINGLE_KEYS,
     SKIPPED, UNCHECKED, UNRECONCILED,
 };
+use super::retired;
 use super::tally::Tally;
 use crate::home::{Home, Role};
 
@@ -247,7 +248,10 @@ impl<'a> Findings<'a> {
                 // A window whose whole committee has gone never ends.
                 None => self.now.saturating_sub(view.task.closes_at_ms) <= DAY_MS,
             };
-            if is_active {
+            if is_active && view.task.recurrence.is_some() && view.task.is_retired() {
+                self.problems
+                    .extend(retired::problem(self.store, &view.task.name, &view.task, true)?);
+            } else if is_active {
                 self.add_committee(&view.task.name, &view.task)?;
             }
         }
@@ -268,6 +272,11 @@ impl<'a> Findings<'a> {
         let name = &consent.name;
         let latest = consent.latest.map(|batch| tasks::task(self.store, &batch.task));
         match latest.transpose()?.flatten() {
+            Some(view) if consent.follows && view.task.is_retired() => {
+                self.problems
+                    .extend(retired::problem(self.store, name, &view.task, false)?);
+                return Ok(());
+            }
             Some(view)
                 if consent.follows
                     || contributor::under_way(self.store)?

@@ -12,7 +12,7 @@ pub(crate) struct Condition {
     pub(super) remedy: &'static str,
 }
 
-pub(crate) const ALL: [Condition; 16] = [
+pub(crate) const ALL: [Condition; 17] = [
     UNRECONCILED,
     CLOCK,
     DISK,
@@ -28,6 +28,7 @@ pub(crate) const ALL: [Condition; 16] = [
     SINGLE_KEYS,
     EXPOSED,
     ROWS_AS_UNITS,
+    RETIRED,
     UNCHECKED,
 ];
 
@@ -116,6 +117,11 @@ pub(super) const ROWS_AS_UNITS: Condition = Condition {
     name: "persons-unprotected",
     summary: "a dataset names persons, but its budget and its intervals treat each row as independent",
     remedy: "register it again with --person COLUMN, which keeps its spending, or with --person none if its rows are independent",
+};
+pub(super) const RETIRED: Condition = Condition {
+    name: "series-retired",
+    summary: "a series or campaign has earlier rules that can give wrong scores, so it gets no further window or report",
+    remedy: "its operator stops it and creates it again; companies leave it and join the new one",
 };
 pub(super) const UNCHECKED: Condition = Condition {
     name: "check-failed",

@@ -48,7 +48,7 @@ fn every_kind_survives_encoding_and_needs_version_11() {
     for families in others.into_iter().chain([families]) {
         let mut task = task(families);
         assert_eq!(Task::decode(&task.encode()).unwrap(), task);
-        task.version = 10;
+        task = task.of_earlier_rules(10);
         assert!(matches!(task.check(), Err(TaskError::Range { min: 11, .. })));
     }
 }
@@ -305,7 +305,7 @@ fn the_new_kinds_survive_encoding_and_need_version_12() {
     for conditions in [many, binary] {
         let mut task = task_with(conditions);
         assert_eq!(Task::decode(&task.encode()).unwrap(), task);
-        task.version = 11;
+        task = task.of_earlier_rules(11);
         assert!(matches!(task.check(), Err(TaskError::Range { min: 12, .. })));
     }
 }

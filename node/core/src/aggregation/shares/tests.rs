@@ -12,6 +12,7 @@ use fieldmark_protocol::machine::{Batch, Column, Store as _};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::report::{LEADER_SEALED_BYTES_MAX, UPLOAD_BYTES_MAX};
 use fieldmark_protocol::task::Step;
+use fieldmark_protocol::task::TaskVersion;
 use fieldmark_protocol::wire::{self, rpc_request};
 use prost::Message;
 
@@ -22,6 +23,9 @@ use crate::lone_node::Node;
 use crate::views::simulated::Signer;
 use crate::{aggregation::reveal, kernel::rpc, recovery};
 
+/// The versions of rounds whose shares are blobs, and of those that earlier releases stored with inline shares.
+const BLOBS: TaskVersion = TaskVersion::CURRENT;
+const INLINE: TaskVersion = TaskVersion::stored(4);
 const VALUES: [[i128; 2]; 3] = [[1, -2], [10, 20], [100, 200]];
 const SUM: [i128; 2] = [111, 218];
 
@@ -58,13 +62,14 @@ struct Round {
 }
 
 impl Round {
-    fn new(version: u32, share: impl Fn(usize) -> Share) -> Self {
+    fn new(version: TaskVersion, share: impl Fn(usize) -> Share) -> Self {
         let mut node = Node::keeping(0, 1_000_000);
         let mut store = node.store().clone();
         let mut committee = [41, 42, 43].map(|seed| Signer::aggregator(seed, &mut store));
         let golden = include_str!("../../../../../protocol/src/campaign/golden_campaign.hex");
         let mut campaign = Campaign::decode(&hex::decode(golden.trim()).unwrap()).unwrap();
         campaign.round.version = version;
+        campaign.round.statistics.extra.has_earlier_labels = version != BLOBS;
         campaign.round.committee = committee.iter().map(Signer::seat).collect();
         if let Step::Round(round) = &mut campaign.round.training.as_mut().unwrap().step {
             round.length = 2;
@@ -106,7 +111,7 @@ impl Round {
     }
 
     /// The same, on the node of an enrolled company.
-    fn enrolled(version: u32, share: impl Fn(usize) -> Share) -> Self {
+    fn enrolled(version: TaskVersion, share: impl Fn(usize) -> Share) -> Self {
         let mut round = Self::new(version, share);
         let joined = Participation {
             campaign: round.campaign.0,
@@ -234,7 +239,7 @@ fn position(campaign: RecordId, window: u64) -> TaskPosition {
 
 #[test]
 fn a_company_fetches_each_share_once_and_then_serves_it() {
-    let mut round = Round::enrolled(HEAD_VERSION, in_blob);
+    let mut round = Round::enrolled(BLOBS, in_blob);
     assert_eq!((round.sum(), round.served(2)), (None, Vec::new()));
     assert_eq!(missing(round.node.store(), &round.task).unwrap().len(), 3);
     round.connect(&honest);
@@ -248,7 +253,7 @@ fn a_company_fetches_each_share_once_and_then_serves_it() {
 
 #[test]
 fn wrong_bytes_and_silence_pass_the_request_to_the_next_aggregator() {
-    let mut round = Round::enrolled(HEAD_VERSION, in_blob);
+    let mut round = Round::enrolled(BLOBS, in_blob);
     round.connect(&|peer, seat| match peer {
         0 => Some(bytes((seat + 1) % 3)),
         1 => None,
@@ -260,7 +265,7 @@ fn wrong_bytes_and_silence_pass_the_request_to_the_next_aggregator() {
 
 #[test]
 fn a_withheld_share_is_named_after_the_round_is_due_and_not_requested_after_its_repetition() {
-    let mut round = Round::enrolled(HEAD_VERSION, in_blob);
+    let mut round = Round::enrolled(BLOBS, in_blob);
     round.connect(&withholding);
     round.node.now = round.task.task.due_at_ms() - 6_000;
     round.wait(5, &withholding);
@@ -288,7 +293,7 @@ fn a_withheld_share_is_named_after_the_round_is_due_and_not_requested_after_its_
 
 #[test]
 fn a_share_that_arrives_before_the_round_is_repeated_was_only_late() {
-    let mut round = Round::enrolled(HEAD_VERSION, in_blob);
+    let mut round = Round::enrolled(BLOBS, in_blob);
     round.node.now = round.task.task.due_at_ms();
     round.connect(&withholding);
     round.wait(10, &withholding);
@@ -299,7 +304,7 @@ fn a_share_that_arrives_before_the_round_is_repeated_was_only_late() {
 
 #[test]
 fn a_node_that_was_offline_names_nobody() {
-    let mut round = Round::enrolled(HEAD_VERSION, in_blob);
+    let mut round = Round::enrolled(BLOBS, in_blob);
     round.node.now = round.task.task.due_at_ms();
     round.wait(60, &honest);
     // Its connections look open, but nothing passes.
@@ -312,7 +317,7 @@ fn a_node_that_was_offline_names_nobody() {
 
 #[test]
 fn a_bystander_fetches_shares_only_for_its_user_and_reports_whose_are_missing() {
-    let mut round = Round::new(HEAD_VERSION, in_blob);
+    let mut round = Round::new(BLOBS, in_blob);
     round.node.now = round.task.task.due_at_ms();
     round.connect(&honest);
     assert!(round.asked.is_empty());
@@ -327,7 +332,7 @@ fn a_bystander_fetches_shares_only_for_its_user_and_reports_whose_are_missing() 
 #[test]
 fn a_node_that_holds_the_result_fetches_its_shares_unless_it_is_only_lent() {
     for (is_lent, sum) in [(false, Some(SUM.to_vec())), (true, None)] {
-        let mut round = Round::new(HEAD_VERSION, in_blob);
+        let mut round = Round::new(BLOBS, in_blob);
         let result = Release {
             parent: Some(round.node.release),
             trained: Some(round.task.id),
@@ -348,7 +353,7 @@ fn a_node_that_holds_the_result_fetches_its_shares_unless_it_is_only_lent() {
 
 #[test]
 fn a_corrupt_blob_is_set_aside_and_fetched_again() {
-    let mut round = Round::enrolled(HEAD_VERSION, in_blob);
+    let mut round = Round::enrolled(BLOBS, in_blob);
     round.connect(&honest);
     let key = [b"s".as_slice(), ContentHash::of(&bytes(1)).as_bytes()].concat();
     round.restart_with(Column::Downloads, key, bytes(2));
@@ -369,14 +374,10 @@ fn a_share_of_the_wrong_form_or_length_gives_no_sum_and_is_not_requested() {
         hash: ContentHash::of(&bytes(1)),
         size: SHARE_BLOB_BYTES_MAX,
     });
-    for (version, odd) in [
-        (HEAD_VERSION, inline(1)),
-        (HEAD_VERSION, too_long),
-        (TRAINING_VERSION, in_blob(1)),
-    ] {
+    for (version, odd) in [(BLOBS, inline(1)), (BLOBS, too_long), (INLINE, in_blob(1))] {
         let mut round = Round::enrolled(version, |seat| match seat {
             1 => odd.clone(),
-            _ if version == HEAD_VERSION => in_blob(seat),
+            _ if version == BLOBS => in_blob(seat),
             _ => inline(seat),
         });
         round.connect(&honest);
@@ -386,7 +387,7 @@ fn a_share_of_the_wrong_form_or_length_gives_no_sum_and_is_not_requested() {
         assert!(round.asked.iter().all(|(_, seat)| *seat != 1));
         assert!(!is_awaited(round.node.store(), &round.task).unwrap());
     }
-    assert_eq!(Round::new(TRAINING_VERSION, inline).sum(), Some(SUM.to_vec()));
+    assert_eq!(Round::new(INLINE, inline).sum(), Some(SUM.to_vec()));
 }
 
 #[test]

@@ -24,10 +24,10 @@ fn intent(name: &str) -> Intent {
 }
 
 #[test]
-fn the_same_files_are_already_published_although_their_task_version_has_risen() {
+fn the_same_files_are_already_published_although_they_now_truncate_pairs_otherwise() {
     let (store, ada, id) = published();
     let mut again = release("1.0.0").with_access(Access::Feedback, vec![MIRROR]);
-    again.measured_from = fieldmark_protocol::manifest::PAIR_TRUNCATION_VERSION;
+    again.compares_whole_pairs = true;
     let found = crate::registry::announce::published(&store, &ada.author, &again);
     assert_eq!(found.unwrap().unwrap(), Some(id));
 }

@@ -4,6 +4,7 @@ use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::campaign::{Campaign, TaskPosition};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Eligibility;
+use fieldmark_protocol::task::TaskVersion;
 use fieldmark_protocol::{Kind, RecordId, Runtime};
 
 use super::tests::with_head;
@@ -96,7 +97,7 @@ fn a_head_campaign_gets_its_defaults() {
     let (task, plan) = (&campaign.round, campaign.method.plan().unwrap());
     assert_eq!(
         (task.version, task.round().unwrap().length),
-        (LABEL_VERSION, 7_469)
+        (TaskVersion::CURRENT, 7_469)
     );
     assert_eq!((task.closes_at_ms, plan.round_ms), (3_600_000, 600_000));
     assert_eq!((plan.scale_micro, plan.prior_micro), (20_000_000, 0));
@@ -152,7 +153,7 @@ fn a_campaign_signs_its_contract_with_the_classes_of_its_model() {
                 round.version,
                 round.statistics.extra.contract.unwrap().classes.len()
             ),
-            (LABEL_VERSION, classes)
+            (TaskVersion::CURRENT, classes)
         );
     }
 }
@@ -177,7 +178,6 @@ fn every_step_of_a_campaign_can_require_persons() {
     let node = Node::new();
     let mut spec = SpecFile::<CampaignSpec>::read(SOUND.as_bytes()).unwrap().spec;
     spec.per_person = true;
-    spec.task_version = Some(12);
     let trained = Trained {
         parameters: vec!["head.weight".into()],
         length: 650,
@@ -189,31 +189,8 @@ fn every_step_of_a_campaign_can_require_persons() {
         campaign.task(&position),
         campaign.compared(&position, RecordId::new([9; 32])),
     ] {
-        assert!(task.statistics.extra.per_person && task.version == PERSON_VERSION);
+        assert!(task.statistics.extra.per_person);
         crate::aggregation::params::check(&task).unwrap();
-    }
-}
-
-#[test]
-fn a_campaign_has_at_least_the_task_version_of_its_base() {
-    let mut node = Node::new();
-    let release = Release {
-        name: "mood".into(),
-        measured_from: SCORER_VERSION,
-        ..testing::release("1.0.0")
-    };
-    testing::Signer::identity(30).say(&mut node.store, Kind::Release, release.encode());
-    for (model, version) in [("digits", TRAINING_VERSION), ("mood", SCORER_VERSION)] {
-        let mut spec = SpecFile::<CampaignSpec>::read(SOUND.as_bytes()).unwrap().spec;
-        spec.model = model.to_owned();
-        spec.task_version = Some(12);
-        let trained = Trained {
-            parameters: vec!["head.weight".into()],
-            length: 650,
-        };
-        let campaign = draft(&spec, &node.store, &node.operator, NOW_MS, |_, _| Ok(trained)).unwrap();
-        campaign.check().unwrap();
-        assert_eq!(campaign.round.version, version, "{model}");
     }
 }
 

@@ -13,7 +13,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::next_version;
 use fieldmark_protocol::task::{BATCH_MIN, ColumnLevels, Extra, PIXELS_DEFAULT, RECORDS_MAX, TargetRange};
 
-use super::compose::compose_for;
+use super::compose::compose;
 use super::draft::{FIRST_ROUND_SECONDS, known, refused, wishes};
 use super::{Stage, Trained, progress, table, with_selection};
 use crate::aggregation::course;

@@ -241,30 +241,6 @@ fn steps_that_were_joined_together_share_the_limit() {
 }
 
 #[test]
-fn nodes_that_know_no_smaller_comparison_derive_the_same_rounds() {
-    let node = Node::keeping(0, 1_000_000);
-    let now = campaign(&node);
-    let before = Campaign {
-        counts_held_out: false,
-        ..now.clone()
-    };
-    assert!(now.counts_held_out);
-    for window in 0..3 {
-        let position = TaskPosition {
-            campaign: RecordId::new([5; 32]),
-            window,
-            previous: (window > 0).then(|| RecordId::new([6; 32])),
-            reports_expected: 2,
-            opens_at_ms: OPENS_AT_MS,
-            ..TaskPosition::default()
-        };
-        assert_eq!(now.task(&position).encode(), before.task(&position).encode());
-        assert_eq!(now.task(&position).version, TRAINING_VERSION);
-    }
-    assert_eq!(Cost::of(&now).unwrap(), Cost::of(&before).unwrap());
-}
-
-#[test]
 fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone() {
     let (mut node, id, _) = enrolled();
     node.now = OPENS_AT_MS;

@@ -417,12 +417,9 @@ fn a_window_for_which_nothing_was_served_is_reported_too() {
 #[test]
 fn a_window_costs_what_an_exchange_can_tell_whoever_signed_it() {
     let node = Node::keeping(10, 1_000_000);
-    let (mut old, _) = example_terms(&node);
-    let mut new = Task {
-        version: EXCHANGE_VERSION,
-        ..old.clone()
-    };
-    calibrate(&mut new);
+    let (new, _) = example_terms(&node);
+    let mut old = new.clone().of_earlier_rules(2);
+    calibrate(&mut old);
     // New windows have the noise for it, those of released operators cost more.
     let promised = |task: &Task| task.privacy.l2_squared as f64 / (2 * task.privacy.sigma_squared) as f64;
     assert!((params::check(&new).unwrap().value() - promised(&new)).abs() < 1e-9);

@@ -51,7 +51,7 @@ impl Node {
             };
             author.say(&mut store, Kind::Release, release.encode());
         }
-        let taken = format!("task_version = 12\n{}", SOUND.replace("digits-on-tills", "taken"));
+        let taken = SOUND.replace("digits-on-tills", "taken");
         let taken = SpecFile::read(taken.as_bytes()).unwrap().spec;
         let (task, mut challenge) = Draft(&taken).resolve(&store, NOW_MS).unwrap();
         challenge.task = operator.say(&mut store, Kind::Task, task.encode());

@@ -60,7 +60,7 @@ mod tests {
     fn spec(keys: &str, sections: &str) -> ChallengeSpec {
         let text = format!(
             "name = 'visits'\nmodels = ['sign']\ncommittee = ['field-lab', 'aggregator-two']\nepsilon = 2.0\ndelta = 1e-6\n\
-             records_max = 500\nwindow_seconds = 300\nmin_batch = 2\ntask_version = 12\n{keys}\n{sections}"
+             records_max = 500\nwindow_seconds = 300\nmin_batch = 2\n{keys}\n{sections}"
         );
         SpecFile::read(text.as_bytes()).unwrap().spec
     }
@@ -72,10 +72,7 @@ mod tests {
         for (sections, windows) in [("", None), (FEEDBACK, Some(1))] {
             let required = spec("per_person = true", sections);
             let (plain, persons) = (task(&spec("", sections)), task(&required));
-            assert_eq!(
-                (persons.version, persons.privacy),
-                (PERSON_VERSION, plain.privacy)
-            );
+            assert_eq!(persons.privacy, plain.privacy);
             assert_eq!(Task::decode(&persons.encode()).unwrap(), persons);
             let terms = Some(PerPerson {
                 windows,

@@ -233,23 +233,7 @@ mod tests {
         let extra = Draft(&spec(PROMPTED, pin)).extra().unwrap();
         assert_eq!((extra.score, extra.metric()), (ScoreKind::Graded, "rouge_l"));
         assert_eq!(extra.external[0].pins(), "ollama, digest 0123456789ab");
-        assert!(extra.collected.contains(&Statistic::Failures) && extra.least_version() == SCORER_VERSION);
-        let plain = Draft(&spec("models = ['tickets']\ntask_version = 12", ""))
-            .extra()
-            .unwrap();
-        assert!(plain.collected.is_empty() && plain.least_version() == 1);
-    }
-
-    #[test]
-    fn only_prompts_whose_labels_are_parsed_need_the_newer_parser() {
-        for (task, version) in [
-            ("metric = 'accuracy'", METRIC_VERSION),
-            ("metric = 'accuracy'\nread = 'likeliest'", 1),
-            ("metric = 'rouge_l'", 1),
-        ] {
-            let spec = spec(&format!("models = ['tickets']\ntask = {task:?}"), "");
-            assert_eq!(Draft(&spec).prompt_version(), version, "{task}");
-        }
+        assert!(extra.collected.contains(&Statistic::Failures));
     }
 
     #[test]

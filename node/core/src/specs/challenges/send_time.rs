@@ -75,7 +75,6 @@ mod tests {
         let file = SpecFile::<ChallengeSpec>::read(include_str!("golden/sound.toml").as_bytes());
         ChallengeSpec {
             plans_by_size,
-            task_version: Some(12),
             ..file.unwrap().spec
         }
     }
@@ -102,7 +101,6 @@ mod tests {
         ] {
             let task = task(shape, size, stated);
             assert_eq!(task.statistics.extra.plans_by_size, expected);
-            assert_eq!(task.version == SIZE_VERSION, expected);
         }
     }
 

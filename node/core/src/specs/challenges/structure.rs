@@ -282,10 +282,8 @@ mod tests {
                 .unwrap();
             assert_eq!(Task::decode(&task.encode()).unwrap(), task);
             let extra = &task.statistics.extra;
-            assert_eq!(
-                (task.version, extra.structure().unwrap().bound),
-                (PAIRED_VERSION, bound)
-            );
+            assert_eq!(extra.structure().unwrap().bound, bound);
+            assert_eq!(task.version, fieldmark_protocol::task::TaskVersion::CURRENT);
             assert_eq!(ranking::label(extra), label);
         }
     }

@@ -118,7 +118,7 @@ mod tests {
         let (keys, _) = include_str!("../challenges/golden/sound.toml")
             .split_once("[[slice]]")
             .unwrap();
-        let text = keys.replace("clean_slice", "task_version = 12\n# clean_slice") + sections;
+        let text = keys.replace("clean_slice", "# clean_slice") + sections;
         SpecFile::read(text.as_bytes()).unwrap().spec
     }
 
@@ -130,7 +130,6 @@ mod tests {
             assert_eq!(spec.mistakes(), []);
             let (task, _) = Draft(&spec).resolve(&Node::new().store, NOW_MS).unwrap();
             assert_eq!(task.statistics.slices, [slice]);
-            assert_eq!(task.version, METRIC_VERSION);
             assert!(task.statistics.extra.collected.contains(&Statistic::Unlabelled));
             let signed = DataContract::of(&task).unwrap();
             assert_eq!((&signed.classes, &signed.columns), (&spec.class, &spec.column));
@@ -158,7 +157,7 @@ mod tests {
         assert_eq!(spec.mistakes(), []);
         let (task, _) = Draft(&spec).resolve(&Node::new().store, NOW_MS).unwrap();
         let signed = DataContract::of(&task).unwrap();
-        assert_eq!((task.version, &signed.classes), (11, &spec.class));
+        assert_eq!(signed.classes, spec.class);
         assert_eq!(signed.label_rows()[2][2], "expected share: 0% to 20%");
     }
 

@@ -27,7 +27,10 @@ fn listed() -> Eligibility {
 /// An open window of a series with four endorsed companies, and a fifth whose endorsement was revoked.
 fn window(version: u32, eligibility: Eligibility) -> World {
     let mut task = task(0);
-    (task.version, task.eligibility) = (version, eligibility);
+    if version < 13 {
+        task = task.of_earlier_rules(version);
+    }
+    task.eligibility = eligibility;
     task.recurrence = Some(Recurrence {
         period_ms: 7 * 86_400_000,
         windows: 2,
@@ -61,7 +64,7 @@ fn phase_after(world: &mut World, companies: std::ops::Range<usize>) -> Phase {
 #[test]
 fn a_window_waits_for_the_last_eligible_company_and_no_longer() {
     for eligibility in [listed(), endorsed()] {
-        let mut world = window(LABEL_VERSION, eligibility);
+        let mut world = window(13, eligibility);
         assert_eq!(phase_after(&mut world, 0..COMPANIES - 1), Phase::Open);
         world.kill(0);
         assert_eq!(phase_after(&mut world, COMPANIES - 1..COMPANIES), Phase::Released);
@@ -71,10 +74,7 @@ fn a_window_waits_for_the_last_eligible_company_and_no_longer() {
 
 #[test]
 fn an_open_window_and_one_of_a_released_version_wait_for_their_deadline() {
-    for (version, eligibility) in [
-        (LABEL_VERSION, Eligibility::Open),
-        (IMPROVEMENT_VERSION, listed()),
-    ] {
+    for (version, eligibility) in [(13, Eligibility::Open), (12, listed())] {
         let mut world = window(version, eligibility);
         assert_eq!(phase_after(&mut world, 0..COMPANIES), Phase::Open);
         assert_eq!(world.taken(), (COMPANIES, 0));

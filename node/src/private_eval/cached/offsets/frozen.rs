@@ -1,5 +1,5 @@
-//! The reports and the release of an improvement campaign of task version 12, as version 0.5.0 computes them. They never change,
-//! because nodes of different releases add up their reports, and `campaign verify` rebuilds published releases.
+//! The release of an improvement campaign of task version 12, from the sums that version 0.5.0 computed. It never changes, because
+//! `campaign verify` rebuilds published releases.
 
 use fieldmark_fl::{gradient, improvement};
 use fieldmark_node_core::series::campaigns::Finished;
@@ -8,43 +8,26 @@ use fieldmark_protocol::task::{self, Round, Training};
 
 use super::*;
 use crate::private_eval::audit::doubles;
-use crate::private_eval::independence::assert_frozen;
 use crate::training::improve::improve;
 
 /// The histograms and three gradient rounds.
 const TRAINING_ROUNDS: u32 = 4;
-/// Some are on the edges of the corrected column. For the others, the regressor's predictions are partly outside its range, 0 to 4.
-const INPUTS: [f64; 11] = [-1.0, -0.25, 0.0, 0.25, 0.5, 0.7, 1.0, 1.25, 1.5, 2.0, 3.0];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_campaign_corrects_a_classifier_as_version_0_5_0_did() {
-    // Codes are matched by position, and `open` is not a class.
-    let label = |row: usize, x: f64| match row % 7 {
-        0 => "open",
-        1 | 2 => ["0", "1"][usize::from(x > 0.6)],
-        _ => ["ham", "SPAM"][usize::from(x > 0.6)],
-    };
     let output = "shape = [-1, 2]\nrole = 'logits'";
     let model = (fails_on_it(-9.0), "labels = ['ham', 'spam']", output);
-    let lines = Box::pin(run(model, |row, x| label(row, x).to_owned())).await;
-    assert_frozen(&lines, include_str!("frozen/classes.txt"));
+    Box::pin(rebuild(model, include_str!("frozen/classes.txt"))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_campaign_corrects_a_regressor_as_version_0_5_0_did() {
-    let label = |row: usize, x: f64| {
-        let shift = if x > 0.6 { 1.0 } else { -0.25 };
-        (2.0 * x + shift + [-0.125, 0.0, 0.125][row % 3]).to_string()
-    };
-    let lines = Box::pin(run((doubles(), "", "shape = [-1, 1]"), label)).await;
-    assert_frozen(&lines, include_str!("frozen/values.txt"));
+    let model = (doubles(), "", "shape = [-1, 1]");
+    Box::pin(rebuild(model, include_str!("frozen/values.txt"))).await;
 }
 
-/// Runs a campaign of one company without noise. Returns a line for each report, the verdict and the hash of the corrected graph.
-async fn run(
-    (graph, labels, output): (Vec<u8>, &str, &str),
-    label: impl Fn(usize, f64) -> String,
-) -> Vec<String> {
+/// `frozen` has a line for the sum of each round, the verdict and the hash of the corrected graph.
+async fn rebuild((graph, labels, output): (Vec<u8>, &str, &str), frozen: &str) {
     let lone = Lone::start();
     let manifest = format!("{labels}\n{INPUT}[[output]]\nname = 'y'\ndatatype = 'FP32'\n{output}\n");
     let package = lone.package(("onnx", "model.onnx", &graph), &manifest);
@@ -58,21 +41,10 @@ async fn run(
         base: Arc::new(Base::of(&campaign, &release, &|_| None).unwrap()),
         setup: Setup::of(&campaign).unwrap(),
     };
-    let rows = INPUTS.iter().cycle().take(275).enumerate();
-    let rows = Vec::from_iter(rows.map(|(row, x)| format!("{},{x}\n", label(row, *x))));
-    let text = format!("label,x0\n{}", rows.concat());
-    let mut records = company.records(&company.prepared(&text).await, &text).await;
-    // The real split depends on the node's secret.
-    for (row, record) in records.iter_mut().enumerate() {
-        record.held_out = row % 5 == 0;
-    }
-
-    let (mut lines, mut released) = (Vec::new(), Vec::new());
-    for number in 0..=TRAINING_ROUNDS {
-        let report = company.report(&lesson(&company, &released), &records);
-        lines.push(format!("round {number}: {report:?}"));
-        released.push(Vec::from_iter(report.into_iter().map(i128::from)));
-    }
+    let (sums, expected): (Vec<_>, Vec<_>) = frozen.lines().partition(|line| line.starts_with("round"));
+    let sum = |line: &str| serde_json::from_str(line.split_once(": ").unwrap().1).unwrap();
+    let mut released: Vec<Vec<i128>> = sums.into_iter().map(sum).collect();
+    let mut lines = Vec::new();
     let held_out = released.pop().unwrap();
     let selection = improvement::selection(&campaign, &released, &held_out).unwrap();
     lines.push(format!(
@@ -88,13 +60,13 @@ async fn run(
     let result = Box::pin(improve(&company.lone.node, &finished)).await.unwrap();
     let graph = result.artifacts.iter().find(|file| file.path == result.entry);
     lines.push(format!("model.onnx: {}", graph.unwrap().blake3));
-    lines
+    assert_eq!(lines, expected);
 }
 
 /// The campaign on a release, which is a regressor if it has no classes.
 fn campaign(base: RecordId, classes: &[String]) -> Campaign {
     let mut round = Task::example().with_statistics(&[base], &["clean"], RECORDS_MAX);
-    round.version = 12;
+    round = round.of_earlier_rules(12);
     let range = classes.is_empty().then_some(TargetRange {
         low_micro: 0,
         high_micro: 4_000_000,

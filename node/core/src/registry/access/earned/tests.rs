@@ -115,7 +115,6 @@ impl Market {
             .with_statistics(&[self.release], &["field"], 10)
             .with_window(OPENS_MS, CLOSES_MS);
         Task {
-            version: RESTRICTED_VERSION,
             eligibility: Eligibility::List([customer(), self.operator.author].into()),
             ..task
         }
@@ -409,26 +408,6 @@ fn a_challenge_grants_access_to_eligible_contributors_while_it_is_open() {
     let task = market.by_vendor(&market.challenge());
     market.withdraw(market.release);
     denied(market.contribute(OPENS_MS, task), "names no available");
-}
-
-#[test]
-fn a_task_that_earlier_nodes_would_read_is_refused() {
-    let market = Market::new(Access::Feedback);
-    let objects = |version| {
-        let task = Task {
-            version,
-            eligibility: Eligibility::Open,
-            ..market.challenge()
-        };
-        objection(&market.store, &market.vendor.author, &task).unwrap()
-    };
-    assert_eq!(objects(RESTRICTED_VERSION), None);
-    assert!(
-        objects(RESTRICTED_VERSION - 1)
-            .unwrap()
-            .message
-            .contains("must have version 7")
-    );
 }
 
 #[test]

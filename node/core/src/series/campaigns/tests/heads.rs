@@ -111,7 +111,7 @@ fn the_rounds_of_a_head_campaign_share_its_epsilon_unequally() {
     let campaign = compose(wishes).unwrap();
     assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
     let (task, plan) = (&campaign.round, campaign.method.plan().unwrap());
-    assert_eq!((task.version, task.round().unwrap().steps), (HEAD_VERSION, 4_096));
+    assert_eq!(task.round().unwrap().steps, 4_096);
     assert_eq!(task.privacy.l2_squared, 4_184 * 4_184);
     assert_eq!((task.closes_at_ms, plan.round_ms), (3_600_000, 60_000));
     let bounds: Vec<u32> = plan.rounds.iter().map(|round| round.norm_max).collect();
@@ -140,7 +140,7 @@ fn a_comparison_covers_its_cap_and_needs_more_records_at_a_smaller_epsilon() {
 }
 
 #[test]
-fn only_torchscript_campaigns_above_1900_parameters_get_version_8() {
+fn a_part_with_more_parameters_gets_a_finer_grid() {
     let of = |length| {
         compose(Wishes {
             length,
@@ -149,18 +149,16 @@ fn only_torchscript_campaigns_above_1900_parameters_get_version_8() {
         })
     };
     for (length, expected) in [
-        (1_900, (TRAINING_VERSION, 1_024, 6_144)),
-        (1_901, (HEAD_VERSION, 2_048, 12_288)),
-        (10_000, (HEAD_VERSION, 4_096, 24_576)),
+        (1_900, (1_024, 6_144)),
+        (1_901, (2_048, 12_288)),
+        (10_000, (4_096, 24_576)),
     ] {
         let campaign = of(length).unwrap();
-        let (task, round) = (&campaign.round, campaign.round.round().unwrap());
-        assert_eq!((task.version, round.steps, round.norm_max), expected);
+        let round = campaign.round.round().unwrap();
+        assert_eq!((round.steps, round.norm_max), expected);
         assert_eq!(Cost::of(&campaign).unwrap().rounds.len(), 30);
         assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
     }
-    let small = of(1_900).unwrap().round.privacy;
-    assert_eq!(small, params::promise((2.0, 1e-6), 1_069 * 1_069, 30).unwrap());
     assert!(matches!(of(10_001), Err(ComposeError::Length { length: 10_001 })));
 }
 
@@ -179,6 +177,7 @@ fn a_round_must_state_the_sensitivity_of_its_length_and_grid() {
     let odd = checked(&|task| first_round(task).steps = 1_500);
     assert!(matches!(odd, ParamsError::Gradient { .. }));
     let inline = checked(&|task| {
+        *task = task.clone().of_earlier_rules(4);
         first_round(task).length = 1_901;
     });
     assert!(matches!(

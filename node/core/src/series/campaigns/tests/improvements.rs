@@ -17,7 +17,7 @@ use super::*;
 use crate::views::simulated::Signer;
 
 /// An improvement of a table model or a head, with two training rounds. Its base is published.
-fn improvement(node: &mut Node, is_table: bool, is_current: bool) -> Campaign {
+fn improvement(node: &mut Node, is_table: bool) -> Campaign {
     let base = if is_table {
         node.release
     } else {
@@ -27,7 +27,6 @@ fn improvement(node: &mut Node, is_table: bool, is_current: bool) -> Campaign {
     wishes.statistics.records_max = 10_000;
     wishes.statistics.slices = vec!["clean".into()];
     wishes.statistics.extra.missing_views = true;
-    wishes.statistics.extra.counts_omissions = is_current;
     if !is_table {
         return improving(compose(wishes).unwrap());
     }
@@ -69,12 +68,8 @@ struct Author {
 
 impl Author {
     fn new(is_table: bool) -> Self {
-        Self::of_version(is_table, false)
-    }
-
-    fn of_version(is_table: bool, is_current: bool) -> Self {
         let mut node = Node::keeping(0, 1_000_000);
-        let create = Request::Create(Box::new(improvement(&mut node, is_table, is_current)));
+        let create = Request::Create(Box::new(improvement(&mut node, is_table)));
         let campaign = recorded(&mut node, Command::Campaign(create));
         for seed in [60, 61] {
             let joined = Participation {
@@ -133,7 +128,7 @@ impl Author {
             }]
         };
         let mut selector = Selector::new(2, None);
-        selector.counts_omissions = self.latest().task.is_public_selection();
+        selector.counts_omissions = true;
         selector.findings = self.view.campaign.method.improvement().unwrap().tested().count();
         let report = selector.report(lesson.shape().unwrap(), (0..1_000).map(person));
         self.release(&Vec::from_iter(report.into_iter().map(i128::from)))
@@ -226,9 +221,9 @@ fn a_kept_correction_becomes_the_next_version_without_a_comparison() {
 }
 
 #[test]
-fn a_current_selection_is_the_next_versions_leaderboard_with_a_proof() {
+fn a_selection_is_the_next_versions_leaderboard_with_a_proof() {
     use crate::views::board::{self, Requirements};
-    let mut author = Author::of_version(true, true);
+    let mut author = Author::new(true);
     let step = author.latest();
     assert!(step.task.round().unwrap().units.is_some() && !step.task.has_share_blobs());
     let mut misstated = step.task.clone();
@@ -280,9 +275,9 @@ fn a_current_selection_is_the_next_versions_leaderboard_with_a_proof() {
 
 #[test]
 fn a_company_that_missed_a_round_is_awaited_only_after_it_has_returned() {
-    for (is_current, returns, expected) in [(true, false, 2), (true, true, 3), (false, false, 3)] {
+    for (returns, expected) in [(false, 2), (true, 3)] {
         let mut node = Node::keeping(0, 1_000_000);
-        let create = Request::Create(Box::new(improvement(&mut node, true, is_current)));
+        let create = Request::Create(Box::new(improvement(&mut node, true)));
         let campaign = recorded(&mut node, Command::Campaign(create));
         let join = |node: &mut Node, seed: u8, returns_in| {
             let word = Participation {
@@ -322,8 +317,6 @@ fn a_selection_that_keeps_nothing_has_no_result_whatever_a_release_claims() {
     for is_table in [false, true] {
         let mut author = Author::new(is_table);
         let blob = author.select(-1.0);
-        assert!(author.summary().lacks_sums(None));
-        let without_sum = author.node.store().clone();
         assert!(author.restart(&blob).is_none());
         let claimed = author.claim();
         let shown = author.summary();
@@ -334,31 +327,6 @@ fn a_selection_that_keeps_nothing_has_no_result_whatever_a_release_claims() {
             SelectionDecision::NoSignificantGain
         );
         assert!(is_over(author.node.store(), &author.latest().task).unwrap());
-
-        author.node.start_from(without_sum);
-        let claimed = author.claim();
-        assert_eq!((author.summary().result, author.origin(claimed)), (None, None));
-    }
-}
-
-#[test]
-fn a_withheld_selection_is_repeated_and_still_counts_if_it_kept_nothing() {
-    for (gain, stands) in [(2.0, true), (-1.0, false)] {
-        let mut author = Author::new(false);
-        let first = author.latest();
-        let late = author.select(gain);
-        let mut withheld = Batch::new();
-        let key = [&b"x"[..], first.id.as_bytes(), committee()[1].identity.as_bytes()].concat();
-        withheld.put(Column::Downloads, key, Vec::<u8>::new());
-        author.node.now = first.task.due_at_ms() + 60_000;
-        author.restart(&withheld);
-        assert_ne!(author.latest().id, first.id);
-        let blob = author.select(1.0);
-        author.restart(&blob).unwrap();
-        let result = author.claim();
-        assert!(author.origin(result).unwrap().epsilon > 2.5);
-        assert!(author.restart(&late).is_none());
-        assert_eq!(author.origin(result).is_some(), stands);
     }
 }
 
@@ -366,7 +334,7 @@ fn a_withheld_selection_is_repeated_and_still_counts_if_it_kept_nothing() {
 fn a_company_chooses_the_mode_needs_no_slice_and_checks_the_classes() {
     let joined = |change: fn(&mut Campaign)| {
         let mut node = with_data();
-        let mut campaign = improvement(&mut node, true, false);
+        let mut campaign = improvement(&mut node, true);
         change(&mut campaign);
         let campaign = node.learn(&author(), Kind::Campaign, campaign.encode());
         let wish = Enrolment {

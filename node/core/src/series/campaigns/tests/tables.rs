@@ -69,18 +69,6 @@ fn a_contract_is_enough_and_statistics_cost_one_round() {
     assert!(statistics.check().is_err());
 }
 
-#[test]
-fn releases_that_know_version_8_see_the_notice() {
-    for kind in [CampaignKind::Additive, CampaignKind::Statistics] {
-        let mut outer = wire::Campaign::decode(of_kind(kind).encode().as_slice()).unwrap();
-        let nested = std::mem::take(&mut outer.nested_later);
-        let notice = Campaign::decode(&outer.encode_to_vec()).unwrap();
-        assert_eq!(notice.round.version, TRAINING_VERSION);
-        assert!(notice.about.contains("needs a newer version"));
-        assert!(Campaign::decode(&wire::Campaign { nested, ..outer }.encode_to_vec()).is_err());
-    }
-}
-
 /// A company without a sandbox, and its attempt to join a campaign whose base it has not downloaded.
 fn joined(kind: CampaignKind, change: fn(&mut Campaign)) -> Result<(Node, CampaignView), String> {
     let (mut node, mut campaign) = (with_data(), of_kind(kind));
@@ -216,7 +204,7 @@ fn a_result_beats_its_constant_base_with_rare_positives_and_with_few_records() {
 fn results_for_each_site_are_checked_to_fit_before_any_round() {
     let file = |keys: &str| format!("per_site = true\n{keys}{FILE}");
     let campaign = previewed(&file("")).unwrap();
-    assert!(campaign.round.version == 13 && !campaign.round.is_per_site());
+    assert!(!campaign.round.is_per_site());
     for (joined, accepted) in [(0, 20), (19, 19), (60, 20)] {
         let position = TaskPosition {
             reports_expected: joined,

@@ -8,7 +8,7 @@ use super::*;
 /// Windows of 200 s every 250 s, from second 10 on. The first takes requests until second 110, and is reported at second 160.
 pub(super) fn with_history(task: &mut Task) {
     (task.opens_at_ms, task.closes_at_ms) = (10_000, 210_000);
-    (task.version, task.reports_expected) = (PAIRED_VERSION, 5);
+    task.reports_expected = 5;
     task.statistics.extra.starts_with_history = true;
     let recurrence = task.recurrence.as_mut().unwrap();
     (recurrence.period_ms, recurrence.rate_ppm, recurrence.windows) = (250_000, 1_000_000, 2);

@@ -14,7 +14,7 @@ mod versions;
 fn company() -> Node {
     let mut node = operating(|task| {
         let series = task.recurrence.as_mut().unwrap();
-        (task.version, series.rate_ppm) = (SCORER_VERSION, 1_000_000);
+        series.rate_ppm = 1_000_000;
         (series.windows, series.follows_releases) = (4, true);
     });
     register(&mut node, "first");

@@ -10,7 +10,7 @@ use crate::io::{RegistryCommand, SeriesCommand};
 fn current(change: impl Fn(&mut Task, &mut Recurrence)) -> Node {
     enrolled_in(|task| {
         let mut series = task.recurrence.unwrap();
-        (task.version, series.rate_ppm) = (SCORER_VERSION, 1_000_000);
+        series.rate_ppm = 1_000_000;
         change(task, &mut series);
         task.recurrence = Some(series);
     })

@@ -43,17 +43,6 @@ fn caps(extra: &Extra) -> [f64; 2] {
 }
 
 #[test]
-fn a_task_on_classes_or_numbers_has_version_13_unless_its_file_declines() {
-    let version = |keys: &str| Draft(&spec(keys)).extra().map(|extra| extra.least_version());
-    assert_eq!(version("").unwrap(), LABEL_VERSION);
-    assert_eq!(version(REGRESSOR).unwrap(), LABEL_VERSION);
-    assert_eq!(version("task_version = 12").unwrap(), 1);
-    assert!(version("metric = 'wer'").unwrap() < LABEL_VERSION);
-    let error = version("task_version = 11").unwrap_err().to_string();
-    assert!(error.contains("expected 12 for older nodes"), "{error}");
-}
-
-#[test]
 fn the_next_window_raises_only_the_caps_that_were_too_low() {
     let first = Draft(&spec(REGRESSOR)).extra().unwrap();
     assert_eq!(caps(&first), [100.0, 16.0]);
@@ -77,7 +66,7 @@ fn raised_caps_are_no_new_terms_and_cost_the_same() {
     };
     assert_eq!(sensitivity(&next), sensitivity(&agreed));
     let mut earlier = [&next, &agreed].map(|extra| Extra {
-        counts_omissions: false,
+        has_earlier_labels: true,
         ..extra.clone()
     });
     disregard(&mut next, &agreed);

@@ -92,24 +92,18 @@ fn every_metric_of_models_can_rank_a_challenge_and_a_campaign() {
         } else {
             "target_range = [0, 1000]"
         };
-        let spec = spec(&format!("metric = '{name}'\ntask_version = 12\n{target}"));
+        let spec = spec(&format!("metric = '{name}'\n{target}"));
         assert_eq!(spec.mistakes(), []);
         let (task, _) = Draft(&spec)
             .task_and_challenge(Vec::new(), Vec::new(), Draft(&spec).stand_ins(), 0)
             .unwrap();
-        let version = if name == "ece" {
-            METRIC_VERSION
-        } else {
-            PAIRED_VERSION
-        };
-        assert_eq!((task.version, task.statistics.extra.metric()), (version, name));
+        assert_eq!(task.statistics.extra.metric(), name);
         let unpaired = Draft(&ChallengeSpec {
             paired: Some(false),
             ..spec.clone()
         })
         .extra()
         .unwrap();
-        assert_eq!(unpaired.least_version(), METRIC_VERSION);
         let campaign = CampaignSpec {
             metric: spec.metric,
             positive: spec.positive,
@@ -120,10 +114,6 @@ fn every_metric_of_models_can_rank_a_challenge_and_a_campaign() {
         assert_eq!(Ranked::of(&compared), Ranked::of(&unpaired));
         pair(&mut compared, Pairing::default(), |_| true);
         assert_eq!(Ranked::of(&compared), Ranked::of(&task.statistics.extra));
-    }
-    for keys in ["", "metric = 'accuracy'", "metric = 'brier-score'"] {
-        let earlier = spec(&format!("{keys}\ntask_version = 12"));
-        assert_eq!(Draft(&earlier).extra().unwrap().least_version(), 1);
     }
 }
 

@@ -3,7 +3,7 @@
 use fieldmark_api::challenges::NextWindow;
 use fieldmark_ledger::series as windows;
 
-use super::versions::{agree, following_at, has_report, publish, window};
+use super::versions::{agree, following, has_report, publish, window};
 use super::*;
 use crate::series::scheduler::next_window;
 use crate::specs::challenges::{Next, NextError};
@@ -44,14 +44,14 @@ fn abort(node: &mut Node, name: &str) {
 
 /// A node that has not joined its series, whose first window ended at once.
 fn between_windows() -> Node {
-    let mut node = following_at(LABEL_VERSION);
+    let mut node = following();
     abort(&mut node, "");
     node
 }
 
 /// A node whose dataset has been reported to the first window, which has just closed.
 fn after_a_report() -> Node {
-    let mut node = following_at(LABEL_VERSION);
+    let mut node = following();
     agree(&mut node, 0);
     work(&mut node, 110_000);
     mark_uploaded(&mut node);
@@ -136,14 +136,10 @@ fn traffic_skips_an_early_window_and_enters_the_scheduled_one() {
 }
 
 #[test]
-fn none_opens_beside_an_open_window_or_in_a_series_of_a_released_version() {
-    let mut node = following_at(LABEL_VERSION);
+fn none_opens_beside_an_open_window() {
+    let mut node = following();
     assert!(matches!(early(&node), Err(NextError::StillOpen(_))));
     abort(&mut node, "");
     open_early(&mut node);
     assert!(matches!(early(&node), Err(NextError::StillOpen(name)) if name == "cats-in-use-e1"));
-
-    let mut node = following_at(IMPROVEMENT_VERSION);
-    abort(&mut node, "");
-    assert!(matches!(early(&node), Err(NextError::NoEarlyWindows(_))));
 }

@@ -5,14 +5,8 @@ use fieldmark_ledger::series as windows;
 use super::*;
 
 /// A node with the dataset `cats`, at the opening of its own series' first window. The next opens at second 160.
-fn following() -> Node {
-    following_at(IMPROVEMENT_VERSION)
-}
-
-/// The same with another task version.
-pub(super) fn following_at(version: u32) -> Node {
+pub(super) fn following() -> Node {
     let mut node = operating(|task| {
-        task.version = version;
         task.recurrence.as_mut().unwrap().follows_releases = true;
         task.statistics.extra.starts_with_history = true;
         task.reports_expected = 3;
