@@ -6,7 +6,6 @@ use crate::card::{Card, CardError};
 use crate::release::{
     Artifact, ClassScores, Decision, LANGUAGE_BYTES_MAX, LANGUAGES_MAX, Release, ReleaseError, Threshold,
 };
-use crate::task::{HEAD_VERSION, SCORER_VERSION};
 use crate::{RecordId, Runtime};
 
 mod head;
@@ -20,8 +19,8 @@ pub use language::{ANSWER_TOKENS, Language};
 pub use mlflow::{Mlflow, Returned};
 pub use retrieval::{Retrieval, Similarity};
 pub use tensors::{
-    Colour, DESCRIPTION_VERSION, DescriptionError, Filter, Input, Output, PAIR_TRUNCATION_VERSION, Picture,
-    Resize, Role, Rounding, SIDE_MAX, TEXT_PAIR, Tokenizer,
+    Colour, DescriptionError, Filter, Input, Output, Picture, Resize, Role, Rounding, SIDE_MAX, TEXT_PAIR,
+    Tokenizer,
 };
 
 /// Name of the manifest inside a package folder.
@@ -202,7 +201,7 @@ impl Manifest {
             input_reference: counted.inputs,
             described: self.is_described(),
             trained: None,
-            measured_from: self.measured_from(),
+            compares_whole_pairs: self.tokenizer.is_some() && self.inputs.len() > 1,
             decision: self.decision(),
             origin: None,
             restriction: None,
@@ -276,40 +275,6 @@ impl Manifest {
             ));
         }
         self.decision().check(&self.model.labels)
-    }
-
-    /// The least version of tasks that measure what the release's other fields do not tell.
-    fn measured_from(&self) -> u32 {
-        if self.tokenizer.is_some() && self.inputs.len() > 1 {
-            return PAIR_TRUNCATION_VERSION;
-        }
-        // Earlier versions cannot read such a manifest.
-        if self.decision() != Decision::default()
-            || self.model.refitted
-            || self.has_role(&[Role::DecisionValues])
-        {
-            return crate::task::METRIC_VERSION;
-        }
-        if self.is_language() && self.model.runtime != Runtime::Gguf {
-            return crate::task::METRIC_VERSION;
-        }
-        if self.head.is_some() {
-            return HEAD_VERSION;
-        }
-        if self.inputs.iter().any(Input::has_coded_categories) {
-            return crate::task::METRIC_VERSION;
-        }
-        // Earlier versions tokenize only for ONNX.
-        if self.tokenizer.is_some() && self.model.runtime == Runtime::TorchScript {
-            return SCORER_VERSION;
-        }
-        let are_independent = |output: &Output| output.role.is_some_and(Role::is_independent);
-        let has_prefix = |tokenizer: &Tokenizer| !tokenizer.prefix.is_empty();
-        let mut pictures = self.inputs.iter().filter_map(|input| input.picture.as_ref());
-        let needed = self.tokenizer.as_ref().is_some_and(has_prefix)
-            || self.outputs.iter().any(are_independent)
-            || pictures.any(Picture::is_rounded);
-        if needed { DESCRIPTION_VERSION } else { 0 }
     }
 
     fn check_tokenizer(&self) -> Result<(), DescriptionError> {
@@ -414,7 +379,7 @@ shape = [-1, 10]
     }
 
     #[test]
-    fn a_release_carries_its_threshold_and_needs_a_newer_task() {
+    fn a_release_carries_its_threshold() {
         let release = |keys: &str, role: &str| {
             let text = TEXT.replace("[model]", &format!("[model]\nlabels = ['no', 'yes']\n{keys}"));
             let manifest = Manifest::parse(&format!("{text}role = '{role}'"))?;
@@ -427,7 +392,6 @@ shape = [-1, 10]
         let both = "positive = 'yes'\nthreshold = 0.2";
         for (keys, role) in [(both, "logits"), ("", "decision-values")] {
             let release = release(keys, role).unwrap();
-            assert_eq!(release.task_version(), crate::task::METRIC_VERSION);
             assert_eq!(Release::decode(&release.encode()).unwrap(), release);
         }
         for (keys, role, expected) in [
@@ -462,20 +426,7 @@ shape = [-1, 10]
     }
 
     #[test]
-    fn pictures_that_are_rounded_otherwise_need_newer_tasks() {
-        for (rounding, least) in [("down", 0), ("nearest", DESCRIPTION_VERSION)] {
-            let picture = format!("shape = [-1, 3, 8, 8]\n[input.picture]\ncrop_rounding = \"{rounding}\"\n");
-            let text = TEXT.replacen("shape = [-1, 64]\n", &picture, 1);
-            assert_eq!(
-                Manifest::parse(&text).unwrap().measured_from(),
-                least,
-                "{rounding}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_tokenizer_of_torchscript_or_of_pairs_needs_newer_tasks() {
+    fn only_torchscript_pads_to_a_stated_length() {
         let parse = |runtime: &str, keys: &str| {
             Manifest::parse(&format!(
                 "[model]\nname = 'a'\nversion = '1.0.0'\nruntime = '{runtime}'\nartifact = 'm'\n\
@@ -483,13 +434,6 @@ shape = [-1, 10]
                  [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\n"
             ))
         };
-        assert_eq!(parse("onnx", "").unwrap().measured_from(), 0);
-        assert_eq!(parse("torchscript", "").unwrap().measured_from(), SCORER_VERSION);
-        let second = "[[input]]\nname = 'text_pair'\ndatatype = 'BYTES'\nshape = [-1]";
-        assert_eq!(
-            parse("onnx", second).unwrap().measured_from(),
-            PAIR_TRUNCATION_VERSION
-        );
         assert!(parse("torchscript", "pad_to_max = true\nlength_max = 8").is_ok());
         assert!(parse("torchscript", "pad_to_max = true").is_err());
         assert!(parse("onnx", "pad_to_max = true\nlength_max = 8").is_err());

@@ -134,7 +134,6 @@ mod tests {
     use crate::id::ContentHash;
     use crate::manifest::Counted;
     use crate::release::Artifact;
-    use crate::task::HEAD_VERSION;
 
     const TEXT: &str = "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'gguf'\nartifact = 'm'\nlabels = ['a', 'b']\n\
         [[input]]\nname = 'text'\ndatatype = 'BYTES'\nshape = [-1]\n\
@@ -161,7 +160,6 @@ mod tests {
         assert!(manifest.embeds() && !manifest.is_refitted());
         let found = release(&manifest, &["m", HEAD_FILE]).unwrap();
         assert!(found.has_head() && found.described);
-        assert_eq!(found.task_version(), HEAD_VERSION);
         assert_eq!(found.outputs, [Output::of_head(2).spec()]);
         assert!(release(&manifest, &["m"]).unwrap_err().contains("has no file"));
         manifest.head = None;

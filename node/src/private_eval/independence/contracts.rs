@@ -2,7 +2,7 @@
 
 use fieldmark_api::challenges::Mode as JoinMode;
 use fieldmark_node_data::Mapping;
-use fieldmark_protocol::task::{Contract, ContractClass, ContractColumn, METRIC_VERSION};
+use fieldmark_protocol::task::{Contract, ContractClass, ContractColumn};
 
 use super::*;
 use crate::private_eval::conformance::Findings;
@@ -59,7 +59,7 @@ async fn models(lone: &Lone) -> [RecordId; 2] {
 
 fn task(models: &[RecordId]) -> Task {
     let mut task = Task::example().with_statistics(models, &["clean"], 100);
-    (task.version, task.statistics.extra) = (METRIC_VERSION, extra(true));
+    task.statistics.extra = extra(true);
     (task.statistics.paired, task.statistics.calibration) = (false, false);
     task
 }

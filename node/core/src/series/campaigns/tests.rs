@@ -7,7 +7,7 @@ use fieldmark_ledger::campaigns as ledger;
 use fieldmark_protocol::campaign::{Improvement, Loss, Method, TaskPosition};
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::{Artifact, Release};
-use fieldmark_protocol::task::{Eligibility, Extra, Statistics, TRAINING_VERSION};
+use fieldmark_protocol::task::{Eligibility, Extra, Statistics};
 use fieldmark_protocol::{Kind, RecordId, SecretKey};
 
 use super::*;
@@ -89,7 +89,6 @@ pub(super) fn with_head(mut release: Release) -> Release {
         ..release.artifacts[0].clone()
     };
     release.artifacts.insert(0, head);
-    release.measured_from = fieldmark_protocol::task::HEAD_VERSION;
     release
 }
 
@@ -239,30 +238,6 @@ fn steps_that_were_joined_together_share_the_limit() {
         crate::privacy::spending::budgets(node.store()).unwrap()[0].charges,
         1
     );
-}
-
-#[test]
-fn nodes_that_know_no_smaller_comparison_derive_the_same_rounds() {
-    let node = Node::keeping(0, 1_000_000);
-    let now = campaign(&node);
-    let before = Campaign {
-        counts_held_out: false,
-        ..now.clone()
-    };
-    assert!(now.counts_held_out);
-    for window in 0..3 {
-        let position = TaskPosition {
-            campaign: RecordId::new([5; 32]),
-            window,
-            previous: (window > 0).then(|| RecordId::new([6; 32])),
-            reports_expected: 2,
-            opens_at_ms: OPENS_AT_MS,
-            ..TaskPosition::default()
-        };
-        assert_eq!(now.task(&position).encode(), before.task(&position).encode());
-        assert_eq!(now.task(&position).version, TRAINING_VERSION);
-    }
-    assert_eq!(Cost::of(&now).unwrap(), Cost::of(&before).unwrap());
 }
 
 #[test]

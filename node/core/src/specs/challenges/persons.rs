@@ -47,7 +47,6 @@ fn terms(windows: Option<u32>, (epsilon, delta): (f64, f64)) -> PerPerson {
 mod tests {
     use fieldmark_api::challenges::{ChallengeSpec, NextWindow};
     use fieldmark_protocol::Kind;
-    use fieldmark_protocol::task::PERSON_VERSION;
     use fieldmark_protocol::trust::TrustPolicy;
 
     use super::super::golden::{NOW_MS, Node};
@@ -61,7 +60,7 @@ mod tests {
     fn spec(keys: &str, sections: &str) -> ChallengeSpec {
         let text = format!(
             "name = 'visits'\nmodels = ['sign']\ncommittee = ['field-lab', 'aggregator-two']\nepsilon = 2.0\ndelta = 1e-6\n\
-             records_max = 500\nwindow_seconds = 300\nmin_batch = 2\ntask_version = 12\n{keys}\n{sections}"
+             records_max = 500\nwindow_seconds = 300\nmin_batch = 2\n{keys}\n{sections}"
         );
         SpecFile::read(text.as_bytes()).unwrap().spec
     }
@@ -73,10 +72,7 @@ mod tests {
         for (sections, windows) in [("", None), (FEEDBACK, Some(1))] {
             let required = spec("per_person = true", sections);
             let (plain, persons) = (task(&spec("", sections)), task(&required));
-            assert_eq!(
-                (persons.version, persons.privacy),
-                (PERSON_VERSION, plain.privacy)
-            );
+            assert_eq!(persons.privacy, plain.privacy);
             assert_eq!(Task::decode(&persons.encode()).unwrap(), persons);
             let terms = Some(PerPerson {
                 windows,

@@ -237,7 +237,7 @@ pub(super) fn suits(info: &KindInfo, structure: &Structure, release: &Release) -
 mod tests {
     use fieldmark_fl::registry::STRUCTURED;
     use fieldmark_protocol::RecordId;
-    use fieldmark_protocol::task::{Eligibility, PAIRED_VERSION, Task};
+    use fieldmark_protocol::task::{Eligibility, Task};
 
     use super::*;
     use crate::specs::challenges::{ChallengeSpec, PlanOptions, ranking};
@@ -282,10 +282,8 @@ mod tests {
                 .unwrap();
             assert_eq!(Task::decode(&task.encode()).unwrap(), task);
             let extra = &task.statistics.extra;
-            assert_eq!(
-                (task.version, extra.structure().unwrap().bound),
-                (PAIRED_VERSION, bound)
-            );
+            assert_eq!(extra.structure().unwrap().bound, bound);
+            assert_eq!(task.version, fieldmark_protocol::task::TaskVersion::CURRENT);
             assert_eq!(ranking::label(extra), label);
         }
     }

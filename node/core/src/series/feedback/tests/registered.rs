@@ -2,7 +2,6 @@
 
 use fieldmark_api::feedback::DatasetPlan;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::SCORER_VERSION;
 
 use super::*;
 use crate::io::{PrivacyCommand, RegistryCommand};
@@ -15,7 +14,7 @@ mod versions;
 fn company() -> Node {
     let mut node = operating(|task| {
         let series = task.recurrence.as_mut().unwrap();
-        (task.version, series.rate_ppm) = (SCORER_VERSION, 1_000_000);
+        series.rate_ppm = 1_000_000;
         (series.windows, series.follows_releases) = (4, true);
     });
     register(&mut node, "first");

@@ -1,7 +1,6 @@
 //! Slices, the label delay, new releases, and what a series costs.
 
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::SCORER_VERSION;
 use fieldmark_results::traffic::Sample;
 
 use super::traffic::{record, sample};
@@ -11,7 +10,7 @@ use crate::io::{RegistryCommand, SeriesCommand};
 fn current(change: impl Fn(&mut Task, &mut Recurrence)) -> Node {
     enrolled_in(|task| {
         let mut series = task.recurrence.unwrap();
-        (task.version, series.rate_ppm) = (SCORER_VERSION, 1_000_000);
+        series.rate_ppm = 1_000_000;
         change(task, &mut series);
         task.recurrence = Some(series);
     })

@@ -1,19 +1,12 @@
 //! Version windows: when they open, who reports to them, and what they cost.
 
 use fieldmark_ledger::series as windows;
-use fieldmark_protocol::task::IMPROVEMENT_VERSION;
 
 use super::*;
 
 /// A node with the dataset `cats`, at the opening of its own series' first window. The next opens at second 160.
-fn following() -> Node {
-    following_at(IMPROVEMENT_VERSION)
-}
-
-/// The same with another task version.
-pub(super) fn following_at(version: u32) -> Node {
+pub(super) fn following() -> Node {
     let mut node = operating(|task| {
-        task.version = version;
         task.recurrence.as_mut().unwrap().follows_releases = true;
         task.statistics.extra.starts_with_history = true;
         task.reports_expected = 3;
@@ -270,7 +263,6 @@ fn a_restricted_version_opens_its_window_at_once_too() {
     };
     node.release = restricted(&mut node, "1.0.0");
     let (mut task, challenge) = example_terms(&node);
-    task.version = IMPROVEMENT_VERSION;
     task.recurrence.as_mut().unwrap().follows_releases = true;
     calibrate(&mut task);
     node.command(Command::Series(SeriesCommand::CreateChallenge {
