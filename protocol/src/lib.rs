@@ -20,6 +20,7 @@ pub mod challenge;
 pub mod cosignature;
 pub mod decode;
 pub mod defaults;
+pub mod encoding;
 pub mod endorsement;
 pub mod fork;
 pub mod groups;
