@@ -177,7 +177,7 @@ def _spoken(text: str) -> str:
         return f"{name}={value or found['value'] or ''}"
 
     # What is in backticks is for a shell, and the last lines of a usage error say how to get help there.
-    words = "best-effort|nan|value|(?<=target )text|comma|point|utf-8|windows-1252"
+    words = "best-effort|nan|value|(?<=target )text|comma|point|utf-8|utf-16le|windows-1252"
     value = rf"(?: (?:(?P<value>'[^']*'|\d[\d.]*)|(?P<word>{words})\b))?"
     option = rf"`fieldmark [^`]*`|{_ADVISED}|'?--(?P<option>[a-z][a-z-]+)(?: <[^>]*>)?(?:'|{value})"
     return re.sub(option, argument, re.split(r"\n\n(?:Usage:|For more information)", text)[0])

@@ -180,7 +180,7 @@ pub(crate) struct Reading {
     /// Sheet of an Excel or OpenDocument workbook [default: the only visible sheet with values]
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub(crate) sheet: Option<String>,
-    /// Text file encoding, such as windows-1252 [default: UTF-8, or UTF-16 if detected]
+    /// Encoding of a CSV file without a byte order mark, such as windows-1252 [default: UTF-8]
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub(crate) encoding: Option<String>,
     /// Decimal separator in a text file: point or comma [default: auto-detected]

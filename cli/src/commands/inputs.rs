@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context as _;
-use fieldmark_node_data::{DataKind, Matrix, Range, ReadOptions, TableFile, View};
+use fieldmark_node_data::{DataKind, Matrix, Range, ReadOptions, TableFile, View, read_text_file};
 use fieldmark_prediction::{
     DatasetSchema, PixelRange, Preparation, Record, Request, Signature, preprocess_images, raw_image_spec,
 };
@@ -48,8 +48,7 @@ pub(crate) fn read(
         );
         return Err(Failure::usage(message).into());
     }
-    let text =
-        || std::fs::read_to_string(path).with_context(|| format!("{}: cannot read the file", path.display()));
+    let text = || read_text_file(path).with_context(|| format!("{}: cannot read the file", path.display()));
     let takes_texts = matches!(signature.inputs.as_slice(), [input] if input.datatype == "BYTES");
     let columns = signature.table_columns();
     let takes_categories = columns.len() > 1 || columns.iter().any(|column| !column.categories.is_empty());

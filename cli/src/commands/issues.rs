@@ -42,7 +42,7 @@ fn body(args: &Text) -> anyhow::Result<String> {
         );
         return Err(Failure::usage(message).into());
     }
-    std::fs::read_to_string(path).with_context(failed)
+    fieldmark_node_data::read_text_file(path).with_context(failed)
 }
 
 fn open(global: &Global, args: &Open, out: &Output) -> anyhow::Result<()> {

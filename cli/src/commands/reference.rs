@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use fieldmark_fl::drift::{Binning, Calibration, NoisyBins, Outlyingness, Reference};
 use fieldmark_fl::privacy::Epsilon;
 use fieldmark_node::inference::drift::Features;
-use fieldmark_node_data::{DataError, DataKind, Source, Target, View};
+use fieldmark_node_data::{DataError, DataKind, Source, Target, View, read_text_file};
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
 use fieldmark_prediction::{Classifier, DatasetSchema, Independent, Preparation, Record, Signature};
 use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
@@ -126,7 +126,7 @@ impl Records {
         }
         out.observe(&[(Fact::Lines, true)]);
         let text =
-            fs::read_to_string(data).with_context(|| format!("{}: cannot read the file", data.display()))?;
+            read_text_file(data).with_context(|| format!("{}: cannot read the file", data.display()))?;
         let source = |(at, line): (usize, &str)| Source {
             person: None,
             record_id: at.to_string(),

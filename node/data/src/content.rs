@@ -4,10 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use fieldmark_protocol::encoding::{TextReader, read_text};
 use flate2::read::MultiGzDecoder;
-
-/// The byte order mark of UTF-8.
-pub(crate) const BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// Hashes what is read. A compressed file has the hash of its content, so it is the same dataset version as the original.
 pub(crate) struct Content {
@@ -24,6 +22,11 @@ impl Content {
         })
     }
 
+    /// Opens a file whose encoding cannot be stated.
+    pub(crate) fn text(path: &Path) -> io::Result<TextReader<Self>> {
+        TextReader::new(Self::open(path)?, None)
+    }
+
     pub(crate) fn new(bytes: impl Read + Send + 'static) -> Self {
         Self {
             bytes: Box::new(bytes),
@@ -38,10 +41,15 @@ impl Content {
         Ok(start)
     }
 
-    /// Reads to the end, and returns the BLAKE3 hash of the whole content in hex.
-    pub(crate) fn version(&mut self) -> io::Result<String> {
+    /// Reads to the end, and returns the BLAKE3 hash of the whole content.
+    pub(crate) fn hash(&mut self) -> io::Result<blake3::Hash> {
         self.hasher.update_reader(&mut self.bytes)?;
-        Ok(self.hasher.finalize().to_hex().to_string())
+        Ok(self.hasher.finalize())
+    }
+
+    /// [`Self::hash`] in hex.
+    pub(crate) fn version(&mut self) -> io::Result<String> {
+        Ok(self.hash()?.to_hex().to_string())
     }
 }
 
@@ -51,6 +59,22 @@ impl Read for Content {
         self.hasher.update(buffer.get(..length).unwrap_or_default());
         Ok(length)
     }
+}
+
+/// Reads a text file that a user wrote: UTF-8, or UTF-16 with a byte order mark.
+///
+/// # Errors
+/// The file cannot be read, or its text is malformed.
+pub fn read_text_file(path: &Path) -> io::Result<String> {
+    read_text(File::open(path)?)
+}
+
+/// The first `length` bytes of a text, for recognising its format; empty if they cannot be read.
+pub(crate) fn text_start(source: impl Read, length: u64) -> String {
+    let mut start = Vec::new();
+    let read = TextReader::new(source, None).and_then(|text| text.take(length).read_to_end(&mut start));
+    read.map(|_| String::from_utf8_lossy(&start).into_owned())
+        .unwrap_or_default()
 }
 
 /// The extension for a table without a name, from its first bytes. A few kilobytes are enough.
@@ -99,9 +123,10 @@ pub(crate) fn extension(path: &Path) -> String {
 }
 
 fn starts_like_json(text: &[u8]) -> bool {
-    let text = text.strip_prefix(BOM).unwrap_or(text).trim_ascii_start();
-    text.strip_prefix(b"[")
+    let text = text_start(text, u64::MAX);
+    let text = text.trim_ascii_start();
+    text.strip_prefix('[')
         .unwrap_or(text)
         .trim_ascii_start()
-        .starts_with(b"{")
+        .starts_with('{')
 }

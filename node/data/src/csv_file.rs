@@ -9,12 +9,15 @@ mod source;
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
+use fieldmark_protocol::encoding::{EncodingError, TextReader};
+
+use crate::content::Content;
 use crate::error::{DataError, Location, io_error};
 use crate::header::{self, HEADER_ROWS};
 use crate::options::ReadOptions;
 use crate::table::{Cell, Cells, Declared, Table};
 use records::{Broken, Records};
-use source::{Source, is_utf8};
+use source::FileEncoding;
 
 /// Signs between values.
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -23,6 +26,7 @@ const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 pub(crate) struct CsvTable {
     path: PathBuf,
     records: Records,
+    encoding: FileEncoding,
     names: Vec<String>,
     separator: char,
     skipped: Vec<String>,
@@ -71,13 +75,7 @@ impl CsvTable {
         options: &ReadOptions,
         is_header: impl Fn(&[String]) -> bool,
     ) -> Result<Self, DataError> {
-        let encoding = options.encoding.as_deref();
-        if encoding.is_some_and(|name| !name.eq_ignore_ascii_case("utf-8"))
-            && is_utf8(path).map_err(|e| io_error(path, "read", e))?
-        {
-            let detail = "the file is UTF-8, and another encoding would garble it; use --encoding utf-8";
-            return Err(DataError::options(path, detail.to_owned()));
-        }
+        let encoding = FileEncoding::of(path, options)?;
         let (separators, rows) = if options.is_released() {
             (SEPARATORS.get(..1).unwrap_or_default(), 1)
         } else {
@@ -90,7 +88,7 @@ impl CsvTable {
             .iter()
             .flat_map(|separator| [(*separator, false), (*separator, true)]);
         for (separator, spaced) in manners {
-            let mut table = Self::start(path, options, separator, spaced)?;
+            let mut table = Self::start(path, options, encoding, separator, spaced)?;
             let mut first = Vec::new();
             for _ in 0..rows {
                 match table.next_names() {
@@ -130,18 +128,27 @@ impl CsvTable {
             let path = path.to_owned();
             return Err(open.unwrap_or(DataError::Empty { path }));
         };
-        let mut table = Self::start(path, options, separator, spaced)?;
+        let mut table = Self::start(path, options, encoding, separator, spaced)?;
         for _ in 0..=fit.title_rows.0 {
             table.next_names().map_err(|error| table.broken(error))?;
         }
         Ok(table)
     }
 
-    fn start(path: &Path, options: &ReadOptions, separator: char, spaced: bool) -> Result<Self, DataError> {
-        let source = Source::open(path, options.encoding.as_deref())?;
+    fn start(
+        path: &Path,
+        options: &ReadOptions,
+        encoding: FileEncoding,
+        separator: char,
+        spaced: bool,
+    ) -> Result<Self, DataError> {
+        let content = Content::open(path).map_err(|e| io_error(path, "open", e))?;
+        let source =
+            TextReader::new(content, Some(encoding.encoding)).map_err(|e| io_error(path, "read", e))?;
         Ok(Self {
             path: path.to_owned(),
             records: Records::new(source, u8::try_from(separator).unwrap_or(b','), spaced),
+            encoding,
             names: Vec::new(),
             separator,
             skipped: Vec::new(),
@@ -167,7 +174,7 @@ impl CsvTable {
     }
 
     fn broken(&self, error: Broken) -> DataError {
-        let (path, location) = (self.path.clone(), Location::Line(self.records.line));
+        let path = self.path.clone();
         match error {
             Broken::Io(error) => io_error(&path, "read", error),
             Broken::Quote(line) => DataError::Csv {
@@ -176,15 +183,11 @@ impl CsvTable {
                 detail: "unclosed quote".to_owned(),
                 fix: "close the quote, or double any quote inside a value",
             },
-            Broken::Encoding => DataError::Csv {
-                path,
-                location: Some(location),
-                detail: format!(
-                    "a character that is not valid {}",
-                    self.records.source.encoding.name()
-                ),
-                fix: "set the file's encoding (--encoding windows-1252 for Western European Windows), or save it as UTF-8",
-            },
+            Broken::Encoding => {
+                let (line, encoding) = (self.records.line, self.encoding.encoding.name());
+                self.encoding
+                    .refusal(&path, EncodingError::Malformed { line, encoding })
+            }
         }
     }
 
@@ -273,7 +276,7 @@ impl Table for CsvTable {
     }
 
     fn written(&self) -> Option<(&'static str, char)> {
-        Some((self.records.source.encoding.name(), self.separator))
+        Some((self.encoding.encoding.name(), self.separator))
     }
 
     fn skipped(&self) -> Vec<String> {

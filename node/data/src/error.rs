@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use fieldmark_fl::corrupt::CorruptError;
+use fieldmark_protocol::encoding::EncodingError;
 
 /// Where in a file something is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,12 +91,16 @@ fn repeats(locations: &[Location], more: u64, values: &[Box<str>]) -> String {
     format!("{}{more}{also}{}", locations.join(", "), values.join(", "))
 }
 
-/// What the system said of a step with a file.
+/// What the system, or the decoder of its text, said of a step with a file.
 pub(crate) fn io_error(path: &Path, step: &'static str, source: std::io::Error) -> DataError {
-    DataError::Io {
-        path: path.to_owned(),
-        step,
-        source,
+    let path = path.to_owned();
+    match source.downcast::<EncodingError>() {
+        Ok(problem) => DataError::Encoding {
+            path,
+            problem,
+            example: None,
+        },
+        Err(source) => DataError::Io { path, step, source },
     }
 }
 
@@ -148,6 +153,16 @@ pub enum DataError {
         step: &'static str,
         /// What the system said.
         source: std::io::Error,
+    },
+    /// Bytes that are not text in the file's encoding.
+    #[error("{}: {problem}{}", path.display(),
+        example.map(|name| format!(", or name its encoding, such as --encoding {name}")).unwrap_or_default())]
+    Encoding {
+        path: PathBuf,
+        /// What is wrong, and the fix that applies to every file.
+        problem: EncodingError,
+        /// A value for `--encoding`, if that option applies.
+        example: Option<&'static str>,
     },
     /// A file to be written is there already.
     #[error("{}: the file already exists and will not be overwritten; remove it or choose another --out", path.display())]
@@ -410,6 +425,15 @@ impl DataError {
     pub(crate) fn options(path: &Path, detail: String) -> Self {
         let (path, detail) = (path.to_owned(), detail.into());
         Self::Options { path, detail }
+    }
+
+    /// The error for a file to which `--encoding` does not apply.
+    #[must_use]
+    pub fn without_encoding_option(mut self) -> Self {
+        if let Self::Encoding { example, .. } = &mut self {
+            *example = None;
+        }
+        self
     }
 
     /// The error with what the file also has where a column is missing.

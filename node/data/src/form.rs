@@ -1,9 +1,7 @@
 //! Small tables that people fill in for a command, with columns of given names. They are written like datasets: any usual
-//! encoding, separator and decimal sign, with a title above the header or empty rows between.
+//! separator and decimal sign, with a title above the header or empty rows between.
 
-use std::path::Path;
-
-use crate::error::{DataError, Location, io_error};
+use crate::error::{DataError, Location};
 use crate::roles::position;
 use crate::table_file::TableFile;
 use crate::value::{Decimal, is_gap, number};
@@ -29,12 +27,7 @@ impl TableFile<'_> {
     pub fn form(self, needed: &'static str) -> Result<Form, DataError> {
         let path = self.path;
         let is_header = |names: &[String]| position(names, needed).is_some();
-        let mut options = self.options.clone();
-        if options.encoding.is_none() && is_western(path)? {
-            // Spreadsheets of Western Europe save it so, and the commands have no option for it.
-            options.encoding = Some("windows-1252".to_owned());
-        }
-        let mut table = TableFile::new(path, &options).typed(&is_header)?;
+        let mut table = self.typed(&is_header)?;
         let names = table.names.clone();
         if !is_header(&names) {
             return Err(DataError::Missing {
@@ -81,13 +74,6 @@ impl Form {
     }
 }
 
-/// Whether a file's bytes are neither UTF-8 nor UTF-16.
-fn is_western(path: &Path) -> Result<bool, DataError> {
-    let bytes = std::fs::read(path).map_err(|error| io_error(path, "read", error))?;
-    let is_wide = bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]);
-    Ok(!is_wide && std::str::from_utf8(&bytes).is_err())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,7 +97,11 @@ mod tests {
             .collect();
         assert_eq!(numbers, [(Some(1_200.0), Some(0.05)), (Some(80.0), Some(0.05))]);
         std::fs::write(&path, b"site;records\nS\xfcd;80\n").unwrap();
-        assert_eq!(read().unwrap().rows[0].1[0], "Süd");
+        let error = read().unwrap_err().to_string();
+        assert!(
+            error.ends_with("line 2: the text is not valid UTF-8; save the file as UTF-8"),
+            "{error}"
+        );
         std::fs::write(&path, "site,number\na,3\n").unwrap();
         assert!(
             read()

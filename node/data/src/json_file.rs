@@ -5,11 +5,12 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
+use fieldmark_protocol::encoding::{EncodingError, TextReader, without_bom};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::content::{BOM, Content, extension};
+use crate::content::{Content, extension, text_start};
 use crate::error::{DataError, Location, io_error, shortened};
 use crate::options::ReadOptions;
 use crate::path_table::RowKind;
@@ -26,7 +27,7 @@ const ADJACENT_MAX: usize = 1 << 20;
 /// The objects of a file, each read as a `T`.
 pub(crate) struct Objects<T> {
     path: PathBuf,
-    content: BufReader<Content>,
+    content: BufReader<TextReader<Content>>,
     array: Option<std::vec::IntoIter<T>>,
     line: Vec<u8>,
     /// Lines or elements so far.
@@ -36,10 +37,10 @@ pub(crate) struct Objects<T> {
 impl<T: DeserializeOwned> Objects<T> {
     pub(crate) fn open(path: &Path) -> Result<Self, DataError> {
         let failed = |error| io_error(path, "read", error);
-        let mut content = BufReader::new(Content::open(path).map_err(|error| io_error(path, "open", error))?);
+        let mut content = BufReader::new(Content::text(path).map_err(|error| io_error(path, "open", error))?);
         let start = content.fill_buf().map_err(failed)?;
         let mut array = None;
-        if without_mark(start).trim_ascii_start().starts_with(b"[") {
+        if start.trim_ascii_start().starts_with(b"[") {
             let (mut text, stored) = (Vec::new(), path.metadata().map_err(failed)?.len());
             if stored <= ARRAY_BYTES_MAX {
                 (&mut content)
@@ -51,10 +52,17 @@ impl<T: DeserializeOwned> Objects<T> {
                 let detail = "a JSON array is limited to 1 GiB; use JSON Lines, with one record per line";
                 return Err(DataError::options(path, detail.to_owned()));
             }
-            let objects = serde_json::from_slice::<Vec<T>>(without_mark(&text));
+            let objects = serde_json::from_slice::<Vec<T>>(&text);
             array = Some(
                 objects
-                    .map_err(|error| invalid(path, error.line() as u64, &error))?
+                    .map_err(|error| {
+                        unparsed(
+                            path,
+                            content.get_ref().check(&text, 1),
+                            error.line() as u64,
+                            &error,
+                        )
+                    })?
                     .into_iter(),
             );
         }
@@ -82,18 +90,24 @@ impl<T: DeserializeOwned> Objects<T> {
                 LINE_BYTES_MAX => return Err(invalid(&self.path, self.count, &"it exceeds 256 MiB")),
                 _ => {}
             }
-            let line = without_mark(&self.line).trim_ascii_end();
+            // Files that were concatenated keep their byte order marks.
+            let line = without_bom(&self.line).trim_ascii_end();
             if !line.is_empty() {
-                let object =
-                    serde_json::from_slice(line).map_err(|error| invalid(&self.path, self.count, &error))?;
+                let object = serde_json::from_slice(line)
+                    .map_err(|error| unparsed(&self.path, self.check_line(), self.count, &error))?;
                 return Ok(Some((Location::Line(self.count), object)));
             }
         }
     }
 
+    fn check_line(&self) -> Result<(), EncodingError> {
+        self.content.get_ref().check(&self.line, self.count)
+    }
+
     pub(crate) fn version(&mut self) -> Result<String, DataError> {
         self.content
             .get_mut()
+            .source_mut()
             .version()
             .map_err(|error| io_error(&self.path, "read", error))
     }
@@ -241,15 +255,14 @@ impl<V: DeserializeOwned + Into<JsonCell>> Table for JsonTable<V> {
 /// Whether a file is one object of arrays or objects, as `DataFrame.to_json` writes by default, rather than records.
 pub(crate) fn is_document(path: &Path) -> bool {
     let check = || {
-        let start = Content::open(path).ok()?.start(1024).ok()?;
-        without_mark(&start)
+        text_start(Content::open(path).ok()?, 1024)
             .trim_ascii_start()
-            .starts_with(b"{")
+            .starts_with('{')
             .then_some(())?;
         let mut objects = Objects::<Members<Value>>::open(path).ok()?;
         let Ok(Some((_, Members(members)))) = objects.read() else {
             // An indented document does not end with its first line.
-            return Some(true);
+            return Some(objects.check_line().is_ok());
         };
         let is_nested = members
             .iter()
@@ -475,8 +488,18 @@ impl<'de, V: Deserialize<'de>> Visitor<'de> for MembersVisitor<V> {
     }
 }
 
-fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix(BOM).unwrap_or(text)
+/// The error for text that does not parse. A wrong encoding is the cause, if there is one.
+fn unparsed(
+    path: &Path,
+    checked: Result<(), EncodingError>,
+    line: u64,
+    error: &serde_json::Error,
+) -> DataError {
+    match checked {
+        Ok(()) => invalid(path, line, error),
+        // The same variant as for any invalid record, which a data contract drops.
+        Err(problem) => DataError::options(path, problem.to_string()),
+    }
 }
 
 fn invalid(path: &Path, line: u64, error: &dyn std::fmt::Display) -> DataError {

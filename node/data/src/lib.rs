@@ -7,7 +7,7 @@
 //! conditions ([`predicate`]) and corruptions. Nothing here decides what is measured, keeps a file open
 //! longer than needed or writes to it; [`views`] writes made views to a new file.
 //!
-//! How a file is written (encoding, separator, decimal sign, what its columns hold) is found from all its rows
+//! How a file is written (separator, decimal sign, what its columns hold) is found from all its rows
 //! (`survey.rs`) and given back with [`DatasetFile::reading`], so that later versions are read in the same way. Under a data contract,
 //! nothing is found from rows (`contract.rs`). [`DatasetFile::write_snapshot`] copies the typed rows, so that the file is no longer needed.
 //!
@@ -105,7 +105,7 @@ pub use annotations::{Audio, Entities, Entity, Object, Query, Relevance};
 pub use audio::isolated::{audio_time, serve_audio};
 pub use audio::{AUDIO_SAMPLES_MAX, AudioError, decode_audio, decode_audio_within, sample_wav};
 pub use columns::SchemaColumn;
-pub use content::detect_extension;
+pub use content::{detect_extension, read_text_file};
 pub use contract::ContractSchema;
 pub use date::{epoch_nanoseconds, in_utc};
 pub use decoder::{ImageLimits, find_decoder};

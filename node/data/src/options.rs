@@ -111,7 +111,7 @@ pub struct ReadOptions {
     pub fill: Option<f64>,
     /// Size and channels that pictures get while they are read.
     pub image: ImageShape,
-    /// Encoding of a text file without a byte order mark, such as `windows-1252`; `None`: UTF-8.
+    /// Encoding of a CSV file without a byte order mark, such as `windows-1252`; `None`: UTF-8.
     pub encoding: Option<String>,
     /// The sheet of a workbook; `None`: the only visible one with values. Other formats ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -225,6 +225,21 @@ impl ReadOptions {
             (image.width, image.height) = (known.width, known.height);
         }
         self
+    }
+
+    /// The encoding for options that read the same files without this layout.
+    #[must_use]
+    pub fn known_encoding(&self) -> Option<String> {
+        self.encoding
+            .as_deref()
+            .or(self.stored_utf16())
+            .map(str::to_owned)
+    }
+
+    /// The UTF-16 that the dataset was registered with. Any other stored encoding is UTF-8, or was stated.
+    pub(crate) fn stored_utf16(&self) -> Option<&str> {
+        let stored = self.layout.as_ref()?.encoding.as_deref();
+        stored.filter(|name| name.starts_with("UTF-16"))
     }
 
     /// These options for registering a dataset, which infers what they leave open.

@@ -33,13 +33,17 @@ impl<'a> TableFile<'a> {
         Self { path, options }
     }
 
-    /// Opens the file to type its cells. A file with an unknown extension is read as CSV.
+    /// Opens the file to type its cells. A file with an unknown extension is read as CSV. The commands that read such
+    /// tables have no `--encoding` for them.
     pub(crate) fn typed(self, is_header: &dyn Fn(&[String]) -> bool) -> Result<TypedRows<'a>, DataError> {
         let Self { path, options } = self;
-        let table: Box<dyn Table> = match format::file(path, options, Purpose::Inspection, is_header) {
-            Err(DataError::Format { .. }) => Box::new(CsvTable::open(path, options, is_header)?),
-            opened => opened?,
+        let opened = match format::file(path, options, Purpose::Inspection, is_header) {
+            Err(DataError::Format { .. }) => {
+                CsvTable::open(path, options, is_header).map(|table| Box::new(table) as Box<dyn Table>)
+            }
+            opened => opened,
         };
+        let table = opened.map_err(DataError::without_encoding_option)?;
         Ok(TypedRows {
             path,
             names: table.names().to_vec(),
@@ -67,7 +71,8 @@ impl TypedRows<'_> {
     }
 
     pub(crate) fn next_row(&mut self) -> Result<Option<TextRow>, DataError> {
-        let Some(location) = self.table.advance().transpose()? else {
+        let next = self.table.advance().transpose();
+        let Some(location) = next.map_err(DataError::without_encoding_option)? else {
             return Ok(None);
         };
         let cells = (0..self.names.len())

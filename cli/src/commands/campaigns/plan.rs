@@ -11,6 +11,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use fieldmark_node::home::Home;
 use fieldmark_node::training::plan::{Request, head};
+use fieldmark_node_data::read_text_file;
 use fieldmark_protocol::RecordId;
 
 use super::invalid;
@@ -71,9 +72,8 @@ fn stated_classes(args: &Args) -> anyhow::Result<Vec<String>> {
     let Some(path) = &args.classes_file else {
         return Ok(args.classes.iter().map(|class| class.trim().to_owned()).collect());
     };
-    let text =
-        fs::read_to_string(path).with_context(|| format!("{}: cannot read the file", path.display()))?;
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let text = read_text_file(path).with_context(|| format!("{}: cannot read the file", path.display()))?;
+    let lines = text.lines().map(str::trim);
     let classes: Vec<String> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
     if classes.is_empty() {
         let path = path.display();

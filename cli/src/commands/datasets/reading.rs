@@ -7,7 +7,7 @@ use fieldmark_api::datasets::AddDataset;
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node_data::{
     ColumnHeader, CorruptionRule, Decimal, ImageShape, Mapping, NO_COLUMN, Range, ReadOptions, SliceRule,
-    TargetKind,
+    TargetKind, read_text_file,
 };
 use fieldmark_prediction::CLASS_SEPARATOR;
 use serde_json::{Map, Value};
@@ -170,12 +170,11 @@ impl MappingArgs {
 
 /// Reads a label map from a JSON object, or from CSV or TSV rows of a label and its classes. A label can have several rows.
 fn map_file(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
-    let text = std::fs::read_to_string(path)?;
-    let text = text.trim_start_matches('\u{feff}');
+    let text = read_text_file(path)?;
     let rows = if text.trim_start().starts_with('{') {
-        json_rows(text)?
+        json_rows(&text)?
     } else {
-        table_rows(text)?
+        table_rows(&text)?
     };
     anyhow::ensure!(!rows.is_empty(), "it has no entries");
     let mut lists = BTreeMap::<String, Vec<String>>::new();
@@ -373,7 +372,7 @@ mod tests {
             "label,class\npc,\"laptop, portable\"\npc,notebook\nopen,\n",
             "pc\tlaptop, portable\tnotebook\nopen\t\n",
             ",label,class\n0,pc,\"laptop, portable\"\n1,pc,notebook\n2,open,\n",
-            "Label;Class\r\npc;laptop, portable\r\npc;notebook\r\nopen;\r\n;\r\n",
+            "\u{feff}Label;Class\r\npc;laptop, portable\r\npc;notebook\r\nopen;\r\n;\r\n",
             r#"{"pc": ["laptop, portable", "notebook"], "open": null}"#,
         ] {
             assert_eq!(parse(text).unwrap(), expected, "{text}");

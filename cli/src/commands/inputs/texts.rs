@@ -4,7 +4,9 @@ use std::path::Path;
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_data::{DataError, ReadOptions, TableFile, UsedColumns, View, pair, standing_out};
+use fieldmark_node_data::{
+    DataError, ReadOptions, TableFile, UsedColumns, View, pair, read_text_file, standing_out,
+};
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use serde_json::Value;
 
@@ -12,7 +14,7 @@ use crate::failure::Failure;
 
 /// The texts of a file, one for each record. `note` hears which column they are from.
 pub(super) fn read(path: &Path, ending: &str, note: &dyn Fn(&str)) -> anyhow::Result<Vec<View>> {
-    let text = || std::fs::read_to_string(path).map_err(|error| unread(path, &error));
+    let text = || read_text_file(path).map_err(|error| unread(path, &error));
     match ending {
         "csv" | "tsv" => table(path, note),
         "jsonl" | "ndjson" => objects(path, &text()?, note),

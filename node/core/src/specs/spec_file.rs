@@ -71,7 +71,7 @@ pub struct SpecFile<S> {
 type Lines = BTreeMap<(String, Option<usize>), usize>;
 
 impl<S: Spec> SpecFile<S> {
-    /// Reads the bytes of a file: UTF-8, or UTF-16 as some editors save it.
+    /// Reads the bytes of a file: UTF-8, or UTF-16 with a byte order mark.
     ///
     /// # Errors
     /// Everything that must be changed before the file can be understood, each with its line where it has one.

@@ -1,12 +1,13 @@
 //! COCO's JSON files: images with boxes. The boxes are held in memory, and segmentations are skipped.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use fieldmark_fl::corrupt::{Corruption, Operator};
 use fieldmark_fl::registry::Kind;
 use fieldmark_images::Shaping;
+use fieldmark_protocol::encoding::read_text;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
@@ -112,15 +113,15 @@ fn pixels<'de, D: serde::Deserializer<'de>>(value: D) -> Result<usize, D::Error>
 }
 
 fn parse<T: DeserializeOwned>(path: &Path) -> Result<serde_json::Result<T>, DataError> {
-    let content = Content::open(path).map_err(|error| io_error(path, "open", error))?;
-    let mut content = BufReader::new(content.take(JSON_BYTES_MAX));
-    if content
-        .fill_buf()
-        .is_ok_and(|start| start.starts_with("\u{feff}".as_bytes()))
-    {
-        content.consume(3);
+    let content = Content::text(path).map_err(|error| io_error(path, "open", error))?;
+    let parsed: serde_json::Result<T> = serde_json::from_reader(BufReader::new(content.take(JSON_BYTES_MAX)));
+    if parsed.as_ref().is_err_and(serde_json::Error::is_syntax) {
+        // A wrong encoding is the cause, if there is one.
+        Content::open(path)
+            .and_then(|content| read_text(content.take(JSON_BYTES_MAX)))
+            .map_err(|error| io_error(path, "read", error))?;
     }
-    Ok(serde_json::from_reader(content))
+    Ok(parsed)
 }
 
 /// A truncated file counts, so that it is refused for that reason.
@@ -155,7 +156,7 @@ fn files(path: &Path, notes: &mut Vec<String>) -> Vec<PathBuf> {
             .take(FILES_MAX)
             .filter(|file| {
                 let start = start(file);
-                start.trim_start_matches('\u{feff}').trim_start().starts_with('{')
+                start.trim_start().starts_with('{')
                     && ["\"images\"", "\"annotations\"", "\"categories\""]
                         .iter()
                         .any(|key| start.contains(key))

@@ -6,10 +6,11 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use fieldmark_protocol::encoding::without_bom;
 use serde_json::Value;
 
 use super::{Header, TEXT_BYTES_MAX, bounded};
-use crate::content::Content;
+use crate::content::{Content, text_start};
 use crate::error::{DataError, Location, io_error, shortened};
 use crate::folder;
 use crate::format::{self, Purpose};
@@ -56,6 +57,7 @@ impl Input {
         // Columns are found by name, so the keys of JSON objects may be in any order.
         let reading = &ReadOptions {
             by_row: true,
+            encoding: options.known_encoding(),
             layout: None,
             ..options.clone()
         };
@@ -267,33 +269,37 @@ pub(super) fn word(value: &Value) -> String {
     json_file::cell(value).text()
 }
 
-/// The lines of a UTF-8 file, without trailing spaces. An error ends the reading of the dataset.
+/// The lines of a text file, without trailing spaces. An error ends the reading of the dataset.
 pub(super) fn lines(
     path: &Path,
 ) -> Result<impl Iterator<Item = Result<(Origin, String), DataError>> + use<>, DataError> {
-    let mut content = BufReader::new(Content::open(path).map_err(|error| io_error(path, "open", error))?);
+    let mut content = BufReader::new(Content::text(path).map_err(|error| io_error(path, "open", error))?);
     let path: Rc<Path> = path.into();
     Ok((1..).map_while(move |number| {
-        let mut line = String::new();
-        let problem = match (&mut content).take(TEXT_BYTES_MAX as u64).read_line(&mut line) {
+        let mut line = Vec::new();
+        let problem = match (&mut content)
+            .take(TEXT_BYTES_MAX as u64)
+            .read_until(b'\n', &mut line)
+        {
             Ok(0) => return None,
-            Ok(TEXT_BYTES_MAX) => "it exceeds the limit of 1 MiB".to_owned(),
-            Ok(_) => {
-                let origin = Origin {
-                    path: Rc::clone(&path),
-                    location: Location::Line(number),
-                };
-                return Some(Ok((
-                    origin,
-                    line.trim_start_matches('\u{feff}').trim_ascii_end().to_owned(),
-                )));
+            Ok(TEXT_BYTES_MAX) => {
+                format!("line {number}: it exceeds the limit of 1 MiB; expected lines of text")
             }
-            Err(error) => error.to_string(),
+            Ok(_) => match content.get_ref().check(&line, number) {
+                Ok(()) => {
+                    let origin = Origin {
+                        path: Rc::clone(&path),
+                        location: Location::Line(number),
+                    };
+                    // Files that were concatenated keep their byte order marks.
+                    let text = String::from_utf8_lossy(without_bom(&line).trim_ascii_end());
+                    return Some(Ok((origin, text.into_owned())));
+                }
+                Err(problem) => problem.to_string(),
+            },
+            Err(error) => return Some(Err(io_error(&path, "read", error))),
         };
-        Some(Err(DataError::options(
-            &path,
-            format!("line {number}: {problem}; expected lines of UTF-8 text"),
-        )))
+        Some(Err(DataError::options(&path, problem)))
     }))
 }
 
@@ -307,8 +313,10 @@ pub(super) fn fields(line: &str) -> Vec<&str> {
 
 /// The first 64 KiB of a regular file; empty if it cannot be read.
 pub(super) fn start(path: &Path) -> String {
-    let bytes = path.is_file().then(|| Content::open(path)?.start(1 << 16));
-    String::from_utf8_lossy(&bytes.and_then(Result::ok).unwrap_or_default()).into_owned()
+    let content = path.is_file().then(|| Content::open(path).ok()).flatten();
+    content
+        .map(|content| text_start(content, 1 << 16))
+        .unwrap_or_default()
 }
 
 /// The names in a directory, sorted; none if it cannot be listed.

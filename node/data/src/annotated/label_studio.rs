@@ -61,11 +61,9 @@ pub fn applies(path: &Path, options: &ReadOptions) -> bool {
     if ["csv", "tsv"].contains(&extension(path).as_str()) {
         let start = start(path);
         let header = start.lines().next().unwrap_or_default();
-        return minimal.iter().all(|name| {
-            header
-                .split([',', ';', '\t', '"', '\u{feff}'])
-                .any(|own| own == *name)
-        });
+        return minimal
+            .iter()
+            .all(|name| header.split([',', ';', '\t', '"']).any(|own| own == *name));
     }
     let start = compact_start(path);
     let has = |key: &str| start.contains(&format!("\"{key}\":"));

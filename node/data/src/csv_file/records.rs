@@ -13,11 +13,11 @@
 
 mod ahead;
 
-use std::io;
+use std::io::{self, Read as _};
 
+use fieldmark_protocol::encoding::TextReader;
 use memchr::memchr3;
 
-use super::source::Source;
 use crate::content::Content;
 use crate::value::trimmed;
 
@@ -30,7 +30,7 @@ const READ_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub(super) enum Broken {
     Io(io::Error),
-    /// A text that is not UTF-8.
+    /// A row that is not valid in the file's encoding.
     Encoding,
     /// The line in which a quote was opened.
     Quote(u64),
@@ -38,10 +38,7 @@ pub(super) enum Broken {
 
 impl From<io::Error> for Broken {
     fn from(error: io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::InvalidData => Self::Encoding,
-            _ => Self::Io(error),
-        }
+        Self::Io(error)
     }
 }
 
@@ -70,7 +67,7 @@ enum Dialect {
 
 /// Reads row by row.
 pub(super) struct Records {
-    pub(super) source: Source,
+    source: TextReader<Content>,
     separator: u8,
     /// Whether a space follows each separator and belongs to no value.
     spaced: bool,
@@ -93,7 +90,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub(super) fn new(source: Source, separator: u8, spaced: bool) -> Self {
+    pub(super) fn new(source: TextReader<Content>, separator: u8, spaced: bool) -> Self {
         Self {
             source,
             separator,
@@ -113,7 +110,7 @@ impl Records {
 
     /// Moves reading, decompressing, hashing and splitting to another thread.
     pub(super) fn read_ahead(&mut self) {
-        let empty = Source::new(Content::new(io::empty()), self.source.encoding, 0);
+        let empty = TextReader::utf8(Content::new(io::empty()));
         let idle = Self::new(empty, self.separator, self.spaced);
         let active = std::mem::replace(self, idle);
         self.ahead = Some(ahead::Ahead::start(active));
@@ -123,7 +120,7 @@ impl Records {
     pub(super) fn version(&mut self) -> io::Result<String> {
         match &mut self.ahead {
             Some(ahead) => ahead.version(),
-            None => self.source.version(),
+            None => self.source.source_mut().version(),
         }
     }
 
@@ -353,10 +350,8 @@ mod tests {
 
     /// The rows of a text with their lines.
     fn rows(text: &[u8]) -> Result<Vec<(u64, Vec<String>)>, Broken> {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("rows.csv");
-        std::fs::write(&path, text).unwrap();
-        let mut records = Records::new(Source::open(&path, None).unwrap(), b',', false);
+        let content = Content::new(io::Cursor::new(text.to_vec()));
+        let mut records = Records::new(TextReader::utf8(content), b',', false);
         let mut rows = Vec::new();
         while records.advance()? {
             rows.push((records.line, records.values().map(str::to_owned).collect()));

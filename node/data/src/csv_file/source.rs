@@ -1,151 +1,97 @@
-//! The bytes of a text file as UTF-8.
-//!
-//! UTF-16 is told by its byte order mark, or by the zeros between its letters. Other encodings have no mark: they are
-//! read only where they are stated.
+//! The encoding of a CSV file without a byte order mark: the one that is stated, or stored with its dataset.
 
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use fieldmark_protocol::encoding::{EncodingError, TextReader};
 
 use crate::content::Content;
 use crate::error::{DataError, io_error, shortened};
+use crate::options::ReadOptions;
 
 /// Bytes read at a time.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// A file that is hashed while it is read.
-pub(super) struct Source {
-    content: Content,
+/// How a file is decoded.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct FileEncoding {
     pub(super) encoding: &'static Encoding,
-    /// `None`: the file is UTF-8 already.
-    decoder: Option<Decoder>,
-    raw: Vec<u8>,
-    at: usize,
-    held: usize,
-    ended: bool,
-    finished: bool,
-    /// Bytes of a byte order mark that are still to be skipped.
-    mark: usize,
+    has_bom: bool,
 }
 
-/// The encoding of a file, and the bytes of its mark.
-fn encoding(
+impl FileEncoding {
+    /// Refuses an unknown encoding, one that would garble a UTF-8 file, and a header with NUL bytes.
+    pub(super) fn of(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        let failed = |error| io_error(path, "read", error);
+        let content = Content::open(path).map_err(|error| io_error(path, "open", error))?;
+        let start = content.start(4096).map_err(failed)?;
+        let reader = TextReader::new(start.as_slice(), unmarked(path, &start, options)?).map_err(failed)?;
+        let (encoding, has_bom) = (reader.encoding(), reader.has_bom());
+        let found = Self { encoding, has_bom };
+        // The header of a registered file has been accepted.
+        if !options.is_complete() {
+            reader.check_start().map_err(|error| found.refusal(path, error))?;
+        }
+        if encoding != UTF_8 && !is_utf16(encoding) && is_utf8(path).map_err(failed)? {
+            let detail = "the file is UTF-8, and another encoding would garble it; use --encoding utf-8";
+            return Err(DataError::options(path, detail.to_owned()));
+        }
+        Ok(found)
+    }
+
+    /// Advises `--encoding`, unless a byte order mark would override it.
+    pub(super) fn refusal(self, path: &Path, problem: EncodingError) -> DataError {
+        let example = match problem {
+            EncodingError::Nul => "utf-16le",
+            _ => "windows-1252",
+        };
+        DataError::Encoding {
+            path: path.to_owned(),
+            problem,
+            example: (!self.has_bom).then_some(example),
+        }
+    }
+}
+
+/// The encoding of a file that begins with `start`, if it has no byte order mark.
+fn unmarked(
     path: &Path,
     start: &[u8],
-    stated: Option<&str>,
-) -> Result<(&'static Encoding, usize), DataError> {
-    if let Some(marked) = Encoding::for_bom(start) {
-        return Ok(marked);
-    }
-    let zeros = |first: usize| {
-        start
-            .iter()
-            .skip(first)
-            .step_by(2)
-            .filter(|byte| **byte == 0)
-            .count()
+    options: &ReadOptions,
+) -> Result<Option<&'static Encoding>, DataError> {
+    let known = |name: &str| {
+        Encoding::for_label_no_replacement(name.as_bytes()).ok_or_else(|| {
+            let detail = format!(
+                "unknown encoding '{}'; common encodings are utf-8, windows-1252, iso-8859-2, shift_jis and gb18030",
+                shortened(name)
+            );
+            DataError::options(path, detail)
+        })
     };
-    let (even, odd) = (zeros(0), zeros(1));
-    if even.max(odd) * 4 > start.len() {
-        return Ok((if odd > even { UTF_16LE } else { UTF_16BE }, 0));
+    // A dataset may have been registered with a name that its byte order mark, or its stored encoding, made irrelevant.
+    let stated = options.encoding.as_deref().map(known).transpose();
+    if Encoding::for_bom(start).is_some() {
+        return Ok(None);
     }
-    let Some(stated) = stated else {
-        return Ok((UTF_8, 0));
-    };
-    let found = Encoding::for_label(stated.as_bytes()).ok_or_else(|| {
-        let detail = format!(
-            "unknown encoding '{}'; common encodings are utf-8, windows-1252, iso-8859-2, shift_jis and gb18030",
-            shortened(stated)
-        );
-        DataError::options(path, detail)
-    })?;
-    Ok((found, 0))
+    // Every delimiter and line break of UTF-16 has a zero byte. A version or shard that was saved in another way than the first
+    // would decode as UTF-16 without an error.
+    if !start.contains(&0) {
+        return Ok(stated?.filter(|stated| !is_utf16(stated)));
+    }
+    let is_restated = !options.is_complete() && matches!(stated, Ok(Some(stated)) if is_utf16(stated));
+    match options.stored_utf16().filter(|_| !is_restated) {
+        Some(stored) => known(stored).map(Some),
+        None => stated,
+    }
 }
 
-impl Source {
-    pub(super) fn open(path: &Path, stated: Option<&str>) -> Result<Self, DataError> {
-        let open = || Content::open(path).map_err(|e| io_error(path, "open", e));
-        let start = open()?.start(4096).map_err(|e| io_error(path, "read", e))?;
-        let (encoding, mark) = encoding(path, &start, stated)?;
-        Ok(Self::new(open()?, encoding, mark))
-    }
-
-    pub(super) fn new(content: Content, encoding: &'static Encoding, mark: usize) -> Self {
-        let decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
-        Self {
-            content,
-            encoding,
-            raw: vec![0; if decoder.is_some() { BUFFER_BYTES } else { 0 }],
-            decoder,
-            at: 0,
-            held: 0,
-            ended: false,
-            finished: false,
-            mark,
-        }
-    }
-
-    /// Reads bytes as they are and hashes them.
-    fn bytes(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let mut count = self.content.read(into)?;
-        let skipped = self.mark.min(count);
-        if skipped > 0 {
-            into.copy_within(skipped..count, 0);
-            self.mark -= skipped;
-            count -= skipped;
-            if count == 0 {
-                return self.bytes(into);
-            }
-        }
-        Ok(count)
-    }
-
-    /// Reads text as UTF-8; 0 at the end. `into` has room for some letters at least.
-    pub(super) fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let Some(mut decoder) = self.decoder.take() else {
-            return self.bytes(into);
-        };
-        let count = self.decoded(&mut decoder, into);
-        self.decoder = Some(decoder);
-        count
-    }
-
-    fn decoded(&mut self, decoder: &mut Decoder, into: &mut [u8]) -> io::Result<usize> {
-        while !self.finished {
-            if self.at == self.held && !self.ended {
-                let mut raw = std::mem::take(&mut self.raw);
-                let count = self.bytes(&mut raw);
-                self.raw = raw;
-                (self.at, self.held) = (0, count?);
-                self.ended = self.held == 0;
-            }
-            let raw = self.raw.get(self.at..self.held).unwrap_or_default();
-            let (result, read, written) = decoder.decode_to_utf8_without_replacement(raw, into, self.ended);
-            self.at += read;
-            match result {
-                DecoderResult::Malformed(..) => {
-                    let detail = format!("a character that is not valid {}", self.encoding.name());
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, detail));
-                }
-                DecoderResult::InputEmpty => self.finished = self.ended,
-                DecoderResult::OutputFull => {}
-            }
-            if written > 0 {
-                return Ok(written);
-            }
-        }
-        Ok(0)
-    }
-
-    /// BLAKE3 of the whole file in hex; reads what is left of it.
-    pub(super) fn version(&mut self) -> io::Result<String> {
-        self.content.version()
-    }
+fn is_utf16(encoding: &Encoding) -> bool {
+    encoding == UTF_16LE || encoding == UTF_16BE
 }
 
 /// Whether a file is UTF-8 beyond ASCII, so that another encoding stated for it would garble it.
-pub(super) fn is_utf8(path: &Path) -> io::Result<bool> {
+fn is_utf8(path: &Path) -> io::Result<bool> {
     let mut file = Content::open(path)?;
     let mut buffer = vec![0; BUFFER_BYTES];
     let (mut held, mut beyond) = (0, false);

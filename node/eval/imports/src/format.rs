@@ -2,14 +2,13 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, Read};
 use std::path::Path;
 
 use serde::de::{self, DeserializeSeed, Deserializer as _, IgnoredAny, MapAccess, Visitor};
 
 use crate::error::ScoresError;
-use crate::json::{self, Fields, Words, without_mark};
+use crate::json::{self, Fields, Words};
 use crate::{inspect, lines, predictions};
 
 /// A way in which scores are written.
@@ -70,8 +69,7 @@ const EVERY_EVAL_TOTALS: &str = "pass the .jsonl file that contains its samples"
 /// # Errors
 /// Where it cannot be read, or holds only totals.
 pub(crate) fn of(path: &Path) -> Result<Format, ScoresError> {
-    let file = File::open(path).map_err(ScoresError::io(path))?;
-    let mut file = BufReader::new(file);
+    let mut file = lines::open(path)?;
     let start = file.fill_buf().map_err(ScoresError::io(path))?;
     if start.starts_with(b"PK") {
         let is_named_so = path.extension().is_some_and(|ending| ending == "eval");
@@ -81,11 +79,9 @@ pub(crate) fn of(path: &Path) -> Result<Format, ScoresError> {
             Format::Table
         });
     }
-    let text = without_mark(start);
-    let marked = start.len() - text.len();
     let is_samples = is_samples(path);
-    match text.trim_ascii_start() {
-        [b'{', ..] => file.consume(marked),
+    match start.trim_ascii_start() {
+        [b'{', ..] => {}
         // Until 0.4.2, lm-eval wrote its samples as one array.
         [b'[', rest @ ..] => {
             let skipped = start.len() - rest.len();

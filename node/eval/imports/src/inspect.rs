@@ -2,7 +2,6 @@
 //!
 //! The messages of the samples are not read.
 
-use std::fs;
 use std::path::Path;
 
 use serde::Deserialize;
@@ -95,9 +94,9 @@ pub(crate) fn read<'o>(path: &Path, wanted: impl Into<Wanted<'o>>) -> Result<Fil
 /// Reads a log that is JSON.
 pub(crate) fn read_json<'o>(path: &Path, wanted: impl Into<Wanted<'o>>) -> Result<FileRuns, ScoresError> {
     let wanted = wanted.into();
-    let text = fs::read(path).map_err(ScoresError::io(path))?;
+    let text = fieldmark_node_data::read_text_file(path).map_err(ScoresError::io(path))?;
     let mut mended = Vec::new();
-    let log: JsonLog<'_> = json::read(&text, &mut mended).map_err(fault(path, "the log"))?;
+    let log: JsonLog<'_> = json::read(text.as_bytes(), &mut mended).map_err(fault(path, "the log"))?;
     Log {
         path,
         header: log.header,

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use fieldmark_protocol::encoding::without_bom;
 use serde::de::{self, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -199,18 +200,13 @@ impl<'de> Visitor<'de> for MarkVisitor {
     }
 }
 
-/// The text without the mark that some editors of Windows put before it.
-pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
-}
-
 /// Reads a value, also one with the `NaN` and `Infinity` that Python writes although JSON has neither: they become `null` in
 /// `mended`, which is what the value borrows from then.
 pub(crate) fn read<'a, T: Deserialize<'a>>(
     text: &'a [u8],
     mended: &'a mut Vec<u8>,
 ) -> Result<T, serde_json::Error> {
-    let text = without_mark(text);
+    let text = without_bom(text);
     match serde_json::from_slice(text) {
         Ok(value) => Ok(value),
         Err(error) => {

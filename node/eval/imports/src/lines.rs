@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
+use fieldmark_node_data::read_text_file;
+use fieldmark_protocol::encoding::{TextReader, without_bom};
 use serde_json::value::RawValue;
 
 use crate::error::ScoresError;
@@ -33,6 +35,15 @@ impl From<ScoresError> for LineFault {
     }
 }
 
+/// Opens a file as text.
+pub(crate) fn open(path: &Path) -> Result<BufReader<TextReader<File>>, ScoresError> {
+    let text = File::open(path).and_then(|file| TextReader::new(file, None));
+    Ok(BufReader::with_capacity(
+        BUFFER_BYTES,
+        text.map_err(ScoresError::io(path))?,
+    ))
+}
+
 /// Gives every line that is not empty to `take`, which changes nothing before it has read the whole of it. Returns a note
 /// where the last line is only half there, as after a crash.
 pub(crate) fn each(
@@ -40,8 +51,7 @@ pub(crate) fn each(
     format: Format,
     mut take: impl FnMut(&[u8]) -> Result<(), LineFault>,
 ) -> Result<Option<String>, ScoresError> {
-    let file = File::open(path).map_err(ScoresError::io(path))?;
-    let mut file = BufReader::with_capacity(BUFFER_BYTES, file);
+    let mut file = open(path)?;
     let mut text = Vec::new();
     for line in 1.. {
         text.clear();
@@ -63,7 +73,8 @@ pub(crate) fn each(
         if text.trim_ascii().is_empty() {
             continue;
         }
-        let object = json::without_mark(&text);
+        // Files that were concatenated keep their byte order marks.
+        let object = without_bom(&text);
         let taken = match take(object) {
             Err(LineFault::Json(error)) => match json::mended(object) {
                 Some(mended) => take(&mended),
@@ -78,6 +89,8 @@ pub(crate) fn each(
                 return Ok(Some(torn(path)));
             }
             Err(LineFault::Json(source)) => {
+                let checked = file.get_ref().check(&text, line);
+                checked.map_err(|problem| ScoresError::io(path)(std::io::Error::other(problem)))?;
                 return Err(ScoresError::Line {
                     path: path.to_owned(),
                     line,
@@ -96,9 +109,9 @@ pub(crate) fn each_object(
     format: Format,
     mut take: impl FnMut(&[u8]) -> Result<(), LineFault>,
 ) -> Result<Option<String>, ScoresError> {
-    let mut file = BufReader::new(File::open(path).map_err(ScoresError::io(path))?);
+    let mut file = open(path)?;
     let start = file.fill_buf().map_err(ScoresError::io(path))?;
-    if !json::without_mark(start).trim_ascii_start().starts_with(b"[") {
+    if !start.trim_ascii_start().starts_with(b"[") {
         return each(path, format, take);
     }
     let invalid = |place: String, source| ScoresError::Json {
@@ -107,9 +120,9 @@ pub(crate) fn each_object(
         format,
         source,
     };
-    let (text, mut mended) = (std::fs::read(path).map_err(ScoresError::io(path))?, Vec::new());
-    let objects: Vec<&RawValue> =
-        json::read(&text, &mut mended).map_err(|source| invalid("the content".to_owned(), source))?;
+    let (text, mut mended) = (read_text_file(path).map_err(ScoresError::io(path))?, Vec::new());
+    let objects: Vec<&RawValue> = json::read(text.as_bytes(), &mut mended)
+        .map_err(|source| invalid("the content".to_owned(), source))?;
     for (object, number) in objects.iter().zip(1_u64..) {
         take(object.get().as_bytes()).map_err(|fault| match fault {
             LineFault::Json(source) => invalid(format!("sample {number}"), source),

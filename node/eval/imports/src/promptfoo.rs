@@ -3,7 +3,7 @@
 //! As in promptfoo, `promptIdx` identifies the model and `testIdx` the record.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::io::Read as _;
 use std::path::Path;
 
 use fieldmark_eval::Answer;
@@ -13,8 +13,8 @@ use serde_json::value::RawValue;
 
 use crate::error::ScoresError;
 use crate::format::Format;
-use crate::json::{Fields, Mark, Words, without_mark};
-use crate::lines::torn;
+use crate::json::{Fields, Mark, Words};
+use crate::lines::{open, torn};
 use crate::metric::{Choice, Wanted};
 use crate::run::{FileRuns, Found, Run, kept, narrowed};
 use crate::totals;
@@ -169,15 +169,21 @@ pub(crate) fn read<'o>(
     wanted: impl Into<Wanted<'o>>,
 ) -> Result<FileRuns, ScoresError> {
     let wanted = wanted.into();
-    let text = fs::read(path).map_err(ScoresError::io(path))?;
-    let text = without_mark(&text);
+    let mut text = Vec::new();
+    let mut source = open(path)?;
+    source.read_to_end(&mut text).map_err(ScoresError::io(path))?;
+    // A wrong encoding is the cause of an error, if there is one.
+    let explained = |error: ScoresError| match source.get_ref().check(&text, 1) {
+        Ok(()) => error,
+        Err(problem) => ScoresError::io(path)(std::io::Error::other(problem)),
+    };
     let mut notes = Vec::new();
     let mut file = match format {
         Format::PromptfooLines => Inner {
-            results: lines(path, text, &mut notes)?,
+            results: lines(path, &text, &mut notes).map_err(explained)?,
             ..Inner::default()
         },
-        _ => whole(path, text)?,
+        _ => whole(path, &text).map_err(explained)?,
     };
     let mut tests = std::mem::take(&mut file.results);
     if tests.iter().any(|tested| tested.test_idx.is_none()) || tests.is_empty() {

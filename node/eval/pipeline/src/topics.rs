@@ -5,8 +5,9 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use fieldmark_node_data::{ReadOptions, TableFile, alike, picture_file};
+use fieldmark_node_data::{DataError, ReadOptions, TableFile, alike, picture_file};
 use fieldmark_prediction::conditions::topics::{self, ImageExample, TextExample};
+use fieldmark_protocol::encoding::{TextReader, read_text};
 use fieldmark_protocol::task::Topics;
 
 use crate::host::{absolute, invalid, is_image};
@@ -53,7 +54,10 @@ fn texts(path: &Path) -> anyhow::Result<Option<(Vec<TextExample>, Selection)>> {
         return Ok(None);
     }
     let example = |(group, file): (Option<String>, PathBuf)| {
-        let text = String::from_utf8_lossy(&beginning(&file, EXAMPLE_BYTES_MAX)?).into_owned();
+        let (start, mut text) = (beginning(&file, EXAMPLE_BYTES_MAX)?, Vec::new());
+        TextReader::new(start.as_slice(), None)?.read_to_end(&mut text)?;
+        // The start of a file may end inside a character.
+        let text = String::from_utf8_lossy(&text).into_owned();
         Ok(TextExample { group, text })
     };
     let examples = files.into_iter().map(example).collect::<anyhow::Result<_>>()?;
@@ -121,7 +125,7 @@ fn lines(path: &Path) -> anyhow::Result<(Vec<TextExample>, Selection)> {
             LINES_BYTES_MAX >> 20
         );
     }
-    let text = String::from_utf8(bytes).context("the file must be in UTF-8")?;
+    let text = read_text(bytes.as_slice())?;
     let (lines, selection) = spaced(text.lines().filter(|line| !line.trim().is_empty()).collect());
     let example = |line: &str| TextExample {
         group: None,
@@ -133,10 +137,12 @@ fn lines(path: &Path) -> anyhow::Result<(Vec<TextExample>, Selection)> {
 /// The column `text` of a table, grouped by its column `topic` if it has one. It is read twice, so that memory stays bounded.
 fn rows(path: &Path) -> anyhow::Result<(Vec<TextExample>, Selection)> {
     let options = ReadOptions::default();
-    let (mut table, mut count) = (TableFile::new(path, &options).stream()?, 0);
+    let opened = TableFile::new(path, &options).stream();
+    let (mut table, mut count) = (opened.map_err(DataError::without_encoding_option)?, 0);
     let text = table.column("text")?;
     let topic = table.names().iter().position(|name| alike(name, "topic"));
-    while table.advance().transpose()?.is_some() {
+    while let Some(row) = table.advance() {
+        row.map_err(DataError::without_encoding_option)?;
         count += 1;
     }
     let selection = Selection::limited(Some(EXAMPLES_MAX), count);

@@ -76,7 +76,7 @@ pub(super) fn write(folder: &Path, name: &str, header: &str, rows: &[&str]) -> P
         "comma.csv" => text(&table, ",").into(),
         "semicolon.csv" => text(&table, ";").into(),
         "titled.csv" => format!("Export of May\n{}", text(&table, ";")).into(),
-        "utf16.csv" => text(&table, ",")
+        "utf16.csv" => format!("\u{feff}{}", text(&table, ","))
             .encode_utf16()
             .flat_map(u16::to_le_bytes)
             .collect(),

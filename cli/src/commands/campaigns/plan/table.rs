@@ -39,7 +39,8 @@ struct ContractFile {
 impl ContractFile {
     fn read(path: &Path) -> anyhow::Result<Self> {
         let name = path.display();
-        let text = std::fs::read_to_string(path).with_context(|| format!("{name}: cannot read the file"))?;
+        let text = fieldmark_node_data::read_text_file(path)
+            .with_context(|| format!("{name}: cannot read the file"))?;
         let file: Self = toml::from_str(&text).map_err(|error| invalid(format!("{name}: {error}")))?;
         if file.column.is_empty() {
             return Err(invalid(format!(

@@ -1,6 +1,7 @@
 //! Bytes that are no text, and text that is no TOML: what it is instead, and what to write.
 
 use fieldmark_api::keys::Key;
+use fieldmark_protocol::encoding::read_text;
 use toml::de::Error;
 
 use super::Spec;
@@ -10,30 +11,9 @@ const TOLD_MAX: usize = 5;
 /// What word processors make of quotation marks.
 const CURLY: [char; 10] = ['“', '”', '„', '‟', '«', '»', '‘', '’', '‚', '＂'];
 
-/// The text of a file: UTF-8 or UTF-16, with or without a mark at its beginning.
+/// The text of a file.
 pub(super) fn decoded(bytes: &[u8]) -> Result<String, String> {
-    let wide = match bytes {
-        [0xff, 0xfe, rest @ ..] => Some((rest, u16::from_le_bytes as fn([u8; 2]) -> u16)),
-        [0xfe, 0xff, rest @ ..] => Some((rest, u16::from_be_bytes as fn([u8; 2]) -> u16)),
-        [first, 0, ..] if *first != 0 => Some((bytes, u16::from_le_bytes as fn([u8; 2]) -> u16)),
-        [0, second, ..] if *second != 0 => Some((bytes, u16::from_be_bytes as fn([u8; 2]) -> u16)),
-        _ => None,
-    };
-    let text = if let Some((wide, unit)) = wide {
-        let (units, odd) = wide.as_chunks::<2>();
-        let text = char::decode_utf16(units.iter().map(|two| unit(*two))).collect::<Result<String, _>>();
-        text.ok()
-            .filter(|_| odd.is_empty())
-            .ok_or("the file is not valid UTF-16; save it as UTF-8")?
-    } else {
-        let text = bytes.strip_prefix(&[0xef, 0xbb, 0xbf]).unwrap_or(bytes);
-        let text = std::str::from_utf8(text).map_err(|error| {
-            let valid = text.get(..error.valid_up_to()).unwrap_or_default();
-            let line = valid.iter().filter(|byte| **byte == b'\n').count() + 1;
-            format!("line {line}: invalid UTF-8; save the file as UTF-8")
-        })?;
-        text.to_owned()
-    };
+    let text = read_text(bytes).map_err(|error| error.to_string())?;
     // Line ends of every system.
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }

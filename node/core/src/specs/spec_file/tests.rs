@@ -18,8 +18,6 @@ fn the_sound_file_has_no_mistake_however_it_was_saved() {
         SOUND.replace('\n', "\r").into_bytes(),
         [vec![0xff, 0xfe], wide(u16::to_le_bytes)].concat(),
         [vec![0xfe, 0xff], wide(u16::to_be_bytes)].concat(),
-        wide(u16::to_le_bytes),
-        wide(u16::to_be_bytes),
     ] {
         assert_eq!(SpecFile::<ChallengeSpec>::read(&bytes).unwrap().spec, sound);
     }
@@ -34,7 +32,7 @@ fn a_file_that_is_not_utf_8_is_told_the_line() {
         .collect();
     assert_eq!(
         SpecFile::<ChallengeSpec>::read(&latin).unwrap_err(),
-        ["line 2: invalid UTF-8; save the file as UTF-8"]
+        ["line 2: the text is not valid UTF-8; save the file as UTF-8"]
     );
 }
 

@@ -20,10 +20,7 @@ const CHUNKS: &str = "NP VP PP ADJP ADVP CONJP INTJ LST PRT SBAR UCP NC VC PC";
 pub(super) fn is_certain(path: &Path) -> bool {
     ["conll", "conll03", "iob", "iob1", "iob2", "bio", "bioes"].contains(&extension(path).as_str())
         && path.is_file()
-        || is_possible(path)
-            && start(path)
-                .trim_start_matches('\u{feff}')
-                .starts_with(DOCUMENT_START)
+        || is_possible(path) && start(path).starts_with(DOCUMENT_START)
 }
 
 pub(super) fn is_possible(path: &Path) -> bool {
@@ -52,7 +49,7 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, Da
     {
         return Err(DataError::options(
             path,
-            "a CoNLL file is UTF-8 and has no column names; remove --label, --text and --encoding".to_owned(),
+            "--label, --text and --encoding do not apply to a CoNLL file; remove them, and save the file as UTF-8".to_owned(),
         ));
     }
     let names = Vec::from_iter(start(path).contains("# newdoc id").then(|| "document".to_owned()));

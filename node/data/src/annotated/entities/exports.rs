@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::path::Path;
 
+use fieldmark_protocol::encoding::read_text;
 use serde_json::{Map, Value, json};
 
 use super::{ANNOTATIONS, TEXT, TOKENS};
@@ -12,7 +13,7 @@ use crate::annotated::distinct;
 use crate::annotated::input::{Listed, start};
 use crate::annotated::label_studio::directory::{self, Directory};
 use crate::annotated::label_studio::{Selection, of_task};
-use crate::content::{BOM, Content};
+use crate::content::Content;
 use crate::error::{DataError, Location, io_error};
 use crate::{is_json, json_file};
 
@@ -103,17 +104,18 @@ pub(super) fn open(path: &Path) -> Result<Listed, DataError> {
     Ok(Listed::new(path, names, Box::new(rows)).with_note(selection.note()))
 }
 
-/// The content of a file.
-pub(in crate::annotated) fn bytes(path: &Path) -> Result<Vec<u8>, DataError> {
-    let mut bytes = Vec::new();
-    let read = Content::open(path).and_then(|content| content.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| io_error(path, "read", error))? as u64 > BYTES_MAX {
+/// The text of a file, and the hash of its content.
+pub(in crate::annotated) fn read(path: &Path) -> Result<(String, blake3::Hash), DataError> {
+    let failed = |error| io_error(path, "read", error);
+    let mut content = Content::open(path).map_err(failed)?.take(BYTES_MAX + 1);
+    let text = read_text(&mut content);
+    if content.limit() == 0 {
         return Err(DataError::options(
             path,
             "the file exceeds the limit of 1 GiB; split it".to_owned(),
         ));
     }
-    Ok(bytes)
+    Ok((text.map_err(failed)?, content.get_mut().hash().map_err(failed)?))
 }
 
 /// The records of a directory or a file, whether they are its lines, an array, or the `annotations` of one object.
@@ -121,10 +123,10 @@ fn records(path: &Path) -> Result<Vec<Value>, DataError> {
     if path.is_dir() {
         return Ok(Directory::read(path)?.records());
     }
-    let bytes = bytes(path)?;
+    let (text, _) = read(path)?;
     let is_pair = |value: &Value| value.get(0).is_some_and(Value::is_string);
     let mut records = Vec::new();
-    for value in serde_json::Deserializer::from_slice(bytes.strip_prefix(BOM).unwrap_or(&bytes)).into_iter() {
+    for value in serde_json::Deserializer::from_str(&text).into_iter() {
         let mut value: Value = value
             .map_err(|error| DataError::options(path, format!("invalid JSON ({error}); export it again")))?;
         if let Some(pairs) = value

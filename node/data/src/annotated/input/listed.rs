@@ -76,8 +76,9 @@ impl Listed {
                 }),
             }
         });
+        let text = Content::text(path).map_err(|error| io_error(path, "open", error))?;
         Ok(Self {
-            written: Some(("UTF-8", '\t')),
+            written: Some((text.encoding().name(), '\t')),
             ..Self::new(path, names, Box::new(rows))
         })
     }

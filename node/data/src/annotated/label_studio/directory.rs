@@ -9,9 +9,8 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::annotated::check_count;
-use crate::annotated::entities::exports::{BYTES_MAX, bytes};
+use crate::annotated::entities::exports::{BYTES_MAX, read};
 use crate::annotated::input::{Listed, entries, start};
-use crate::content::BOM;
 use crate::error::{DataError, Location};
 use crate::folder::{Folder, is_json_part};
 use crate::json_file::Members;
@@ -106,16 +105,16 @@ impl Directory {
 
     /// Returns the length of the file.
     fn add_file(&mut self, file: &Path) -> Result<usize, DataError> {
-        let bytes = bytes(file)?;
-        self.hasher.update(blake3::hash(&bytes).as_bytes());
-        self.add_json(bytes.strip_prefix(BOM).unwrap_or(&bytes)).map_err(|error| {
+        let (text, hash) = read(file)?;
+        self.hasher.update(hash.as_bytes());
+        self.add_json(text.as_bytes()).map_err(|error| {
             let detail = format!(
                 "expected a Label Studio task or annotation, as in the other files ({error}); move it away, or start its name \
                  with _ to skip it"
             );
             DataError::options(file, detail)
         })?;
-        Ok(bytes.len())
+        Ok(text.len())
     }
 
     fn add_json(&mut self, json: &[u8]) -> serde_json::Result<()> {

@@ -178,7 +178,7 @@ pub(super) fn texts(path: &Path, options: &ReadOptions, usual: &[&str]) -> Resul
 /// The options for the corpus and the judgements: those about columns refer to the queries.
 pub(super) fn plain(options: &ReadOptions) -> ReadOptions {
     ReadOptions {
-        encoding: options.encoding.clone(),
+        encoding: options.known_encoding(),
         ..ReadOptions::default()
     }
 }

@@ -83,7 +83,6 @@ fn every_way_to_save_a_table_gives_the_same_records() {
         ("a byte order mark", format!("\u{feff}{CLEAN}").into()),
         ("UTF-16, little end first", utf16(&format!("\u{feff}{CLEAN}"), u16::to_le_bytes)),
         ("UTF-16, big end first", utf16(&format!("\u{feff}{CLEAN}"), u16::to_be_bytes)),
-        ("UTF-16 without a mark", utf16(CLEAN, u16::to_le_bytes)),
         ("CR LF", lines("\n", "\r\n").into()),
         ("CR alone", lines("\n", "\r").into()),
         ("no last line end", CLEAN.trim_end().into()),
@@ -198,6 +197,53 @@ fn what_cannot_be_known_is_refused_with_the_fix() {
             .to_string();
         assert!(words.iter().all(|word| error.contains(word)), "{what}: {error}");
     }
+}
+
+#[test]
+fn the_encoding_option_is_advised_only_where_it_applies() {
+    let (marked, json) = (
+        b"\xef\xbb\xbfid,label,a\n\xf6,0,1\n",
+        "{\"id\":\"p\",\"label\":0,\"a\":1}\n",
+    );
+    for (name, bytes, end) in [
+        (
+            "a.csv",
+            utf16(CLEAN, u16::to_le_bytes),
+            "such as --encoding utf-16le",
+        ),
+        (
+            "a.csv",
+            marked.to_vec(),
+            "line 2: the text is not valid UTF-8; save the file as UTF-8",
+        ),
+        (
+            "a.jsonl",
+            utf16(json, u16::to_le_bytes),
+            "byte order mark; save the file as UTF-8",
+        ),
+    ] {
+        let (_dir, path) = written(name, &bytes);
+        let error = crate::open(&path).unwrap_err().to_string();
+        assert!(error.ends_with(end), "{error}");
+    }
+    let (_dir, path) = written("a.jsonl", &utf16(&format!("\u{feff}{json}"), u16::to_le_bytes));
+    assert_eq!(crate::open(&path).unwrap().summary().records, 1);
+}
+
+#[test]
+fn a_dataset_keeps_the_utf_16_that_only_its_layout_names() {
+    let bytes = utf16(CLEAN, u16::to_be_bytes);
+    let stated = options(|o| o.encoding = Some("utf-16be".into()));
+    let mut known = checked(&bytes, &stated).unwrap().reading;
+    known.encoding = None;
+    let next = ReadOptions::default().following(&known);
+    let expected = records(CLEAN.as_bytes(), &ReadOptions::default()).unwrap();
+    for reading in [&known, &next] {
+        assert_eq!(records(&bytes, reading).unwrap(), expected);
+        let version = checked(&bytes, reading).unwrap().summary.version;
+        assert_eq!(version, blake3::hash(&bytes).to_hex().to_string());
+    }
+    assert_eq!(records(CLEAN.as_bytes(), &next).unwrap(), expected);
 }
 
 #[test]

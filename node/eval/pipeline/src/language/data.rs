@@ -504,10 +504,10 @@ fn registered_options(known: ReadOptions, stated: &ReadOptions) -> ReadOptions {
         .filter(|_| !mapping.labels.is_empty())
         .map(str::to_owned);
     ReadOptions {
+        encoding: known.known_encoding(),
         label: known.label.or(mapped),
         text: known.text,
         id: known.id,
-        encoding: known.encoding,
         sheet: stated.sheet.clone().or(known.sheet),
         mapping,
         ..stated.clone()

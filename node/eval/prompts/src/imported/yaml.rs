@@ -65,7 +65,7 @@ impl Source {
             path: path.to_owned(),
             ..File::default()
         };
-        let documents = documents(&json_as_yaml(text.trim_start_matches('\u{feff}')), &mut file)
+        let documents = documents(&json_as_yaml(text), &mut file)
             .map_err(|(line, detail)| wrong(line, format!("invalid YAML: {detail}")))?;
         let file = Arc::new(file);
         let root = match documents.first() {

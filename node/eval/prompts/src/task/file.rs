@@ -150,7 +150,7 @@ pub(crate) fn read_text(path: &Path) -> Result<String, TaskError> {
         let detail = format!("the task file is {size} bytes, which exceeds the limit of {BYTES_MAX}");
         return Err(unreadable(std::io::Error::other(detail)));
     }
-    std::fs::read_to_string(path).map_err(unreadable)
+    fieldmark_node_data::read_text_file(path).map_err(unreadable)
 }
 
 fn from_toml(path: &Path, text: &str) -> Result<Task, TaskError> {

@@ -24,7 +24,7 @@ struct Collection {
 
 /// Standard YAML with the meaning that PyYAML gives to `text`.
 pub(super) fn normalized(text: &str) -> String {
-    let mut text = text.trim_start_matches('\u{feff}').to_owned();
+    let mut text = text.to_owned();
     for _ in 0..REPAIRS_MAX {
         match overridden(&text).map_err(|error| indented(&text, &error)) {
             Ok(ranges) => return blanked(&text, ranges),

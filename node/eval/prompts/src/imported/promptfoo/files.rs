@@ -89,7 +89,7 @@ impl Files {
             at.wrong(format!("{error}: {}", cause.unwrap_or_default()))
         })?;
         self.charge(at, text.len())?;
-        Ok(text.trim_start_matches('\u{feff}').to_owned())
+        Ok(text)
     }
 
     /// The value of a YAML or JSON file. Its `$ref`s are not resolved.
