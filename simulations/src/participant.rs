@@ -83,8 +83,6 @@ pub(crate) struct Participant {
     pub(crate) deed: Option<Deed>,
     /// Whether nobody can dial it, as behind an address translation.
     pub(crate) hidden: bool,
-    /// Whether it runs a program of before digests.
-    pub(crate) released: bool,
 }
 
 impl Participant {
@@ -103,7 +101,6 @@ impl Participant {
             keys,
             deed: None,
             hidden: false,
-            released: false,
         }
     }
 

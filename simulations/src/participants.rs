@@ -8,11 +8,10 @@ use fieldmark_protocol::trust::TrustPolicy;
 use crate::acquaintance;
 use crate::draws::Draws;
 use crate::participant::{HostId, Participant, Role};
-use crate::scenario::{Deed, Scenario};
+use crate::scenario::Scenario;
 
 /// Everyone, by host number.
 pub(crate) fn of(scenario: &Scenario, seed: u64) -> Vec<Participant> {
-    let mut draws = Draws::of(seed, "versions");
     let mut roles = vec![Role::Operator];
     if !scenario.acquainted {
         roles.extend((0..scenario.researchers).map(Role::Researcher));
@@ -39,8 +38,6 @@ pub(crate) fn of(scenario: &Scenario, seed: u64) -> Vec<Participant> {
     assign(scenario, seed, &mut participants);
     for participant in &mut participants {
         participant.hidden = scenario.hidden.iter().any(|who| participant.role.is(*who));
-        participant.released =
-            draws.percent(scenario.released_percent) || participant.deed.is_some_and(Deed::is_in_its_log);
     }
     participants
 }

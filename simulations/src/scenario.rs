@@ -89,9 +89,6 @@ pub struct Scenario {
     /// Whose nodes cannot be dialled by anybody. Default nobody's.
     #[serde(default)]
     pub hidden: Vec<Who>,
-    /// Nodes that run a program of before digests, in percent: 0 to 100. Default 0.
-    #[serde(default)]
-    pub released_percent: u64,
     /// When a run that has not settled is given up: up to [`DURATION_MS_MAX`]. Default two minutes.
     #[serde(default = "duration_default")]
     pub duration_ms: u64,
@@ -481,7 +478,6 @@ impl Scenario {
                 NODES_MAX,
                 self.nodes,
             ),
-            ("released_percent", 0, 100, self.released_percent),
             ("duration_ms", 1_000, DURATION_MS_MAX, self.duration_ms),
             ("degree", 2, 64, n.degree),
             ("loss_percent", 0, 90, n.loss_percent),

@@ -339,21 +339,26 @@ pub(super) fn receipts() -> Vec<Vec<u8>> {
 pub(super) fn requests() -> Vec<Vec<u8>> {
     let (task, window) = (batch().task.to_vec(), 0);
     let seat = a_report().into_seats().swap_remove(1).to_wire();
+    let held = wire::Frontier {
+        heads: vec![wire::Head {
+            author: vec![1; 32],
+            log: vec![2; 32],
+            next: 3,
+            head: vec![4; 32],
+            standing: Vec::new(),
+        }],
+        forks: vec![wire::ProvenFork {
+            log: vec![2; 32],
+            seq: 1,
+        }],
+        addresses: vec![node_address().to_wire()],
+    };
     let bodies = [
         rpc_request::Body::Access(access_statements()),
-        rpc_request::Body::Frontier(wire::Frontier {
-            heads: vec![wire::Head {
-                author: vec![1; 32],
-                log: vec![2; 32],
-                next: 3,
-                head: vec![4; 32],
-                standing: Vec::new(),
-            }],
-            forks: vec![wire::ProvenFork {
-                log: vec![2; 32],
-                seq: 1,
-            }],
-            addresses: vec![node_address().to_wire()],
+        rpc_request::Body::Part(wire::Part {
+            buckets: vec![2],
+            held: Some(held),
+            ..Default::default()
         }),
         rpc_request::Body::FetchRange(wire::FetchRange {
             log: vec![2; 32],

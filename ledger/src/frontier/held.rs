@@ -295,14 +295,6 @@ impl RecordIndex {
         ours.is_some_and(|head| head.is_same(peer))
     }
 
-    /// Everything that is told, from a hash on and around to it.
-    pub fn around(&self, from: KeyHash) -> impl Iterator<Item = &Entry> {
-        let (low, high) = (self.entries.range(..from), self.entries.range(from..));
-        high.chain(low)
-            .map(|(_, entry)| entry)
-            .filter(|entry| entry.is_told())
-    }
-
     /// The nodes whose addresses are known and when those were issued, from a hash on and around to it.
     pub fn nodes_around(&self, from: KeyHash) -> impl Iterator<Item = (PublicKey, u64)> {
         let (low, high) = (self.nodes.range(..from), self.nodes.range(from..));

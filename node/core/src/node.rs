@@ -290,7 +290,7 @@ impl Machines {
             Input::Disconnected { peer } => {
                 ctx.shared.connected.remove(&peer);
                 ctx.shared.open.remove(&peer);
-                ctx.shared.digests.remove(&peer);
+                ctx.shared.compared.remove(&peer);
                 ctx.shared.clocks.left(&peer);
                 self.peers.disconnected(ctx, &peer);
                 self.membership.disconnected(&peer);

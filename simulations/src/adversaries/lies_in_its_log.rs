@@ -102,9 +102,10 @@ impl LiesInItsLog {
     }
 
     /// Its own head as the world sees it, or the other way round.
-    fn turn(&self, frontier: &mut wire::Frontier, outwards: bool) {
+    fn turn(&self, part: &mut wire::Part, outwards: bool) {
         let log = self.log().to_vec();
-        for head in frontier.heads.iter_mut().filter(|head| head.log == log) {
+        let heads = part.held.iter_mut().flat_map(|held| &mut held.heads);
+        for head in heads.filter(|head| head.log == log) {
             let last = head.next.checked_sub(1).and_then(|seq| self.records.get(&seq));
             if let Some((own, shown)) = last {
                 head.head = if outwards {
@@ -129,15 +130,15 @@ impl LiesInItsLog {
             Some(rpc_response::Body::Records(records)) => {
                 records.records.retain(|record| !self.is_own(record));
             }
-            Some(rpc_response::Body::Frontier(frontier)) => self.turn(frontier, outwards),
+            Some(rpc_response::Body::Part(part)) => self.turn(part, outwards),
             _ => {}
         }
     }
 
     /// The same for a request.
     fn request(&self, request: &mut wire::RpcRequest, outwards: bool) {
-        if let Some(rpc_request::Body::Frontier(frontier)) = &mut request.body {
-            self.turn(frontier, outwards);
+        if let Some(rpc_request::Body::Part(part)) = &mut request.body {
+            self.turn(part, outwards);
         }
     }
 }

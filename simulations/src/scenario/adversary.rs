@@ -98,12 +98,6 @@ impl Deed {
         }
     }
 
-    /// Whether it shows the world another log than its own node knows. It tells of it by whole frontiers alone: a digest
-    /// of the one is none of the other.
-    pub(crate) const fn is_in_its_log(self) -> bool {
-        matches!(self, Self::Inflates | Self::FalseSum | Self::OpensOtherwise)
-    }
-
     /// Whose deed it is.
     #[must_use]
     pub const fn who(self) -> Who {

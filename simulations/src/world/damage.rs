@@ -86,7 +86,11 @@ fn inputs(store: &MemoryStore) -> Vec<(u64, Input)> {
     let now = EPOCH_MS + 40_000;
     let peer = PublicKey::new([7; 32]);
     let ask = |body| wire::RpcRequest { body: Some(body) }.encode_to_vec();
-    let mut asked = vec![ask(Body::Frontier(wire::Frontier::default()))];
+    let everything = wire::Part {
+        buckets: (0..=255).collect(),
+        ..wire::Part::default()
+    };
+    let mut asked = vec![ask(Body::Part(everything))];
     for (log, _) in store.scan_all(Column::Heads, &[]).unwrap() {
         let logs = vec![log.clone()];
         asked.push(ask(Body::FetchProofs(wire::FetchProofs { logs })));

@@ -65,24 +65,3 @@ fn models_of_nodes_that_nobody_can_dial_are_fetched() {
         assert!(researchers.count() == 3 && ended.evidence.receipts.len() >= 3);
     }
 }
-
-#[test]
-#[ignore = "slow: many runs or records"]
-fn released_nodes_and_new_ones_finish_a_challenge_together() {
-    let mixed = "name = \"mixed\"\nnodes = 20\ncompanies = 6\nequivocators = 1\n[network]\nloss_percent = 5\n\
-                 [challenge]\nslices = 2\nrecords = 12\ncalibration = false\nmin_batch = 3\n";
-    for percent in [0, 40, 80, 100] {
-        let ended = run(&format!("released_percent = {percent}\n{mixed}"), percent);
-        assert_eq!(checkers::outcome_name(&ended.evidence), "released");
-        let released = ended
-            .evidence
-            .witnesses
-            .iter()
-            .filter(|one| one.participant.released)
-            .count();
-        assert!(
-            released * 100 >= usize::try_from(percent).unwrap() * 15,
-            "{released}"
-        );
-    }
-}

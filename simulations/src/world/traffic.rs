@@ -12,8 +12,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::Topic;
 use fieldmark_protocol::report::Receipt;
 use fieldmark_protocol::wire::rpc_response;
-use fieldmark_protocol::{PublicKey, ReportId, wire};
-use prost::Message as _;
+use fieldmark_protocol::{PublicKey, ReportId};
 
 use super::{Happening, World};
 use crate::host::Judged;
@@ -288,12 +287,6 @@ impl World {
     // --- requests ---------------------------------------------------------------------------------
 
     pub(super) fn send(&mut self, at: HostId, peer: PublicKey, request: RequestId, data: Vec<u8>) {
-        if self.host(at).participant.released && is_of_digests(&data) {
-            // A released program asks for whole frontiers at once.
-            let result = Ok(refusal());
-            self.input(at, Input::Response { request, result });
-            return;
-        }
         self.next_rpc += 1;
         let rpc = self.next_rpc;
         let link = self.host(at).peers.get(&peer).copied();
@@ -365,10 +358,6 @@ impl World {
         if self.arrives(from, to, link) {
             self.log(to, format_args!("request {rpc} of n{from}"));
             let peer = self.host(from).participant.node_key();
-            if self.host(to).participant.released && is_of_digests(&data) {
-                self.respond(to, rpc, refusal());
-                return;
-            }
             self.input(
                 to,
                 Input::Request {
@@ -462,25 +451,6 @@ impl World {
                 .push(format!("{} a receipt does not hold: {error}", self.now)),
         }
     }
-}
-
-/// Whether released programs do not know a request.
-fn is_of_digests(data: &[u8]) -> bool {
-    use fieldmark_protocol::wire::rpc_request::Body;
-    matches!(
-        rpc::request(data),
-        Ok(Body::Digest(_) | Body::Part(_) | Body::Holds(_))
-    )
-}
-
-/// What a released program answers to a request that it does not know.
-fn refusal() -> Vec<u8> {
-    let refusal = wire::Refusal {
-        code: rpc::RefusalCode::Rejected.number(),
-        detail: "the request does not decode".to_owned(),
-    };
-    let body = Some(rpc_response::Body::Refusal(refusal));
-    wire::RpcResponse { body }.encode_to_vec()
 }
 
 /// The id of a gossip message: its content's hash.

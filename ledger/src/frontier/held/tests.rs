@@ -78,9 +78,10 @@ fn assert_is_true(held: &mut RecordIndex, store: &MemoryStore) {
     assert_eq!(held.holdings(), loaded.holdings());
     assert_eq!(held.buckets(), loaded.buckets());
     let heads = crate::frontier::heads(store).unwrap();
+    let buckets: Vec<u8> = (0..=255).collect();
     let told: Vec<wire::Head> = held
-        .around([0; 32])
-        .filter_map(|entry| Some(entry.head()?.to_wire(&entry.key)))
+        .within(&buckets, None)
+        .filter_map(|(_, entry)| Some(entry.head()?.to_wire(&entry.key)))
         .collect();
     assert_eq!(told.len(), heads.len());
     assert!(heads.iter().all(|head| held.is_same(head) && told.contains(head)));
@@ -235,11 +236,6 @@ fn a_walk_over_buckets_goes_on_after_a_place_and_ends() {
         assert_eq!(rest, all[at + 1..]);
     }
     assert_eq!(held.within(&buckets, Some([0xff; 32])).count(), 0);
-    assert_eq!(
-        held.around(all[300]).next().map(|entry| key_hash(&entry.key)),
-        Some(all[300])
-    );
-    assert_eq!(held.around(all[300]).count(), 600);
 }
 
 fn hex(bytes: &[u8]) -> String {

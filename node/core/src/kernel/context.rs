@@ -121,7 +121,6 @@ pub(crate) fn not_found<T>(kind: &str, id: String) -> Checked<T> {
 pub(crate) enum Purpose {
     Digest,
     Part,
-    Frontier,
     Range {
         log: PublicKey,
     },
@@ -235,8 +234,8 @@ pub(crate) struct Shared {
     pub(crate) connected: BTreeSet<PublicKey>,
     /// Those of them that the whole world can dial.
     pub(crate) open: BTreeSet<PublicKey>,
-    /// Connected peers that are known to understand digests, or not to.
-    pub(crate) digests: BTreeMap<PublicKey, bool>,
+    /// Connected peers with which digests, and so times, have been exchanged.
+    pub(crate) compared: BTreeSet<PublicKey>,
     /// Whether a peer has rejected this identity as removed since the last successful handshake.
     pub(crate) is_removal_reported: bool,
     /// What this node holds.
@@ -282,7 +281,7 @@ impl Shared {
         self.requests.clear();
         self.jobs.clear();
         self.loopback.clear();
-        self.digests.clear();
+        self.compared.clear();
         self.index = RecordIndex::default();
         self.told = None;
         self.ledger_revision += 1;
@@ -311,7 +310,7 @@ impl Shared {
             jobs: BTreeMap::new(),
             connected: BTreeSet::new(),
             open: BTreeSet::new(),
-            digests: BTreeMap::new(),
+            compared: BTreeSet::new(),
             is_removal_reported: false,
             index: RecordIndex::default(),
             told: None,

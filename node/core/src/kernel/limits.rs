@@ -35,9 +35,6 @@ pub enum Traffic {
     /// Parts of what is held. Default 10 a second, 100 at once: two nodes with 100,000 different logs exchange about 40
     /// in a row. Each costs a message of up to half a megabyte and what it makes this node look up.
     Part,
-    /// Whole frontiers, of peers that do not know digests. Default 20 a second, 200 at once; one every 3 s and one for
-    /// each record whose author is unknown is honest. Each costs a message of up to a megabyte.
-    Frontier,
     /// Records and proofs fetched. Default 1,000 a second, 20,000 at once: twice a whole frontier of
     /// 10,000 logs. Each costs a scan.
     Fetch,
@@ -60,11 +57,10 @@ pub enum Traffic {
 
 impl Traffic {
     /// Every kind.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 9] = [
         Self::Gossip,
         Self::Digest,
         Self::Part,
-        Self::Frontier,
         Self::Fetch,
         Self::Upload,
         Self::Committee,
@@ -80,7 +76,6 @@ impl Traffic {
             Body::Digest(_) | Body::Holds(_) => Self::Digest,
             Body::Part(_) => Self::Part,
             Body::Inclusion(query) if query.task.is_empty() => Self::Part,
-            Body::Frontier(_) => Self::Frontier,
             Body::Claim(claim) if !claim.domain.is_empty() => Self::Access,
             Body::FetchRange(_)
             | Body::FetchIds(_)
@@ -101,7 +96,7 @@ impl Traffic {
     pub const fn per_second(self) -> u64 {
         match self {
             Self::Gossip => 500,
-            Self::Digest | Self::Frontier => 20,
+            Self::Digest => 20,
             Self::Part => 10,
             Self::Fetch | Self::Committee => 1_000,
             Self::Upload => 4,
@@ -116,7 +111,7 @@ impl Traffic {
     pub const fn burst(self) -> u64 {
         match self {
             Self::Gossip | Self::Fetch => 20_000,
-            Self::Digest | Self::Frontier => 200,
+            Self::Digest => 200,
             Self::Part => 100,
             Self::Upload => 64,
             Self::Access => 50,
@@ -279,7 +274,6 @@ mod tests {
             (Traffic::Upload, 3 * 64, 60_000),
             // A comparison every 3 s, and strangers' records in between.
             (Traffic::Digest, 1_200, 60_000),
-            (Traffic::Frontier, 1_200, 60_000),
             // Two nodes that hold 100,000 different logs each, at 100 ms there and back.
             (Traffic::Part, 80, 8_000),
             // A node that verifies a campaign of 100 rounds with five aggregators.

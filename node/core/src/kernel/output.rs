@@ -160,7 +160,7 @@ pub type AnyJob = Box<dyn Any + Send + Sync>;
 /// A change of state, for the log. No field may be derived from a dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transition {
-    /// `window`, `report`, `grant`, `download`, `member` or `admission`.
+    /// `window`, `report`, `grant`, `download`, `member`, `admission` or `peer`.
     pub subject: &'static str,
     /// The task, model or release.
     pub id: String,

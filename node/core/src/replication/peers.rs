@@ -5,10 +5,9 @@
 //! seconds, later for hours. So a node that nobody can dial is connected to many all the same.
 //!
 //! A node with more connections than it can use for itself passes newcomers on: they stay until they have learned of
-//! others, and the last that came leaves first. Whoever is needed stays, and so does a peer that cannot be told of
-//! others by digests: it knows nobody else. Peers that can be dialled are passed on much sooner than the rest, for they have
-//! each other; a node behind a router may have no other public node. A peer behind a firewall is never passed on, because
-//! this node may be the only one that it is allowed to reach.
+//! others, and the last that came leaves first. Whoever is needed stays. Peers that can be dialled are passed on much
+//! sooner than the rest, for they have each other; a node behind a router may have no other public node. A peer behind
+//! a firewall is never passed on, because this node may be the only one that it is allowed to reach.
 //!
 //! `Column::Meta` keeps when each of the last [`MET_MAX`] known nodes was connected: `connected/` ‖ node key → time in
 //! milliseconds, 8 bytes big endian, right to an hour.
@@ -194,10 +193,7 @@ impl Peers {
 
     /// Lets those leave who came last and can be spared, as soon as they know others and nothing is under way with them.
     fn pass_on(&mut self, ctx: &mut Context<'_>, count: usize, is_spare: impl Fn(&PublicKey) -> bool) {
-        let may_leave = |peer: &PublicKey| {
-            let finds_others = ctx.shared.digests.get(peer) != Some(&false);
-            finds_others && !self.leaving.contains(peer) && is_spare(peer)
-        };
+        let may_leave = |peer: &PublicKey| !self.leaving.contains(peer) && is_spare(peer);
         let mut newest: Vec<(PublicKey, u64)> = self.since.iter().map(|(peer, at)| (*peer, *at)).collect();
         newest.retain(|(peer, _)| may_leave(peer));
         newest.sort_by_key(|(_, since)| std::cmp::Reverse(*since));

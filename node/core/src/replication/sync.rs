@@ -44,8 +44,6 @@ pub const PART_BYTES_MAX: usize = 512 * 1024;
 pub const PARTS_MAX: usize = 1_024;
 /// Most logs a frontier lists.
 pub const HEADS_MAX: usize = 10_000;
-/// Most addresses a frontier carries.
-pub const ADDRESSES_MAX: usize = 256;
 /// Most records of one response.
 pub const RECORDS_MAX: u32 = 256;
 /// Most bytes of records in one response.
@@ -249,11 +247,6 @@ impl Sync {
         match body {
             rpc_request::Body::Digest(theirs) => Self::digest_asked(ctx, peer, inbound, &theirs),
             rpc_request::Body::Part(theirs) => self.part_asked(ctx, peer, inbound, theirs),
-            rpc_request::Body::Frontier(theirs) => {
-                let ours = serve::frontier(ctx)?;
-                ctx.respond(inbound, rpc_response::Body::Frontier(ours));
-                self.learn(ctx, peer, theirs).map(|_| ())
-            }
             rpc_request::Body::FetchRange(range) => serve::range(ctx, inbound, &range),
             rpc_request::Body::FetchIds(ids) => serve::ids(ctx, inbound, &ids.ids),
             rpc_request::Body::FetchProofs(logs) => serve::proofs(ctx, inbound, &logs.logs),
@@ -274,7 +267,6 @@ impl Sync {
         match (purpose, body) {
             (Purpose::Digest, body) => self.digest_answered(ctx, peer, body),
             (Purpose::Part, body) => self.part_answered(ctx, peer, body),
-            (Purpose::Frontier, body) => self.frontier_answered(ctx, peer, body),
             (Purpose::Range { log }, body) => self.fetched(ctx, peer, log, body),
             (Purpose::Ids, Some(rpc_response::Body::Records(records))) => {
                 for record in records.records.into_iter().filter_map(|r| Record::check(r).ok()) {

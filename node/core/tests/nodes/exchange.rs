@@ -1,5 +1,5 @@
 //! Nodes that compare what they hold, over a network without faults: a day without news, more logs than fit into a
-//! message, and peers of before digests.
+//! message, and a peer that is too old.
 
 #![expect(
     clippy::unwrap_used,
@@ -19,9 +19,10 @@ use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Command, Input, NewsCommand, Output, RegistryCommand, Verdict};
 use fieldmark_node_core::kernel::connections::Connections;
 use fieldmark_node_core::kernel::context::{Keys, Policy};
+use fieldmark_node_core::kernel::output::Transition;
 use fieldmark_node_core::kernel::rpc::{self, RefusalCode};
 use fieldmark_node_core::replication::addresses::AGAIN_MS;
-use fieldmark_node_core::replication::sync::{ADDRESSES_MAX, PART_BYTES_MAX, ROUND_MS, ROUND_MS_MAX};
+use fieldmark_node_core::replication::sync::{PART_BYTES_MAX, ROUND_MS, ROUND_MS_MAX};
 use fieldmark_node_core::subscriptions::Channel;
 use fieldmark_node_core::{NodeCore, NodeOptions};
 use fieldmark_protocol::address::{NodeAddress, NodeCertificate, Roles};
@@ -115,8 +116,9 @@ struct Node {
     waiting: u64,
     /// How far it takes its clock to be ahead.
     clock: Option<i64>,
-    /// Whether it refuses what released programs do not know.
-    released: bool,
+    /// Whether it is too old for digests.
+    is_outdated: bool,
+    log: Vec<Transition>,
     seen: BTreeSet<[u8; 32]>,
     /// Bytes of requests and responses that it sent.
     sent: u64,
@@ -141,7 +143,6 @@ fn kind(data: &[u8]) -> &'static str {
         Body::Digest(_) => "digest",
         Body::Part(_) => "part",
         Body::Holds(_) => "holds",
-        Body::Frontier(_) => "frontier",
         _ => "other",
     }
 }
@@ -196,7 +197,8 @@ impl Net {
                 line: u64::MAX,
                 waiting: 0,
                 clock: None,
-                released: false,
+                is_outdated: false,
+                log: Vec::new(),
                 seen: BTreeSet::new(),
                 sent: 0,
                 holdings: Holdings::default(),
@@ -266,13 +268,14 @@ impl Net {
                 self.nodes[at].timer = at_ms.saturating_add_signed(-self.nodes[at].ahead);
             }
             Output::Clock { ahead_ms, .. } => self.nodes[at].clock = ahead_ms,
+            Output::Transition(line) => self.nodes[at].log.push(line),
             Output::Holdings(holdings) => self.nodes[at].holdings = holdings,
             Output::Send { peer, request, data } => {
                 let to = self.nodes.iter().position(|node| node.key == peer).unwrap();
                 self.count(at, &data);
                 self.nodes[at].waiting += 1;
                 *self.asked.entry((at, to, kind(&data))).or_default() += 1;
-                let is_old = self.nodes[to].released || self.nodes[at].released;
+                let is_old = self.nodes[to].is_outdated || self.nodes[at].is_outdated;
                 if is_old && matches!(kind(&data), "digest" | "part" | "holds") {
                     let result = Ok(refusal());
                     self.plan(2 * TRIP_MS, at, Input::Response { request, result });
@@ -438,7 +441,6 @@ fn a_wrong_clock_is_found_by_those_of_the_peers() {
     let mut net = Net::new(vec![MemoryStore::new(); 5]);
     let hours = 2 * 3_600_000;
     net.nodes[0].ahead = hours;
-    net.nodes[4].released = true;
     net.connect_all();
     net.run(60_000);
     let is_about = |net: &Net, at: usize, ahead: i64| {
@@ -446,8 +448,7 @@ fn a_wrong_clock_is_found_by_those_of_the_peers() {
         assert!((found - ahead).abs() < 100, "node {at} is {found} ms ahead");
     };
     is_about(&net, 0, hours);
-    (1..4).for_each(|at| is_about(&net, at, 0));
-    assert_eq!(net.nodes[4].clock, None, "released nodes tell no time");
+    (1..5).for_each(|at| is_about(&net, at, 0));
     // Its owner sets it right.
     net.nodes[0].ahead = 0;
     net.nodes[0].timer = net.now;
@@ -518,29 +519,16 @@ fn a_new_address_costs_the_same_reads_whatever_is_subscribed_to() {
 }
 
 #[test]
-fn a_released_peer_is_asked_for_digests_once_and_gets_the_newest_addresses() {
-    let mut store = MemoryStore::new();
-    (0..600).for_each(|number| introduce(&mut store, number, Some(NOW - 1_000 * number)));
-    let mut net = Net::new(vec![store, MemoryStore::new()]);
-    net.nodes[1].released = true;
+fn a_peer_that_is_too_old_is_logged_once_with_what_to_upgrade() {
+    let mut net = Net::new(vec![MemoryStore::new(); 2]);
+    net.nodes[1].is_outdated = true;
     net.connect_all();
     net.run(60_000);
-    assert_eq!(net.asked(0, "digest"), 1);
-    assert!(net.asked(0, "frontier") >= 2);
-    let known = fieldmark_ledger::addresses::issued(&net.nodes[1].driver.store().store).unwrap();
-    let newest = (0..ADDRESSES_MAX as u64 - 2).map(|number| key("node", number).public());
-    assert!(
-        newest
-            .into_iter()
-            .all(|node| known.iter().any(|(known, _)| *known == node))
-    );
-    assert_eq!(net.nodes[1].holdings.logs, 602);
-    // On a new connection it may run a newer program.
-    let peer = net.nodes[1].key;
-    net.plan(0, 0, Input::Disconnected { peer });
-    net.plan(5, 0, Input::Connected { peer });
-    net.run(60_000);
-    assert_eq!(net.asked(0, "digest"), 2);
+    assert!(net.asked(0, "digest") > 1);
+    let lines = Vec::from_iter(net.nodes[0].log.iter().filter(|line| line.state == "outdated"));
+    assert_eq!(lines.len(), 1, "{lines:?}");
+    assert_eq!(lines[0].id, net.nodes[1].key.to_string());
+    assert!(lines[0].detail.contains("upgrade"), "{lines:?}");
 }
 
 #[test]

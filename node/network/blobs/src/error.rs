@@ -70,7 +70,7 @@ pub enum FetchError {
     },
     /// The provider refused the request as malformed: another version.
     #[error(
-        "{} does not understand the request: one of the two nodes runs an older version",
+        "{} does not understand the request: one of the two nodes runs an older version; upgrade that one",
         Peer(peer)
     )]
     Refused { peer: NodeKey },

@@ -47,7 +47,7 @@ const fn holds<T>(shape: Shape) -> Option<FieldSize<Shape>> {
 fn field(shape: Shape, number: u32) -> Option<FieldSize<Shape>> {
     use Shape as S;
     match (shape, number) {
-        (S::Request | S::Response, 1) | (S::Part, 4) => holds::<()>(S::Frontier),
+        (S::Part, 4) => holds::<()>(S::Frontier),
         (S::Request | S::Response, 22) => holds::<()>(S::Part),
         (S::Request | S::Response, 23) => holds::<()>(S::Holds),
         (S::Request, 3 | 4) => holds::<()>(S::List(1)),

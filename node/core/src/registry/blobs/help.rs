@@ -91,7 +91,7 @@ impl Help {
             let pairs = node.as_bytes().iter().zip(release.as_bytes());
             (lost == Some(*node), pairs.map(|(a, b)| a ^ b).collect())
         };
-        let peers = holders::peers(ctx).into_iter();
+        let peers = ctx.shared.compared.iter().copied();
         let node = peers
             .filter(|peer| ctx.shared.open.contains(peer) && !self.refusals.contains_key(peer))
             .min_by_key(turn)?;

@@ -1,6 +1,6 @@
 //! Who holds a release whole or is downloading it: asking the connected peers, for downloads and for users, and answering them.
 //!
-//! Only peers that know digests know this question. A download of a restricted release asks nobody: its record names the providers.
+//! A download of a restricted release asks nobody: its record names the providers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,12 +56,6 @@ impl Questions {
             .map(|at| at.saturating_add(ASK_MS));
         answers.chain(look).min().unwrap_or(u64::MAX)
     }
-}
-
-/// Connected peers that know the question.
-pub(super) fn peers(ctx: &Context<'_>) -> BTreeSet<PublicKey> {
-    let known = ctx.shared.digests.iter().filter(|(_, knows)| **knows);
-    known.map(|(peer, _)| *peer).collect()
 }
 
 /// Asks a peer which of these releases it holds, and with `wanted` to fetch the others.
@@ -150,7 +144,7 @@ impl Blobs {
             return Ok(());
         }
         self.questions.looked_at = Some(ctx.now);
-        for peer in peers(ctx) {
+        for peer in ctx.shared.compared.clone() {
             let mut releases = Vec::new();
             for (release, download) in &mut self.downloads {
                 let is_public = download.providers.is_none();
@@ -186,7 +180,7 @@ impl Blobs {
         }
         let question = Question {
             since: ctx.now,
-            waits_for: restricted::confidants(&ctx.view, &release, peers(ctx))?,
+            waits_for: restricted::confidants(&ctx.view, &release, ctx.shared.compared.clone())?,
             holders: BTreeSet::new(),
         };
         for peer in &question.waits_for {

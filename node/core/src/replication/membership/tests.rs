@@ -149,7 +149,7 @@ fn a_peer_removed_during_its_handshake_is_sent_nothing() {
     decide(&mut node, 40, Standing::Member);
     verify(&mut node, 40).unwrap();
     decide(&mut node, 40, Standing::Removed);
-    let body = Some(rpc_request::Body::Frontier(wire::Frontier::default()));
+    let body = Some(rpc_request::Body::Digest(wire::Digest::default()));
     let data = wire::RpcRequest { body }.encode_to_vec();
     for input in [
         Input::Connected { peer },

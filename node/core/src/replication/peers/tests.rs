@@ -109,7 +109,6 @@ impl Node {
     fn connect(&mut self, peer: PublicKey) {
         self.step(|peers, ctx| {
             ctx.shared.connected.insert(peer);
-            ctx.shared.digests.insert(peer, true);
             peers.connected(ctx, peer);
             Ok(())
         });
@@ -193,10 +192,9 @@ fn what_is_remembered_of_connections_is_bounded_and_written_once_an_hour() {
 fn a_full_node_passes_on_the_newest_with_whom_nothing_is_under_way() {
     let mut node = Node::knowing(0);
     let full = Connections::default().full as u64;
-    // Of the first ones nobody can go: they know no digests.
-    for number in 1..=full {
+    // With the four newcomers, it has three peers too many.
+    for number in 1..full {
         node.connect(peer(number));
-        node.shared.digests.insert(peer(number), false);
     }
     node.now += DAY_MS;
     for number in [0, 101, 102, 103] {

@@ -2,8 +2,8 @@
 //!
 //! Two nodes that hold the same find that out by one hash. Where digests differ, the peer tells the hashes of its
 //! buckets, and what lies in the differing ones is exchanged in messages of at most [`PART_BYTES_MAX`], so that both
-//! learn from it however much there is. A peer of before digests refuses the question; it is asked once per connection
-//! and exchanges whole frontiers.
+//! learn from it however much there is. A peer that is too old for digests refuses the question; that is logged once
+//! per connection.
 //!
 //! A random peer is compared with every [`ROUND_MS`], and less and less often while nothing is news, up to
 //! [`ROUND_MS_MAX`].
@@ -18,7 +18,7 @@ use rand_core::Rng as _;
 use super::serve::{self, Span};
 use super::{PART_BYTES_MAX, PARTS_MAX, QUEUE_MAX, ROUND_MS, ROUND_MS_MAX, Sync};
 use crate::kernel::context::{Context, Purpose};
-use crate::kernel::output::InboundId;
+use crate::kernel::output::{InboundId, Transition};
 use crate::kernel::rpc::RefusalCode;
 
 /// Differences in a row that brought no record and are looked into without waiting longer each time. What a peer holds
@@ -104,14 +104,9 @@ impl Sync {
             return Ok(());
         };
         (state.comparing, state.compared_at) = (true, ctx.now);
-        if ctx.shared.digests.get(&peer) == Some(&false) {
-            let frontier = serve::frontier(ctx)?;
-            ctx.send(peer, rpc_request::Body::Frontier(frontier), Purpose::Frontier);
-        } else {
-            let (hash, now_ms) = (ctx.index()?.digest().to_vec(), ctx.now);
-            let digest = wire::Digest { hash, now_ms };
-            ctx.send(peer, rpc_request::Body::Digest(digest), Purpose::Digest);
-        }
+        let (hash, now_ms) = (ctx.index()?.digest().to_vec(), ctx.now);
+        let digest = wire::Digest { hash, now_ms };
+        ctx.send(peer, rpc_request::Body::Digest(digest), Purpose::Digest);
         Ok(())
     }
 
@@ -124,8 +119,8 @@ impl Sync {
         inbound: InboundId,
         theirs: &wire::Digest,
     ) -> Result<(), StoreError> {
-        knows_digests(ctx, peer, true);
         if ctx.connected(&peer) {
+            ctx.shared.compared.insert(peer);
             ctx.shared.clocks.asked(ctx.now, peer, theirs.now_ms);
         }
         let now_ms = ctx.now;
@@ -160,26 +155,6 @@ impl Sync {
 
     // --- what peers answer ------------------------------------------------------------------------
 
-    /// A peer of before digests told what it holds.
-    pub(super) fn frontier_answered(
-        &mut self,
-        ctx: &mut Context<'_>,
-        peer: PublicKey,
-        body: Option<rpc_response::Body>,
-    ) -> Result<(), StoreError> {
-        self.ended(&peer);
-        let Some(rpc_response::Body::Frontier(theirs)) = body else {
-            return Ok(());
-        };
-        if self.learn(ctx, peer, theirs)? {
-            self.rounds.different();
-        } else {
-            self.rounds.equal();
-        }
-        self.ask_wanted(ctx, peer);
-        Ok(())
-    }
-
     /// A peer told whether it holds the same, or refused the question because it does not know it.
     pub(super) fn digest_answered(
         &mut self,
@@ -192,6 +167,7 @@ impl Sync {
             Some(rpc_response::Body::Buckets(theirs)) => {
                 if let Some(state) = self.peers.get(&peer) {
                     let asked_at = state.compared_at;
+                    ctx.shared.compared.insert(peer);
                     ctx.shared.clocks.answered(ctx.now, peer, asked_at, theirs.now_ms);
                 }
                 theirs.hashes
@@ -199,12 +175,15 @@ impl Sync {
             Some(rpc_response::Body::Refusal(refusal))
                 if RefusalCode::from_number(refusal.code) == RefusalCode::Rejected =>
             {
-                knows_digests(ctx, peer, false);
-                return self.compare(ctx, peer);
+                if let Some(state) = self.peers.get_mut(&peer).filter(|state| !state.is_outdated) {
+                    state.is_outdated = true;
+                    let detail = "it runs a version of Fieldmark that is too old to sync with; ask its owner to upgrade it";
+                    ctx.log(Transition::new("peer", peer, "outdated", detail));
+                }
+                return Ok(());
             }
             _ => return Ok(()),
         };
-        knows_digests(ctx, peer, true);
         let differing = if theirs.is_empty() {
             Vec::new()
         } else {
@@ -301,10 +280,4 @@ fn beyond(buckets: &[u8], key_hash: KeyHash) -> Vec<u8> {
         .copied()
         .filter(|bucket| *bucket >= first)
         .collect()
-}
-
-fn knows_digests(ctx: &mut Context<'_>, peer: PublicKey, knows: bool) {
-    if ctx.connected(&peer) {
-        ctx.shared.digests.insert(peer, knows);
-    }
 }

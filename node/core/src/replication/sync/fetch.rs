@@ -95,6 +95,8 @@ pub(super) struct Peer {
     learned: bool,
     /// Whether a comparison waits for an answer.
     pub(super) comparing: bool,
+    /// Whether it has refused a comparison, because it is too old.
+    pub(super) is_outdated: bool,
     /// When the last comparison began.
     pub(super) compared_at: u64,
     pub(super) exchange: Option<Exchange>,
@@ -123,22 +125,20 @@ impl Peer {
 }
 
 impl Sync {
-    /// Takes in what a peer says that it holds, and fetches what is missing here; returns whether anything is.
+    /// Takes in what a peer says that it holds, and fetches what is missing here.
     pub(super) fn learn(
         &mut self,
         ctx: &mut Context<'_>,
         peer: PublicKey,
         theirs: wire::Frontier,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<(), StoreError> {
         if let Some(state) = self.peers.get_mut(&peer)
             && state.queue.is_empty()
             && state.fetching.is_empty()
         {
             state.asked.clear();
         }
-        let ranges = missing(ctx, &theirs.heads)?;
-        let lacks = !ranges.is_empty();
-        for range in ranges {
+        for range in missing(ctx, &theirs.heads)? {
             self.fetch(ctx, peer, range)?;
         }
         for address in theirs.addresses.into_iter().take(LEARNED_ADDRESSES_MAX) {
@@ -148,7 +148,7 @@ impl Sync {
                 ctx.broadcast(Topic::Heads, news);
             }
         }
-        Ok(ask_proofs(ctx, peer, &theirs.forks)? || lacks)
+        ask_proofs(ctx, peer, &theirs.forks)
     }
 
     /// A log of which a peer has records from some seq on.
@@ -340,22 +340,17 @@ fn missing(ctx: &mut Context<'_>, heads: &[wire::Head]) -> Result<Vec<Range>, St
     Ok(ranges.into_iter().map(|(_, range)| range).collect())
 }
 
-/// Asks for the proofs of forks that a peer knows of and this node does not; returns whether there are any.
-fn ask_proofs(
-    ctx: &mut Context<'_>,
-    peer: PublicKey,
-    forks: &[wire::ProvenFork],
-) -> Result<bool, StoreError> {
+/// Asks for the proofs of forks that a peer knows of and this node does not.
+fn ask_proofs(ctx: &mut Context<'_>, peer: PublicKey, forks: &[wire::ProvenFork]) -> Result<(), StoreError> {
     let mut logs = Vec::new();
     for fork in forks.iter().take(HEADS_MAX) {
         if logs.len() < serve::FORKS_MAX && frontier::lacks_proof(&ctx.view, fork)? {
             logs.push(fork.log.clone());
         }
     }
-    let lacks = !logs.is_empty();
-    if lacks {
+    if !logs.is_empty() {
         let body = rpc_request::Body::FetchProofs(wire::FetchProofs { logs });
         ctx.send(peer, body, Purpose::Proofs);
     }
-    Ok(lacks)
+    Ok(())
 }

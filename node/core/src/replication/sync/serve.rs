@@ -1,4 +1,4 @@
-//! What a node answers to those who sync with it: what it holds, whole or in parts, and the records and proofs that they
+//! What a node answers to those who sync with it: the parts of what it holds, and the records and proofs that they
 //! ask for.
 
 use fieldmark_ledger::frontier::held::{Entry, KeyHash};
@@ -9,38 +9,15 @@ use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, RecordId, wire};
 use prost::Message;
 
-use super::{ADDRESSES_MAX, HEADS_MAX, PART_BYTES_MAX, RECORDS_BYTES_MAX, RECORDS_MAX};
+use super::{PART_BYTES_MAX, RECORDS_BYTES_MAX, RECORDS_MAX};
 use crate::kernel::context::Context;
 use crate::kernel::output::InboundId;
 use crate::kernel::rpc::RefusalCode;
 
-/// Most proven forks that a frontier lists, and proofs of one response.
+/// Most proofs of one response.
 pub(super) const FORKS_MAX: usize = 512;
 /// Bytes of a field's tag and length in a frontier.
 const FIELD_BYTES: usize = 4;
-
-/// What this node holds, for a peer that does not know digests. Where that is more than fits in, it is another part each
-/// time; the addresses are those that were issued last.
-pub(super) fn frontier(ctx: &mut Context<'_>) -> Result<wire::Frontier, StoreError> {
-    let from = ctx.random();
-    let held = ctx.index()?;
-    let heads = held
-        .around(from)
-        .filter_map(|entry| Some(entry.head()?.to_wire(&entry.key)));
-    let heads = heads.take(HEADS_MAX).collect();
-    let forks = held.around(from).filter_map(fork).take(FORKS_MAX).collect();
-    let mut nodes: Vec<(PublicKey, u64)> = held.nodes_around(from).collect();
-    nodes.sort_by_key(|(_, issued_at_ms)| std::cmp::Reverse(*issued_at_ms));
-    let mut newest = Vec::new();
-    for (node, _) in nodes.iter().take(ADDRESSES_MAX) {
-        newest.extend(addresses::wire_of(&ctx.view, node)?);
-    }
-    Ok(wire::Frontier {
-        heads,
-        forks,
-        addresses: newest,
-    })
-}
 
 fn fork(entry: &Entry) -> Option<wire::ProvenFork> {
     Some(wire::ProvenFork {

@@ -106,7 +106,7 @@ impl Probe {
         let has_responded = |peer: &PublicKey| {
             logs.is_confirmed_by(peer)
                 && !self.pending.contains_key(peer)
-                && ctx.shared.digests.contains_key(peer)
+                && ctx.shared.compared.contains(peer)
         };
         let connected = &ctx.shared.connected;
         let wait_ms = if !connected.iter().any(has_responded) {
@@ -143,7 +143,7 @@ impl Probe {
     ) -> Result<(), StoreError> {
         let reports = match body {
             Some(rpc_response::Body::Received(received)) => received.reports,
-            // An earlier version keeps no list.
+            // A peer that refuses has no list to show.
             Some(rpc_response::Body::Refusal(refusal))
                 if RefusalCode::from_number(refusal.code) != RefusalCode::Retry =>
             {

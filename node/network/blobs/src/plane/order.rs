@@ -51,8 +51,6 @@ impl Order {
                 None => Err(self.protocol("its list of groups is invalid")),
             },
             Some(Status::NotOffered) => Ok(Offer::Nothing),
-            // A released node has a blob whole or not at all; the first request shows which.
-            Some(Status::Malformed) => Ok(Offer::Everything),
             status => Err(self.refusal(status, behind.first_chunk().copied())),
         }
     }

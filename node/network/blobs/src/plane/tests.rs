@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::error::FetchError;
 use crate::provider::Provider;
-use crate::wire::{REQUEST_BYTES, Request, Status};
+use crate::wire::{Inquiry, REQUEST_BYTES, Request, Status, encode_offer};
 
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const SERVER_KEY: [u8; 32] = [1; 32];
@@ -136,7 +136,7 @@ enum Deed {
     Honest,
 }
 
-/// An honest store behind a dishonest server. Like released nodes, it does not know inquiries.
+/// An honest store behind a dishonest server.
 struct Adversary {
     _dir: TempDir,
     store: BlobStore,
@@ -179,9 +179,12 @@ async fn misbehave(
     store: BlobStore,
     served: Arc<AtomicU32>,
 ) -> Option<()> {
-    let Ok(request) = Request::decode(&receive.read_to_end(REQUEST_BYTES).await.ok()?) else {
-        return send.write_all(&[Status::Malformed.byte()]).await.ok();
-    };
+    let asked = receive.read_to_end(REQUEST_BYTES).await.ok()?;
+    if let Some(inquiry) = Inquiry::decode(&asked) {
+        let all = std::iter::once(0..groups(inquiry.size)).collect();
+        return send.write_all(&encode_offer(all)).await.ok();
+    }
+    let request = Request::decode(&asked).ok()?;
     let mut reader = store.reader(&request.hash).ok()?;
     send.write_all(&[Status::Groups.byte()]).await.ok()?;
     for group in request.first..request.first + request.count {

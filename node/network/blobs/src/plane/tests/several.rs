@@ -93,17 +93,17 @@ async fn misbehaving_providers_do_not_hold_up_an_honest_one() {
 }
 
 #[tokio::test]
-async fn a_provider_without_inquiries_is_added_to_a_running_fetch() {
-    let (staller, released) = (adversary(Deed::Stall), adversary(Deed::Honest));
+async fn a_provider_is_added_to_a_running_fetch() {
+    let (staller, honest) = (adversary(Deed::Stall), adversary(Deed::Honest));
     let hash = staller.store.import_bytes(&bytes(SIZE)).unwrap().hash;
-    released.store.import_bytes(&bytes(SIZE)).unwrap();
+    honest.store.import_bytes(&bytes(SIZE)).unwrap();
     let client = node(CLIENT_KEY, open_to_all());
     let (list, providers) = watch::channel(vec![staller.provider.clone()]);
     let adding = async {
         while client.store.present(&hash).unwrap().is_none() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        list.send_modify(|list| list.push(released.provider.clone()));
+        list.send_modify(|list| list.push(honest.provider.clone()));
     };
     let (fetched, ()) = tokio::join!(client.endpoint.fetch_from(providers, hash, SIZE, None), adding);
     assert_eq!(fetched.unwrap().groups, GROUPS);
@@ -152,7 +152,7 @@ async fn parts_are_offered_by_the_rule_of_access_and_served_as_far_as_they_go() 
     assert_eq!(inquire(stranger, SIZE).await, [Status::NotOffered.byte()]);
     assert_eq!(inquire(friend, SIZE + 1).await, [Status::NotOffered.byte()]);
 
-    // A released node requests groups without an inquiry.
+    // Groups can be requested without an inquiry.
     let request = |first| {
         Request {
             hash,
