@@ -16,14 +16,8 @@ pub(crate) struct Answer<T> {
 
 impl<T: DeserializeOwned> Answer<T> {
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
-        let sent = text.parse::<Value>().context(
-            "the node's response is not JSON; check that the node runs the same \
-                 version as this command",
-        )?;
-        let read = T::deserialize(&sent).context(
-            "cannot parse the node's response; check that the node runs the same version \
-                 as this command",
-        )?;
+        let sent = text.parse::<Value>().context("the node's response is not JSON")?;
+        let read = T::deserialize(&sent).context("cannot parse the node's response")?;
         Ok(Self { read, sent })
     }
 }

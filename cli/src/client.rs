@@ -2,13 +2,13 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fieldmark_api::audit::USER_HEADER;
 use fieldmark_api::failure::FailureAnswer;
-use fieldmark_api::node::Status;
+use fieldmark_api::node::{NodeVersion, Status};
 use fieldmark_node::home::{self, Endpoint, HomeError};
 pub(crate) use fieldmark_pages::query_value as encoded;
 use serde::Serialize;
@@ -22,6 +22,8 @@ use crate::answer::Answer;
 use crate::args::Global;
 use crate::failure::{Exit, Failure, classify};
 
+/// The version of this command, which its node must have too.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Most bytes of an answer.
 const ANSWER_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Longest time to connect: the node is on this machine.
@@ -43,6 +45,8 @@ pub(crate) struct Client {
     agent: Agent,
     endpoint: Endpoint,
     data: PathBuf,
+    /// Set once the node has reported [`VERSION`].
+    checked: Arc<OnceLock<()>>,
 }
 
 /// The data folder of this call.
@@ -118,6 +122,7 @@ impl Client {
             agent: Agent::new_with_config(config),
             endpoint,
             data: data.to_owned(),
+            checked: Arc::default(),
         }
     }
 
@@ -130,6 +135,7 @@ impl Client {
             agent: Agent::new_with_config(config.build()),
             endpoint,
             data: data.to_owned(),
+            checked: Arc::default(),
         }
     }
 
@@ -139,13 +145,13 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> anyhow::Result<T> {
-        let request = self.authorised(self.agent.post(self.url(path)));
+        let request = self.authorised(self.agent.post(self.url(path)))?;
         Ok(serde_json::from_str(&self.answer(request.send_json(body))?)?)
     }
 
     /// Posts a binary body once.
     pub(crate) fn upload<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> anyhow::Result<T> {
-        let request = self.authorised(self.agent.post(self.url(path)));
+        let request = self.authorised(self.agent.post(self.url(path)))?;
         let response = request.content_type("application/octet-stream").send(body);
         Ok(serde_json::from_str(&self.answer(response)?)?)
     }
@@ -212,23 +218,23 @@ impl Client {
     }
 
     fn is_catching_up(&self) -> bool {
-        let request = self.authorised(self.agent.get(self.url("status")));
-        let status = self.answer(request.call()).and_then(|text| Answer::parse(&text));
+        let text = self.get_bytes("status").and_then(utf8);
+        let status = text.and_then(|text| Answer::parse(&text));
         status.is_ok_and(|status: Answer<Status>| status.catching_up)
     }
 
     pub(crate) fn delete<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Answer<T>> {
-        let request = self.authorised(self.agent.delete(self.url(path)));
+        let request = self.authorised(self.agent.delete(self.url(path)))?;
         Answer::parse(&self.answer(request.call())?)
     }
 
     pub(crate) fn get_bytes(&self, path: &str) -> anyhow::Result<Vec<u8>> {
-        let request = self.authorised(self.agent.get(self.url(path)));
+        let request = self.authorised(self.agent.get(self.url(path)))?;
         self.answer_bytes(request.call())
     }
 
     pub(crate) fn post_bytes(&self, path: &str, body: &impl Serialize) -> anyhow::Result<Vec<u8>> {
-        let request = self.authorised(self.agent.post(self.url(path)));
+        let request = self.authorised(self.agent.post(self.url(path)))?;
         self.answer_bytes(request.send_json(body))
     }
 
@@ -236,7 +242,7 @@ impl Client {
     ///
     /// [`Event`]: fieldmark_api::node::Event
     pub(crate) fn events(&self, take: impl FnMut(Value) -> anyhow::Result<bool>) -> anyhow::Result<()> {
-        let request = self.authorised(self.agent.get(self.url("events")));
+        let request = self.authorised(self.agent.get(self.url("events")))?;
         self.follow(request.call(), take)
     }
 
@@ -247,7 +253,7 @@ impl Client {
         body: &impl Serialize,
         take: impl FnMut(Value) -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
-        let request = self.authorised(self.agent.post(self.url(path)));
+        let request = self.authorised(self.agent.post(self.url(path)))?;
         self.follow(request.send_json(body), take)
     }
 
@@ -281,8 +287,33 @@ impl Client {
         format!("http://{}/api/v1/{path}", self.endpoint.address)
     }
 
-    fn authorised<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
-        request.header("Authorization", format!("Bearer {}", self.endpoint.token))
+    /// Adds the token to a request, which may be sent only to a node of this version: another one could ignore a field, such as
+    /// `access`, and do the opposite of what was asked.
+    fn authorised<B>(&self, request: RequestBuilder<B>) -> anyhow::Result<RequestBuilder<B>> {
+        let bearer = format!("Bearer {}", self.endpoint.token);
+        if self.checked.get().is_none() {
+            let probe = self.agent.get(self.url("version"));
+            let answer = self.answer(probe.header("Authorization", &bearer).call());
+            if is_unknown(&answer) {
+                return Err(self.other_version("0.6.0 or earlier"));
+            }
+            let NodeVersion { version } = Answer::<NodeVersion>::parse(&answer?)?.into_read();
+            if version != VERSION {
+                return Err(self.other_version(&version));
+            }
+            self.checked.get_or_init(|| ());
+        }
+        Ok(request.header("Authorization", bearer))
+    }
+
+    fn other_version(&self, version: &str) -> anyhow::Error {
+        let data = self.data.display().to_string();
+        let message = format!(
+            "the node for {data} runs version {version}, but this command is version {VERSION}; if the command is older, upgrade it, \
+             and otherwise stop the node and start it again with `fieldmark node run --home {}`",
+            fieldmark_results::shell_quoted(&data)
+        );
+        Failure::new("node-version", message).into()
     }
 
     fn answer(&self, result: Result<Response<Body>, ureq::Error>) -> anyhow::Result<String> {
@@ -339,7 +370,59 @@ fn refused(status: StatusCode, text: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+    use std::net::TcpListener;
+    use std::sync::mpsc;
+
     use super::*;
+
+    /// A client of a node that gives this response to every request, and the requests that the node has received.
+    fn mock(status: u16, body: String) -> (Client, mpsc::Receiver<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = Endpoint {
+            address: listener.local_addr().unwrap(),
+            token: "secret".to_owned(),
+        };
+        let (sender, requests) = mpsc::channel();
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+                let mut head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+                sender.send(head.remove(0).replace(" HTTP/1.1", "")).unwrap();
+                let length = body.len();
+                let head = format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close");
+                write!(stream, "{head}\r\n\r\n{body}").unwrap();
+            }
+        });
+        (Client::new(endpoint, Path::new("/d")), requests)
+    }
+
+    #[test]
+    fn a_node_of_another_version_is_sent_nothing() {
+        let unknown = r#"{"error": {"code": "not-found", "message": "API endpoint not found"}}"#;
+        for (status, body, version) in [
+            (404, unknown, "0.6.0 or earlier"),
+            (200, r#"{"version": "99.0.0"}"#, "99.0.0"),
+        ] {
+            let (client, requests) = mock(status, body.to_owned());
+            let error = client.post_text("releases", &()).unwrap_err();
+            assert_eq!(classify(&error), (Exit::Failed, "node-version"));
+            let both = format!("runs version {version}, but this command is version {VERSION}");
+            assert!(error.to_string().contains(&both), "{error}");
+            assert_eq!(Vec::from_iter(requests.try_iter()), ["GET /api/v1/version"]);
+        }
+    }
+
+    #[test]
+    fn the_version_is_checked_once() {
+        let (client, requests) = mock(200, format!(r#"{{"version": "{VERSION}"}}"#));
+        client.get_text("budgets").unwrap();
+        client.get_text("status").unwrap();
+        assert_eq!(
+            Vec::from_iter(requests.try_iter()),
+            ["GET /api/v1/version", "GET /api/v1/budgets", "GET /api/v1/status"]
+        );
+    }
 
     #[test]
     fn references_survive_a_path() {

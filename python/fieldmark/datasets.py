@@ -89,8 +89,7 @@ class Datasets(Connection):
 
 def _budgets(found: Row) -> Table:
     def row(budget: Row) -> Row:
-        composed = budget.get("epsilon_composed")
-        spent = budget["epsilon_spent"] if composed is None else composed
+        spent = budget["epsilon_composed"]
         return {**budget, "source": budget["source"] or None, "epsilon_spent": spent, "fraction_used": budget["part_used"]}
 
     budgets = filter(None, [*found["budgets"], found.get("organisation")])

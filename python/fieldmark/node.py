@@ -757,9 +757,7 @@ def _leaderboard(board: Row, disclosures: Row) -> Scores:
         }
         for model in board["models"]
     )
-    if "conclusion" not in disclosures:
-        report("warning", "the running node is an older version that does not list warnings; restart it")
-    scores = Scores(rows, disclosures.get("conclusion", {}))
+    scores = Scores(rows, disclosures["conclusion"])
     for warning in scores.warnings:
         report("warning", f"{board['name']}: {warning['message']}")
     return scores

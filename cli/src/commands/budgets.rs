@@ -194,12 +194,11 @@ fn row(budget: &BudgetView) -> Vec<String> {
     vec![
         source.to_owned(),
         text::joined(&budget.datasets),
-        // A node of an earlier version sends only the odometer.
-        format_epsilon(budget.epsilon_composed.unwrap_or(budget.epsilon_spent)),
+        format_epsilon(budget.epsilon_composed),
         part(budget.rho_remaining),
         budget.epsilon_limit.to_string(),
         format!("{:e}", budget.delta),
-        format_epsilon(budget.epsilon_odometer.unwrap_or(budget.epsilon_spent)),
+        format_epsilon(budget.epsilon_odometer),
         format_epsilon(budget.epsilon_stated),
         part(budget.rho_reserved),
         part(budget.rho_committed),
@@ -230,9 +229,9 @@ mod tests {
         let budget = |source: &str| BudgetView {
             source: source.to_owned(),
             datasets: vec!["july".to_owned()],
-            epsilon_composed: Some(1.1),
+            epsilon_composed: 1.1,
             epsilon_stated: 1.2,
-            epsilon_odometer: Some(1.5),
+            epsilon_odometer: 1.5,
             epsilon_spent: 1.4,
             epsilon_limit: 4.0,
             delta: 1e-6,

@@ -8,7 +8,6 @@ mod plan;
 mod refit;
 mod show;
 
-use anyhow::Context as _;
 use fieldmark_api::campaigns::{CampaignDetail, VerifiedCampaign};
 use fieldmark_api::datasets::{Dataset, Datasets};
 use fieldmark_node::training::{invalid, refused, size};
@@ -92,9 +91,7 @@ pub(super) fn find(client: &Client, reference: &str) -> anyhow::Result<CampaignD
 
 /// The campaign as its author signed it.
 pub(super) fn signed(detail: &CampaignDetail) -> anyhow::Result<Signed> {
-    let bytes = hex::decode(&detail.payload).ok();
-    let campaign = bytes.and_then(|bytes| Signed::decode(&bytes).ok());
-    campaign.context("the running node is older than this command; restart it")
+    Ok(Signed::decode(&hex::decode(&detail.payload)?)?)
 }
 
 /// A warning if the comparison would spend privacy budget and show no scores.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignDetail;
 use fieldmark_api::challenges::{ChallengeDetail, Mode};
 use fieldmark_api::contract::{ColumnSpec, DataContract};
@@ -57,8 +56,7 @@ pub(super) fn task_named(client: &Client, name: &str) -> anyhow::Result<Task> {
     }
     match client.get::<ChallengeDetail>(&format!("challenges/{}?to_join=true", encoded(name))) {
         Err(error) if classify(&error).0 == Exit::NotFound => of_campaign().map_err(|_| error),
-        found => Task::decode(&hex::decode(&found?.task_payload)?)
-            .context("the running node is older than this command; restart it"),
+        found => Ok(Task::decode(&hex::decode(&found?.task_payload)?)?),
     }
 }
 

@@ -70,10 +70,7 @@ pub(crate) fn check_device(client: &Client, asked: Option<ComputeDevice>) -> any
 
 /// A level as a node reports it.
 pub(crate) fn describe(level: Option<IsolationLevel>) -> String {
-    level.map_or_else(
-        || "unknown (the running node is older than this command)".to_owned(),
-        IsolationLevel::describe,
-    )
+    level.map_or_else(|| "unknown".to_owned(), IsolationLevel::describe)
 }
 
 /// States the level of a long-running command, unless it is the full one.

@@ -27,8 +27,8 @@ use table::{board_text, distinguished};
 
 /// How often a board that is waited for is looked at.
 const LOOK: Duration = Duration::from_millis(250);
-/// Phases after which nothing changes any more. Only nodes of earlier versions report `void`.
-const FINAL: [&str; 5] = ["released", "refused", "aborted", "void", "disagreement"];
+/// Phases after which nothing changes any more.
+const FINAL: [&str; 4] = ["released", "refused", "aborted", "disagreement"];
 
 /// Reads the files of one window, under the trust policy that the user chose.
 struct Reader {

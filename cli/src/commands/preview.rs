@@ -68,18 +68,15 @@ pub(super) fn unregistered(file: &str, name: &str) -> String {
 /// The preview as text. `scope` is what its cost pays for, such as "one window".
 pub(super) fn describe(found: &JoinPreview, scope: &str) -> String {
     let shows = Vec::from_iter(found.shows.iter().map(|line| text::plain(line))).join("\n  ");
-    let mut parts = vec![committee(found)];
-    // A node of an earlier version does not send it.
-    if !found.eligibility.is_empty() {
-        let eligible = eligible(&found.eligibility, &found.eligible);
-        parts.push(format!("Who may take part: {eligible}"));
-    }
-    parts.extend([
+    let eligible = eligible(&found.eligibility, &found.eligible);
+    let mut parts = vec![
+        committee(found),
+        format!("Who may take part: {eligible}"),
         costs(found, scope),
         format!("What others can learn about your company as a whole\n  {shows}"),
         reveals(found),
         leaves(found),
-    ]);
+    ];
     if !found.registration.is_empty() {
         let lines = Vec::from_iter(found.registration.iter().map(|line| text::plain(line))).join("\n  ");
         parts.push(format!(

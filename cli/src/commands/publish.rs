@@ -108,12 +108,7 @@ fn sign(client: &Client, request: &Publish, warnings: &[String], out: &Output) -
         wait_for_cancellation(out);
     }
     let spinner = out.spinner("checking, running and publishing the package");
-    // A node of an earlier version would ignore `access` on the usual route, and publish the weights.
-    let route = match request.access.unwrap_or_default() {
-        Access::Public => "releases",
-        Access::Request | Access::Feedback => "restricted-releases",
-    };
-    let mut published = client.post::<Published>(route, request)?.into_read();
+    let mut published = client.post::<Published>("releases", request)?.into_read();
     spinner.set_message("checking which nodes have it");
     // The release stands, whoever answers.
     let holders = client.get::<Holders>(&format!("releases/{}/holders", published.release));
@@ -167,7 +162,6 @@ fn merged(printed: &[String], reported: &[String], out: &Output) -> Vec<String> 
     printed.iter().chain(further).cloned().collect()
 }
 
-/// Uses a route of its own: a node of an earlier version would ignore a flag in the request, and sign.
 fn dry_run(client: &Client, request: &Publish, warnings: &[String], out: &Output) -> anyhow::Result<()> {
     let spinner = out.spinner("checking and running the package");
     let mut preview = client

@@ -1,6 +1,5 @@
 //! `consents`, and the verbs that `challenge`, `feedback` and `campaign` share.
 
-use anyhow::Context as _;
 use fieldmark_api::boards::{Trend, TrendWindow};
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::challenges::{ChallengeDetail, Challenges};
@@ -146,8 +145,7 @@ fn row(series: &SeriesRow) -> Vec<(&'static str, String)> {
 /// The window that `join` would join, and its task.
 pub(super) fn to_join(client: &Client, reference: &str) -> anyhow::Result<(ChallengeDetail, Task)> {
     let found = client.get::<ChallengeDetail>(&(path(SeriesKind::Challenge, reference) + "?to_join=true"))?;
-    let task = Task::decode(&hex::decode(&found.task_payload)?)
-        .context("the running node is older than this command; restart it")?;
+    let task = Task::decode(&hex::decode(&found.task_payload)?)?;
     Ok((found.into_read(), task))
 }
 

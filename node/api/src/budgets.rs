@@ -31,10 +31,10 @@ pub struct BudgetView {
     /// Datasets that belong to the source.
     pub datasets: Vec<String>,
     /// ε of all charges together, including reserved ones, if they did not depend on earlier results. Commands show it as spent.
-    pub epsilon_composed: Option<f64>,
+    pub epsilon_composed: f64,
     /// The privacy odometer, including reserved charges: the privacy loss never exceeds it, with probability 1 − δ. That is a
     /// stronger statement than the limit's, so it can be above `epsilon_limit` although the limit holds.
-    pub epsilon_odometer: Option<f64>,
+    pub epsilon_odometer: f64,
     /// The smaller of the odometer and the limit; for a population that has spent anything, the limit. It is above the limit only
     /// if that was exceeded.
     pub epsilon_spent: f64,

@@ -58,6 +58,13 @@ impl Ready {
     }
 }
 
+/// The version of Fieldmark that a node runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeVersion {
+    /// The version, such as `0.7.0`.
+    pub version: String,
+}
+
 /// A node's status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
@@ -118,7 +125,7 @@ pub struct Status {
     pub blob_bytes_stored: u64,
     /// Resident memory of the node process, in bytes.
     pub memory_bytes: u64,
-    /// The isolation level at which the node runs models; absent before version 0.3.0.
+    /// The isolation level at which the node runs models.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLevel>,
     /// The compute device that the node was given for all models, if any.

@@ -210,17 +210,8 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
         .into_iter()
         .filter_map(|(name, finding)| Some((name, finding?)));
     let first = conclusion(model).chain(person_findings(model));
-    first.chain(findings).chain(notes(model)).collect()
-}
-
-/// A node up to version 0.4.0 sends no conclusion.
-fn notes(model: &ModelTraffic) -> Vec<(&'static str, String)> {
-    let note = |note: &String| ("note", note.clone());
-    if model.conclusion != Conclusion::default() {
-        return model.conclusion.notes.iter().map(note).collect();
-    }
-    let hidden = model.unidentified.iter().map(|it| ("warning", it.reason.clone()));
-    hidden.chain(model.notes.iter().map(note)).collect()
+    let notes = model.conclusion.notes.iter().map(|note| ("note", note.clone()));
+    first.chain(findings).chain(notes).collect()
 }
 
 /// The warnings, the active alerts and the findings.

@@ -69,6 +69,7 @@ pub(super) fn routes() -> OpenApiRouter<NodeHandle> {
     let infer = routes!(runs::infer).layer(DefaultBodyLimit::max(INFER_BYTES_MAX));
     OpenApiRouter::with_openapi(document::head())
         .routes(routes!(document::show))
+        .routes(routes!(node::version))
         .routes(routes!(node::status))
         .routes(routes!(node::events))
         .routes(routes!(node::shutdown))

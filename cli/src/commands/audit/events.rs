@@ -76,8 +76,6 @@ fn log(home: &Home, event: &AuditEvent) -> anyhow::Result<()> {
             .and_then(|client| client.post_bytes("audit/events", event));
         match posted.as_ref().map_err(|error| classify(error).0) {
             Err(Exit::NoNode) if Instant::now() < deadline => std::thread::sleep(RETRY),
-            // A running node of an earlier version keeps no log.
-            Err(Exit::NotFound) => return Ok(()),
             _ => return posted.map(drop),
         }
     }

@@ -361,13 +361,11 @@ fn row(found: &CampaignDetail, step: &CampaignStep) -> Vec<String> {
     });
     let scheduled = campaign.scheduled(step);
     let bound = scheduled.map_or(campaign.influence, |round| round.bound);
-    // A node of an earlier version does not send `kind`.
-    let kind = step.round.map_or(StepKind::Comparison, |_| step.kind);
     let repeated = if step.repeated { ", repeated" } else { "" };
     vec![
         step.round
             .map_or_else(|| "comparison".to_owned(), |round| round.to_string()),
-        kind.label(&campaign.loss).to_owned(),
+        step.kind.label(&campaign.loss).to_owned(),
         format!("{}{repeated}", step.phase),
         step.contributors.to_string(),
         norm(step.length),

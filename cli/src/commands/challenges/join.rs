@@ -556,10 +556,6 @@ impl<'a> Joining<'a> {
 
     /// The contribution that joining started, if it started one.
     fn outcome(&self, joined: &JoinedChallenge) -> anyhow::Result<Option<OwnContribution>> {
-        anyhow::ensure!(
-            !self.args.follow || joined.consent.is_some(),
-            "the running node is older than this command, and joined only this window; restart it, and join again"
-        );
         if !joined.joined || joined.told.is_some() {
             return Ok(None);
         }

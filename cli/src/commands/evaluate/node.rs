@@ -83,8 +83,7 @@ pub(super) fn asked(
     };
     let compared = client.post::<Evaluated>("evaluate", &body);
     bar.finish_and_clear();
-    // A node of an earlier version draws no conclusion, and may ignore the options.
-    Ok(Some(compared?.into_read()).filter(|found| !found.conclusion.models.is_empty()))
+    Ok(Some(compared?.into_read()))
 }
 
 /// Moves a bar until it is finished.

@@ -105,7 +105,7 @@ pub(super) fn log(global: &Global, args: &Log, out: &Output) -> anyhow::Result<(
     }
     let stored = &summary.delivered.outcome.predictions;
     if args.replace && stored.replaced == 0 && stored.repeated > 0 {
-        let message = "nothing was replaced: these requests were served, not logged, or the running node is an older version and needs a restart";
+        let message = "nothing was replaced: these requests were served, not logged";
         return Err(Failure::new("refused", message).into());
     }
     summary.warn(args, out);

@@ -22,7 +22,7 @@ pub(super) fn of<'t>(
     enrolled: &EnrolledRelease,
 ) -> anyhow::Result<Terms<'t>> {
     let planned = enrolled.preview.as_ref().zip(enrolled.choice.as_ref());
-    let (found, choice) = planned.context("the running node is older than this command; restart it")?;
+    let (found, choice) = planned.context("the node's response has no terms")?;
     let (unit, source) = match &choice.dataset {
         Some(name) => (
             unit(found, named, &args.registration),

@@ -55,14 +55,7 @@ impl Trend {
                 }
             })
         });
-        // Nodes up to 0.4.0 list no warnings.
-        let unlisted = self.windows.iter().rfind(|window| {
-            let has_cause =
-                window.unvetted.is_some() || window.label_bias.is_some() || window.phase == super::REFUSED;
-            has_cause && window.warnings.is_empty()
-        });
-        let pointer = unlisted.map(|window| format!("{}: See the warnings on its leaderboard.", window.name));
-        lines.chain(pointer).collect()
+        lines.collect()
     }
 
     /// The pooled differences of the model that is ahead of the most others, with the names of both models.

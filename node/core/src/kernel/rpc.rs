@@ -272,17 +272,18 @@ mod tests {
 
     #[test]
     fn a_message_that_would_fill_the_memory_is_refused() {
-        let with = |field: &[u8], entries: usize| {
-            let body = [0x0a, 0].repeat(entries);
+        let with = |field: &[u8], body: Vec<u8>| {
             let mut message = field.to_vec();
             prost::encoding::encode_varint(body.len() as u64, &mut message);
             message.extend(body);
             message
         };
+        let entries = |count: usize| [0x0a, 0].repeat(count);
+        let part = |heads: usize| with(&[0xb2, 1], with(&[0x22], entries(heads)));
         // A million heads or records that say nothing.
-        assert!(request(&with(&[0x0a], 1_000_000)).is_err());
-        assert!(response(&with(&[0x12], 1_000_000)).is_err());
-        let few = wire::RpcRequest::decode(with(&[0x0a], 10_000).as_slice()).unwrap();
-        assert_eq!(request(&with(&[0x0a], 10_000)).ok(), few.body);
+        assert!(request(&part(1_000_000)).is_err());
+        assert!(response(&with(&[0x12], entries(1_000_000))).is_err());
+        let few = wire::RpcRequest::decode(part(10_000).as_slice()).unwrap();
+        assert_eq!(Some(request(&part(10_000)).unwrap()), few.body);
     }
 }

@@ -23,8 +23,8 @@ fn epsilon(filter: &Filter, spent: Rho) -> f64 {
 /// Shows a population's budget as that of the person who has spent most. If that is unknown, it is the limit.
 fn show_largest(view: &mut BudgetView, filter: &Filter, largest: Rho) {
     let composed = epsilon(filter, largest);
-    view.epsilon_composed = Some(composed);
-    view.epsilon_odometer = Some(filter.odometer_at(largest));
+    view.epsilon_composed = composed;
+    view.epsilon_odometer = filter.odometer_at(largest);
     view.epsilon_spent = if largest > Rho::ZERO {
         composed.max(view.epsilon_limit)
     } else {
@@ -98,8 +98,8 @@ fn view(source: String, datasets: Vec<String>, filter: &Filter) -> BudgetView {
     let mut view = BudgetView {
         source,
         datasets,
-        epsilon_composed: Some(epsilon(filter, filter.spent())),
-        epsilon_odometer: Some(filter.odometer()),
+        epsilon_composed: epsilon(filter, filter.spent()),
+        epsilon_odometer: filter.odometer(),
         epsilon_spent: match filter.spent() > filter.limit() {
             true => filter.odometer(),
             false => filter.odometer().min(filter.epsilon().value()),

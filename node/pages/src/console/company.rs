@@ -199,7 +199,7 @@ fn budget(budget: &BudgetView) -> Markup {
             }
             progress value=(budget.part_used) aria-label="Fraction of the budget that is used" {}
             dl.facts {
-                div { dt { "Spent" } dd { "ε = " (format_epsilon(budget.epsilon_composed.unwrap_or(budget.epsilon_spent))) " in " (text::plural(budget.charges as u64, "charge")) } }
+                div { dt { "Spent" } dd { "ε = " (format_epsilon(budget.epsilon_composed)) " in " (text::plural(budget.charges as u64, "charge")) } }
                 div {
                     dt { "Limit" @if persons.is_some() { " for each person" } }
                     dd { "ε = " (budget.epsilon_limit) (Period::suffix(persons.and_then(|persons| persons.period))) ", δ = " (text::power(budget.delta)) }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use axum::http::StatusCode;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use fieldmark_api::node::{Event as Happened, Status, Stopping};
+use fieldmark_api::node::{Event as Happened, NodeVersion, Status, Stopping};
 use futures::stream::{self, Stream};
 use tokio::sync::broadcast::error::RecvError;
 
@@ -12,6 +12,13 @@ use super::extract::{Json, JsonResult};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::health;
+
+/// Returns the node's version. The command line refuses a node whose version differs from its own.
+#[utoipa::path(get, path = "/version", responses((status = OK, body = NodeVersion), Failure))]
+pub(crate) async fn version() -> Json<NodeVersion> {
+    let version = env!("CARGO_PKG_VERSION").to_owned();
+    Json(NodeVersion { version })
+}
 
 /// Returns the node's status.
 #[utoipa::path(get, path = "/status", responses((status = OK, body = Status), Failure))]

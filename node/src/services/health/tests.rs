@@ -60,7 +60,7 @@ fn a_source_is_nearly_spent_at_90_percent_and_a_population_by_its_persons() {
     let mut view: BudgetView = serde_json::from_value(json!({
         "source": "ward", "datasets": ["d"], "epsilon_spent": 0, "epsilon_stated": 0, "epsilon_limit": 4,
         "delta": 0, "accounting": "", "charges": 1, "rho_limit": 1, "rho_reserved": 0, "rho_committed": 0,
-        "rho_refunded": 0, "rho_remaining": 0, "part_used": 0.89,
+        "epsilon_composed": 0, "epsilon_odometer": 0, "rho_refunded": 0, "rho_remaining": 0, "part_used": 0.89,
     }))
     .unwrap();
     assert_eq!(names(checks::budget(&view)), "");

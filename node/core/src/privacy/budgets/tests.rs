@@ -197,12 +197,9 @@ fn views_tell_the_odometer_and_the_sums_by_state() {
     let alone = epsilon_of(Rho::from_units(1_000_000_000), lab.delta());
     assert!((views[0].epsilon_stated - 2.0 * alone).abs() < 1e-12);
     assert!((views[0].part_used * views[0].rho_limit - 2e-3).abs() < 1e-12);
-    assert!(
-        views[0]
-            .epsilon_composed
-            .is_some_and(|both| alone < both && both < 2.0 * alone)
-    );
-    assert_eq!(views[1].epsilon_composed, Some(0.0));
+    let both = views[0].epsilon_composed;
+    assert!(alone < both && both < 2.0 * alone);
+    assert!(views[1].epsilon_composed.abs() < f64::EPSILON);
     assert!(views[1].epsilon_spent.abs() < f64::EPSILON);
 }
 
@@ -214,7 +211,7 @@ fn only_the_odometer_passes_a_limit_that_holds() {
     let view = budgets(&store).unwrap().remove(0);
     // Ville's inequality at the best order, for one of 8 lines.
     let expected = view.rho_limit + 2.0 * (view.rho_limit * (8.0 / view.delta).ln()).sqrt();
-    assert!((view.epsilon_odometer.unwrap() - expected).abs() < 1e-9 && expected > 2.4);
+    assert!((view.epsilon_odometer - expected).abs() < 1e-9 && expected > 2.4);
     assert!((view.epsilon_spent - 2.0).abs() < 1e-12);
 }
 

@@ -82,7 +82,7 @@ fn series_warning(obstacle: &VersionObstacle, model: &str) -> String {
 
 /// Publishes a package directory as a restricted release.
 ///
-/// `POST /releases` does the same, but a node of an earlier version would ignore `access` there and publish the weights.
+/// `POST /releases` does the same, but this route refuses to publish a public release.
 #[utoipa::path(post, path = "/restricted-releases", responses((status = OK, body = Published), Failure))]
 pub(crate) async fn publish_restricted(
     handle: NodeHandle,
