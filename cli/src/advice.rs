@@ -39,7 +39,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::KeepSource { source } => &format!(
             "to replace the data, omit --source or set it to '{source}'; to keep both, give the new data a different --name"
         ),
-        Remedy::OmitBudget => "omit --epsilon (--budget when joining) and --delta",
+        Remedy::OmitBudget => "omit --budget and --delta",
         Remedy::AddPersons => {
             "add the dataset with `fieldmark data add FILE --name NAME --person COLUMN`, or join a feedback series with --population"
         }

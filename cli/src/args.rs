@@ -95,7 +95,6 @@ pub(crate) struct Global {
     /// Data directory [default: $XDG_DATA_HOME/fieldmark or ~/.local/share/fieldmark]
     #[arg(
         long,
-        alias = "data",
         global = true,
         display_order = GLOBAL_ORDER,
         env = "FIELDMARK_DATA",
@@ -164,7 +163,7 @@ pub(crate) enum Command {
     /// Request, grant and revoke access to restricted models
     Access(access::Access),
     /// Register, validate and list private datasets
-    #[command(name = "data", alias = "dataset")]
+    #[command(name = "data")]
     Dataset(datasets::Dataset),
     /// Evaluate and compare models on your own data
     ///
@@ -298,7 +297,7 @@ pub(crate) enum RoleArg {
     /// Serves on committees
     Aggregator,
     /// Submits reports on its own datasets
-    #[value(name = "company", alias = "contributor")]
+    #[value(name = "company")]
     Contributor,
     /// Serves the model files it stores to other nodes
     #[value(name = "vendor", alias = "provider")]
@@ -355,7 +354,7 @@ pub(crate) struct TrustAdd {
     ///
     /// Challenges may then run their models on this node's private records. Fieldmark cannot verify that a Python model's
     /// prediction for a record depends on that record alone.
-    #[arg(long = "vendor", alias = "author")]
+    #[arg(long = "vendor")]
     pub(crate) author: bool,
     /// Run these vendors' releases in trusted mode, as `challenge join --trust-models` does
     ///
@@ -373,7 +372,7 @@ pub(crate) struct TrustRemove {
     #[arg(required = true, value_name = "IDENTITY")]
     pub(crate) identities: Vec<String>,
     /// Remove the identities from the trusted vendors of Python models
-    #[arg(long = "vendor", alias = "author")]
+    #[arg(long = "vendor")]
     pub(crate) author: bool,
     /// Remove the identities from the vendors whose releases run in trusted mode
     #[arg(long, conflicts_with = "author")]
@@ -509,7 +508,7 @@ pub(crate) struct BudgetRefund {
     /// Confirm that at least one trusted aggregator that aborted is honest
     ///
     /// If none is, the actual privacy loss of your records may exceed what the budget shows.
-    #[arg(long = "trust-abort", alias = "one-that-aborted-is-honest")]
+    #[arg(long = "trust-abort")]
     pub(crate) one_that_aborted_is_honest: bool,
 }
 

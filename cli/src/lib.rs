@@ -1,7 +1,7 @@
 //! The `fieldmark` command.
 //!
 //! Commands that concern a running node talk to its private API over loopback HTTP; `init`, `trust`, `join`,
-//! `identity`, `audit`, `import`, `check`, `run`, `dataset views`, `challenge plan`, `campaign plan`, `doctor`, `simulate`, `privacy`,
+//! `identity`, `audit`, `import`, `check`, `run`, `data views`, `challenge plan`, `campaign plan`, `doctor`, `simulate`, `privacy`,
 //! `verify`, `webhook verify` and `completions` work without one.
 //! No command asks a question, but `join` for a line and `identity` for a passphrase. Everything is written through
 //! `output::Output`; every error says what, where, why and what to do, and has a documented exit code

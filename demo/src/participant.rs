@@ -66,7 +66,7 @@ impl Participant {
     #[must_use]
     pub fn command(&self, words: &[&str]) -> Command {
         let mut command = self.programs.fieldmark();
-        command.args(words).arg("--data").arg(&self.data).arg("--json");
+        command.args(words).arg("--home").arg(&self.data).arg("--json");
         command
     }
 
@@ -101,7 +101,7 @@ impl Participant {
     /// Runs a command without `--json`, and returns its standard output.
     pub(crate) fn printed(&self, words: &[&str]) -> Result<String> {
         let mut command = self.programs.fieldmark();
-        command.args(words).arg("--data").arg(&self.data);
+        command.args(words).arg("--home").arg(&self.data);
         Ok(answer(&self.programs, command, COMMAND_MAX)?.success()?.stdout)
     }
 

@@ -64,7 +64,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         >>> fieldmark.search(task="image-classification", license=["apache-2.0", "mit"])[0]["rank"]
         1
         """
-        lists = {"task": task, "language": language, "license": license, "runtime": runtime, "access": access, "author": author}
+        lists = {"task": task, "language": language, "license": license, "runtime": runtime, "access": access, "vendor": author}
         words = [f"--{name}={value}" for name, values in lists.items() for value in several(values)]
         words += [
             *option("tag", tag),
@@ -141,7 +141,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         >>> len(fieldmark.publisher(fieldmark.show("digits-mlp")["author"])["publisher"]["fingerprint"])
         20
         """
-        return dict(self._ask("show", *options(include_unvetted=include_unvetted), f"--publisher={publisher}"))
+        return dict(self._ask("show", *options(include_unvetted=include_unvetted), f"--vendor={publisher}"))
 
     def tasks(self, *, include_unvetted: bool = False) -> Table:
         """Returns the tasks that releases are published for, with their numbers of releases, leaderboards and open challenges.
@@ -666,7 +666,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
             mode += option("budget", epsilon)
         elif Path(dataset).exists():
             dataset, path = Path(dataset).stem, dataset
-            budget = option("epsilon", epsilon) + option("delta", delta)
+            budget = option("budget", epsilon) + option("delta", delta)
             self._ask("data", "add", f"--name={dataset}", *budget, *persons, *mapped, "--", path)
             mapped = []
         words = [*options(dataset=dataset, accept_license=accept_license), *mode, *mapped]

@@ -81,19 +81,19 @@ def simulate(
         "score": score,
         "gap": gap,
         "view-correlation": view_correlation,
-        "divide": divide,
+        "partition": divide,
     }
     words = [f"--{name}={value}" for name, value in options.items() if value is not None]
     folder = None if out is None else Path(out)
     with exporting.scratch() as scratch:
         files = {"from": os.fspath(scenario), "sites": _sites(sites, scratch)}
         own = [f"--models={','.join(several(models))}"] if models else []
-        own += [] if data is None else [f"--dataset={exporting.table(data, scratch)}"]
+        own += [] if data is None else [f"--data={exporting.table(data, scratch)}"]
         if executor is None:
             written = [f"--out={folder}"] if folder else []
             return Study(_play(files, [*words, *own, *written], seeds), folder)
         if own:
-            files["answers"] = _answers(files, [*words, *own], seeds, scratch)
+            files["predictions"] = _answers(files, [*words, *own], seeds, scratch)
         whole = folder or scratch / "study"
         return Study(_divided(executor, files, words, seeds, whole), folder)
 
@@ -107,7 +107,7 @@ def _play(files: Mapping[str, str], words: Iterable[str], seeds: range) -> dict[
 def _answers(files: Mapping[str, str], words: Iterable[str], seeds: range, scratch: Path) -> str:
     """Runs the user's models on their data once, locally, and returns the path of the saved predictions."""
     saved = str(scratch / "answers.json")
-    _play({**files, "answers": saved}, words, seeds[:1])
+    _play({**files, "predictions": saved}, words, seeds[:1])
     return saved
 
 
@@ -134,7 +134,7 @@ def _divided(executor: Executor, files: Mapping[str, str], words: list[str], see
 
 def play_part(contents: Mapping[str, bytes | str], words: Iterable[str], seeds: range) -> bytes:
     """Runs a batch of seeds on a worker, given the input files' contents, and returns the result for `merge`."""
-    names = {"from": "scenario.toml", "sites": "sites.csv", "answers": "answers.json"}
+    names = {"from": "scenario.toml", "sites": "sites.csv", "predictions": "answers.json"}
     with exporting.scratch() as scratch:
         files = {}
         for option, content in contents.items():

@@ -97,7 +97,7 @@ fn measure(sizes: &[&str], as_json: bool) -> Result<()> {
     let place = folder.path().to_string_lossy().into_owned();
     python("make.py", &[&[place.as_str()], sizes].concat())?;
     let programs = Programs::beside_this_test()?;
-    let participant = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["contributor"])?;
+    let participant = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["company"])?;
     let (_node, _) = Node::started(&participant, folder.path(), &NodeOptions::default())?;
     for (name, model, data, rounds) in MEASURES {
         let positive = (name == AUROC.0).then_some(AUROC.1);
@@ -149,7 +149,7 @@ fn memory(sizes: &[&str], as_json: bool) -> Result<()> {
     eprintln!("making the model and data");
     python("make.py", &[place.as_str(), rows])?;
     let programs = Programs::beside_this_test()?;
-    let participant = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["contributor"])?;
+    let participant = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["company"])?;
     let program = programs.path("fieldmark").to_string_lossy().into_owned();
     let data = participant.data.to_string_lossy().into_owned();
     let peaks = python("peak.py", &[place.as_str(), program.as_str(), data.as_str()])?;
@@ -173,13 +173,10 @@ fn memory(sizes: &[&str], as_json: bool) -> Result<()> {
 fn add(participant: &Participant, folder: &Path, name: &str, data: &str) -> Result<()> {
     let (model, package) = (folder.join(name), folder.join("packages").join(name));
     let package = package.to_string_lossy();
-    participant.ask(&["init-model", "--from", &model.to_string_lossy(), &package])?;
+    participant.ask(&["import", "--from", &model.to_string_lossy(), &package])?;
     participant.ask(&["publish", &package])?;
     let data = folder.join(data);
-    let added = participant.run_within(
-        &["dataset", "add", &data.to_string_lossy(), "--name", name],
-        LIMIT,
-    )?;
+    let added = participant.run_within(&["data", "add", &data.to_string_lossy(), "--name", name], LIMIT)?;
     added.success()?;
     Ok(())
 }

@@ -43,7 +43,7 @@ fn main() -> Result<()> {
     let mut people = Vec::new();
     let mut seeds = [[[0_u8; 32]; 3]; 4];
     for (at, name) in NAMES.into_iter().enumerate() {
-        let role = if at < SEATS { "aggregator" } else { "contributor" };
+        let role = if at < SEATS { "aggregator" } else { "company" };
         let user = Participant::init(&programs, directory.path(), name, &[role])?;
         for (seed, file) in seeds[at].iter_mut().zip(["identity.key", "node.key", "hpke.key"]) {
             hex::decode_to_slice(fs::read_to_string(user.data.join(file))?.trim(), seed)?;

@@ -126,8 +126,8 @@ def start_network(program: Path, folder: Path, stack: ExitStack) -> list[Node]:
     roles = {
         "lab": ["aggregator", "provider"],
         "helper": ["aggregator"],
-        "company": ["contributor"],
-        "partner": ["contributor"],
+        "company": ["company"],
+        "partner": ["company"],
     }
     nodes = [Node(program, folder / name) for name in roles]
     peers: list[str] = []

@@ -159,7 +159,7 @@ fn sync(network: &Consortium, name: &str) -> Result<f64> {
         network.people.named(COMPANY)?.programs(),
         &network.path("nodes"),
         name,
-        &["contributor"],
+        &["company"],
     )?;
     let options = NodeOptions {
         bootstrap: network.nodes.of(COMPANY)?.1.multiaddrs.clone(),

@@ -28,7 +28,7 @@ fn main() -> Result<()> {
     let [ingress, proxy, host] = hosts.first()?;
     let (_, offices) = hosts.all().split_at(2);
     let pilot = Pilot::start(&hosts, Policy::Tunnel)?;
-    let start = |(number, host)| pilot.company(host, &format!("company{number}"), "contributor");
+    let start = |(number, host)| pilot.company(host, &format!("company{number}"), "company");
     let companies: Vec<_> = offices.iter().enumerate().map(start).collect::<Result<_>>()?;
     let [(customer, _), (vendor, _), ..] = companies.as_slice() else {
         bail!("a relayed pull needs two companies");

@@ -78,7 +78,7 @@ impl Consortium {
     ) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let mut cast = Vec::from(COMMITTEE.map(|name| (name, &["aggregator", "provider"] as &[&str])));
-        cast.extend(companies.iter().map(|name| (*name, &["contributor"] as &[&str])));
+        cast.extend(companies.iter().map(|name| (*name, &["company"] as &[&str])));
         let people = People::from(together(&cast, |(name, roles)| {
             Participant::init(&programs_of(name), &folder.path().join("nodes"), name, roles)
         })?);

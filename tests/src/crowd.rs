@@ -64,7 +64,7 @@ impl Crowd {
             .context("no invite was printed")?;
         let mut others = Vec::new();
         for (number, host) in rest.iter().enumerate() {
-            let other = host.init(&format!("company{number}"), &["contributor"])?;
+            let other = host.init(&format!("company{number}"), &["company"])?;
             other.ask(&["join", invite])?;
             nodes.push(Running::start(&other)?);
             others.push(other);

@@ -77,7 +77,7 @@ fn a_split_model_is_published_as_imported_lies_once_on_a_disk_and_leaves_it() ->
     // For all processes of this test, which is the only one of its program.
     rustix::process::umask(Mode::from_raw_mode(0o077));
     let ada = Participant::init(&programs, data.path(), "ada", &["provider"])?;
-    let acme = Participant::init(&programs, data.path(), "acme", &["contributor"])?;
+    let acme = Participant::init(&programs, data.path(), "acme", &["company"])?;
     let mut options = NodeOptions::default();
     let (_ada_node, ready) = Node::started(&ada, data.path(), &options)?;
     options.bootstrap = ready.multiaddrs;

@@ -59,7 +59,7 @@ pub(crate) struct Request {
     /// Model: name, name@version, vendor/name or release ID prefix
     pub(crate) model: String,
     /// Sign the hash of the licence text, which `fieldmark access license` prints
-    #[arg(long, alias = "accept-licence")]
+    #[arg(long)]
     pub(crate) accept_license: bool,
     /// Message for the vendor, such as an order number
     #[arg(long, value_name = "TEXT")]

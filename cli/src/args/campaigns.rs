@@ -180,7 +180,7 @@ pub(crate) struct Join {
     ///
     /// A file that is not registered yet also gets this privacy budget. Joining again keeps your limit. Otherwise it is required,
     /// except for a campaign that improves a published model, where the default is 4.5.
-    #[arg(long = "budget", alias = "epsilon-max", value_name = "EPSILON", value_parser = text::finite)]
+    #[arg(long = "budget", value_name = "EPSILON", value_parser = text::finite)]
     pub(crate) epsilon_max: Option<f64>,
     /// Check the dataset and the budget without joining
     #[arg(long)]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{Args, Subcommand};
 
 use super::models::RunnerArgs;
 use super::series::{List, Reference, Stop, Terms};
@@ -191,7 +191,6 @@ impl Assumptions {
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("limit").args(["budget", "epsilon_max"]).multiple(true)))]
 #[command(mut_args(super::datasets::in_join))]
 pub(crate) struct Join {
     #[command(flatten)]
@@ -214,7 +213,7 @@ pub(crate) struct Join {
     /// Accept the licences of the challenge's restricted models
     ///
     /// `fieldmark access license MODEL` prints a licence. The vendor's node then grants access until the window closes.
-    #[arg(long, alias = "accept-licence")]
+    #[arg(long)]
     pub(crate) accept_license: bool,
     /// Accept the terms and any warnings without a question, and do not first run the models on a sample of the data
     #[arg(long)]
@@ -222,11 +221,8 @@ pub(crate) struct Join {
     /// Also join each later window when it opens, if its terms are the same
     ///
     /// Later windows may have other models. They are evaluated in isolated mode. `challenge leave` ends the consent.
-    #[arg(long, requires = "limit", conflicts_with_all = ["trust_models", "scores"])]
+    #[arg(long, requires = "budget", conflicts_with_all = ["trust_models", "scores"])]
     pub(crate) follow: bool,
-    /// With --follow: the limit over all windows, in place of --budget
-    #[arg(long, hide = true, value_name = "EPSILON", requires = "follow", conflicts_with_all = ["trust_models", "scores"], value_parser = crate::text::finite)]
-    pub(crate) epsilon_max: Option<f64>,
     /// Score the records as `evaluate` does, with a GPU, batches and your own servers
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through

@@ -1,4 +1,4 @@
-//! `fieldmark dataset`.
+//! `fieldmark data`.
 
 use std::path::PathBuf;
 
@@ -227,7 +227,7 @@ pub(crate) struct DatasetAdd {
     #[arg(long)]
     pub(crate) name: String,
     /// ε (epsilon) of the privacy budget of a new source, or of each person in a new population [default: 4]
-    #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
+    #[arg(long = "budget", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
     /// Give the records that no earlier version of the dataset had their own budget, and leave the others out
     ///

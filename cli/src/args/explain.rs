@@ -45,7 +45,7 @@ pub(crate) struct Explain {
     ///
     /// Four times as many calls halve the estimation error. The default depends on model size, for example 600 per image for
     /// ResNet-18.
-    #[arg(long = "max-evals", alias = "questions", value_name = "N", value_parser = value_parser!(u32).range(1..=10_000_000))]
+    #[arg(long = "max-evals", value_name = "N", value_parser = value_parser!(u32).range(1..=10_000_000))]
     pub(crate) questions: Option<u32>,
     /// Number of permutations per column [default: 10]
     #[arg(
@@ -64,7 +64,7 @@ pub(crate) struct Explain {
     pub(crate) seed: u64,
     /// Treat each row as an image of this size, such as 8x8, or as tabular features with `no` [default: an image if the data or
     /// the model's input indicates one]
-    #[arg(long = "image", alias = "picture", value_name = "WxH|no", value_parser = picture, hide_short_help = true)]
+    #[arg(long = "image", value_name = "WxH|no", value_parser = picture, hide_short_help = true)]
     pub(crate) picture: Option<Picture>,
     /// Number of regions along each side of an image [default: as many as --max-evals allows, up to 14]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64), hide_short_help = true)]
@@ -88,7 +88,6 @@ pub(crate) struct Explain {
     /// Environment variable that holds the API key for --endpoint
     #[arg(
         long = "api-key-env",
-        alias = "key-from",
         value_name = "VARIABLE",
         default_value = "FIELDMARK_ENDPOINT_KEY",
         help_heading = SERVERS,
@@ -101,7 +100,6 @@ pub(crate) struct Explain {
     /// Concurrent requests per server [default: enough to saturate it]
     #[arg(
         long = "concurrency",
-        alias = "at-once",
         value_name = "N",
         help_heading = SERVERS,
         value_parser = value_parser!(u32).range(1..=10_000),
@@ -109,7 +107,7 @@ pub(crate) struct Explain {
     )]
     pub(crate) at_once: Option<u32>,
     /// Ignore cached responses and send every request again
-    #[arg(long = "no-cache", alias = "fresh", help_heading = SERVERS, hide_short_help = true)]
+    #[arg(long = "no-cache", help_heading = SERVERS, hide_short_help = true)]
     pub(crate) fresh: bool,
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Export {
     #[arg(long, value_name = "DIR", env = "FIELDMARK_NPM_PACKAGES")]
     pub(crate) npm_packages: Option<PathBuf>,
     /// Skip the test run in Node.js; the page still tests itself when opened
-    #[arg(long = "no-test", alias = "no-trial")]
+    #[arg(long = "no-test")]
     pub(crate) no_trial: bool,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,

@@ -72,7 +72,6 @@ pub(crate) enum FeedbackAction {
     /// Record the ground truth or a rating for one prediction
     #[command(
         name = "label",
-        alias = "give",
         after_help = "Examples:\n  fieldmark feedback label ticket-4711 refund\n  fieldmark feedback label chat-2 --correct"
     )]
     Give(Give),
@@ -115,11 +114,8 @@ pub(crate) enum FeedbackAction {
     #[command(after_help = "Example:\n  fieldmark feedback plan triage --committee lab,university")]
     Plan(Box<RequestSeries>),
     /// Create a series that measures models on companies' datasets or traffic
-    #[command(
-        alias = "request",
-        after_help = "Examples:\n  fieldmark feedback create triage\n  \
-                            fieldmark feedback create triage rival --committee lab,university --slices en,de --label-delay 3d"
-    )]
+    #[command(after_help = "Examples:\n  fieldmark feedback create triage\n  \
+                            fieldmark feedback create triage rival --committee lab,university --slices en,de --label-delay 3d")]
     Create(Box<RequestSeries>),
     /// Change the terms of a series from its next window on, or open a window early
     #[command(
@@ -402,9 +398,6 @@ pub(crate) struct RequestSeries {
     /// Do not enter new releases of the models automatically
     #[arg(long, hide_short_help = true)]
     pub(crate) no_follow: bool,
-    /// Same as `feedback plan`
-    #[arg(long, hide = true)]
-    pub(crate) dry_run: bool,
 }
 
 fn range(ends: &str) -> Result<[f64; 2], String> {
@@ -430,10 +423,10 @@ pub(crate) struct Give {
     #[arg(value_name = "LABEL", required_unless_present_any = ["right", "wrong", "rating", "withdraw"])]
     pub(crate) truth: Option<String>,
     /// Mark the served prediction as correct
-    #[arg(long = "correct", alias = "right", conflicts_with_all = ["truth", "wrong"])]
+    #[arg(long = "correct", conflicts_with_all = ["truth", "wrong"])]
     pub(crate) right: bool,
     /// Mark the served prediction as incorrect, unless it is a class or a number
-    #[arg(long = "incorrect", alias = "wrong", conflicts_with = "truth")]
+    #[arg(long = "incorrect", conflicts_with = "truth")]
     pub(crate) wrong: bool,
     /// Rate the prediction: a thumb (1 or up; 0, -1 or down), unless --scale is given
     #[arg(long, allow_negative_numbers = true, conflicts_with_all = ["right", "wrong"])]
@@ -499,7 +492,7 @@ pub(crate) struct JoinWindows {
     #[arg(long, value_name = "N", requires = "dataset", hide_short_help = true)]
     pub(crate) version_windows: Option<u32>,
     /// Limit on the ε (epsilon) that the series may cost a record or request; also the budget of new data [default: 4]
-    #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
+    #[arg(long = "budget", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
     /// Use trusted mode: ordinary runners and a GPU; required for ratings and for logs without inputs
     ///

@@ -18,7 +18,7 @@ pub(crate) struct KindArgs {
     /// Types of entities or objects to score [default: those that the dataset declares, or all]
     #[arg(long, value_name = "A,B", value_delimiter = ',', hide_short_help = true)]
     types: Vec<String>,
-    #[arg(long, alias = "normalizer", value_name = "NAME", help = format!("Normaliser of transcripts: {}", fieldmark_scorers::text::Normaliser::NAMES), hide_short_help = true)]
+    #[arg(long, value_name = "NAME", help = format!("Normaliser of transcripts: {}", fieldmark_scorers::text::Normaliser::NAMES), hide_short_help = true)]
     normaliser: Option<String>,
     /// Spoken language, such as en [default: detected by the model]
     #[arg(long, value_name = "CODE", hide_short_help = true)]

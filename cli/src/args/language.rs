@@ -24,7 +24,6 @@ pub(crate) struct Language {
     /// Environment variable that holds the API key for --endpoint
     #[arg(
         long = "api-key-env",
-        alias = "key-from",
         value_name = "VARIABLE",
         default_value = "FIELDMARK_ENDPOINT_KEY",
         hide_short_help = true
@@ -52,19 +51,19 @@ pub(crate) struct Language {
     )]
     pub(crate) repeat: u32,
     /// Concurrent requests per server [default: enough to saturate it]
-    #[arg(long = "concurrency", alias = "at-once", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000), hide_short_help = true)]
+    #[arg(long = "concurrency", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000), hide_short_help = true)]
     pub(crate) at_once: Option<u32>,
     /// Price per million input and output tokens, used to report the cost
     #[arg(long, value_name = "[MODEL=]IN/OUT", hide_short_help = true)]
     pub(crate) price: Vec<String>,
     /// Ignore cached responses, corpus embeddings and checkpoints
-    #[arg(long = "no-cache", alias = "fresh")]
+    #[arg(long = "no-cache")]
     pub(crate) fresh: bool,
     /// Write tickets.csv, an example dataset of 120 labelled texts
     #[arg(long, hide_short_help = true)]
     pub(crate) example: bool,
     /// Delete the response cache, corpus embeddings and all checkpoints
-    #[arg(long = "clear-cache", alias = "forget", hide_short_help = true)]
+    #[arg(long = "clear-cache", hide_short_help = true)]
     pub(crate) forget: bool,
     /// Compare scores saved by other tools instead of running models
     ///

@@ -20,16 +20,11 @@ pub(crate) enum ModelAction {
     /// Create a model package from a Hugging Face, Ollama, ONNX, PyTorch, GGUF or Python model
     #[command(
         name = "import",
-        alias = "init-model",
         after_help = "Examples:\n  fieldmark import --from hf:sentence-transformers/all-MiniLM-L6-v2\n  fieldmark import --from ollama:qwen3:8b\n  fieldmark import --from model.pt2\n  fieldmark import --from model.onnx models/digits\n  fieldmark import --from my-model/"
     )]
     Import(Import),
     /// Validate and hash a package, and run it once on its sample input
-    #[command(
-        name = "check",
-        alias = "pack",
-        after_help = "Example:\n  fieldmark check models/digits-cnn"
-    )]
+    #[command(name = "check", after_help = "Example:\n  fieldmark check models/digits-cnn")]
     Check(Check),
     /// Publish a model or a package as a release
     ///
@@ -125,7 +120,7 @@ pub(crate) struct Publish {
     #[arg(value_name = "MODEL")]
     pub(crate) dir: PathBuf,
     /// Licence of a model to import, such as apache-2.0 [default: from the model file or card]
-    #[arg(long, value_name = "NAME", alias = "licence")]
+    #[arg(long, value_name = "NAME")]
     pub(crate) license: Option<String>,
     /// Names of the classes 0, 1, … of a classifier that has none
     #[arg(long, value_name = "A,B,…", value_delimiter = ',')]
@@ -196,7 +191,7 @@ pub(crate) struct Search {
     #[arg(long, value_name = "LIST")]
     pub(crate) language: Vec<String>,
     /// Licences, such as apache-2.0,mit
-    #[arg(long, alias = "licence", value_name = "LIST")]
+    #[arg(long, value_name = "LIST")]
     pub(crate) license: Vec<String>,
     /// Runtimes: torchscript, onnx, gguf, transformers or python
     #[arg(long, value_name = "LIST")]
@@ -208,7 +203,7 @@ pub(crate) struct Search {
     #[arg(long, value_name = "LIST")]
     pub(crate) access: Vec<String>,
     /// Vendors, by name or fingerprint
-    #[arg(long = "vendor", alias = "author", value_name = "LIST")]
+    #[arg(long = "vendor", value_name = "LIST")]
     pub(crate) author: Vec<String>,
     /// Show only releases that fit this machine's memory and installed runtimes
     #[arg(long)]
@@ -239,7 +234,7 @@ pub(crate) struct Show {
     #[arg(value_name = "MODEL", required_unless_present_any = ["publisher", "task"])]
     pub(crate) reference: Option<String>,
     /// Show a vendor instead: its name, fingerprint or identity
-    #[arg(long = "vendor", alias = "publisher", value_name = "VENDOR", conflicts_with_all = ["reference", "task"])]
+    #[arg(long = "vendor", value_name = "VENDOR", conflicts_with_all = ["reference", "task"])]
     pub(crate) publisher: Option<String>,
     /// Show a task's leaderboards and open challenges instead; without a value, list the tasks
     #[arg(long, value_name = "TASK", num_args = 0..=1, default_missing_value = "", conflicts_with = "reference")]
@@ -414,7 +409,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "FILE.csv")]
     pub(crate) columns_of: Option<PathBuf>,
     /// Licence, such as apache-2.0 [default: from the model file or card]
-    #[arg(long, value_name = "NAME", alias = "licence")]
+    #[arg(long, value_name = "NAME")]
     pub(crate) license: Option<String>,
     /// GGUF only: LoRA adapter to apply (repeatable)
     #[arg(long, value_name = "FILE.gguf")]

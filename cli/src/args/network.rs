@@ -153,12 +153,6 @@ pub(crate) enum IdentityAction {
     /// Show this identity and its nodes
     #[command(after_help = "Example:\n  fieldmark identity show")]
     Show,
-    /// Same as `fieldmark backup`
-    #[command(hide = true, after_help = "Example:\n  fieldmark backup acme.backup")]
-    Backup(BackupFile),
-    /// Same as `fieldmark restore`
-    #[command(hide = true, after_help = "Example:\n  fieldmark restore acme.backup")]
-    Restore(Restore),
     /// Resynchronise a data directory that was restored from a copy
     ///
     /// Before the node signs anything new, it fetches the records that it signed after the copy was made.

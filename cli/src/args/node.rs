@@ -122,7 +122,7 @@ pub(crate) struct Run {
     /// Exit when no client uses the node any more
     ///
     /// Clients, such as the Python module, hold a shared lock (flock) on `users.lock` in the data directory.
-    #[arg(long = "exit-when-unused", alias = "while-used", hide_short_help = true)]
+    #[arg(long = "exit-when-unused", hide_short_help = true)]
     pub(crate) while_used: bool,
     /// How models are sandboxed [default: $FIELDMARK_ISOLATION, or auto]
     #[arg(long, value_enum)]
@@ -139,7 +139,6 @@ pub(crate) enum IsolationArg {
     /// The strongest level that this machine has; refuses a model that could read your files at that level
     Auto,
     /// Run models only if every sandbox layer is available
-    #[value(alias = "required")]
     Full,
     /// The strongest level that this machine has, even if the model can then read your files
     BestEffort,

@@ -86,38 +86,29 @@ pub(crate) struct Rehearse {
     /// Dataset or file to run --models on
     ///
     /// The models run once, and the records are then split among the sites.
-    #[arg(long, alias = "dataset", value_name = "DATA")]
+    #[arg(long, value_name = "DATA")]
     pub(crate) data: Option<String>,
     /// How to split the records among the sites [default: evenly]
     ///
     /// One of `evenly`, `column:NAME` (one site per value) or `dirichlet:0.5` (label skew; smaller values give more skew).
-    #[arg(
-        long = "partition",
-        alias = "divide",
-        value_name = "METHOD",
-        hide_short_help = true
-    )]
+    #[arg(long = "partition", value_name = "METHOD", hide_short_help = true)]
     pub(crate) divide: Option<String>,
     /// Prediction cache for --models: created if it does not exist, otherwise read instead of running the models
-    #[arg(
-        long = "predictions",
-        alias = "answers",
-        value_name = "FILE",
-        hide_short_help = true
-    )]
+    #[arg(long = "predictions", value_name = "FILE", hide_short_help = true)]
     pub(crate) answers: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) assumed: Assumptions,
 }
 
 impl Rehearse {
-    /// An option that is given and applies to challenges alone. Earlier programs took --data for the data folder.
+    /// An option that is given and applies to challenges alone.
     pub(crate) fn given(&self) -> Option<&'static str> {
         let own = [
             ("--sites", self.sites.is_some()),
             ("--windows", self.windows.is_some()),
             ("--epsilon", self.epsilon.is_some()),
             ("--models", !self.models.is_empty()),
+            ("--data", self.data.is_some()),
             ("--partition", self.divide.is_some()),
             ("--predictions", self.answers.is_some()),
         ];

@@ -32,15 +32,6 @@ fn the_definition_is_consistent() {
 }
 
 #[test]
-fn commands_of_the_first_release_are_still_taken() {
-    for line in include_str!("released.txt").lines() {
-        if let Err(error) = parse(line) {
-            panic!("{line}: {error:?}");
-        }
-    }
-}
-
-#[test]
 fn every_leaf_command_has_an_example() {
     fn check(command: &clap::Command, path: &str) {
         let mut leaf = true;
@@ -92,8 +83,8 @@ fn every_example_parses() {
 #[test]
 fn global_options_work_on_both_sides_of_the_command() {
     for line in [
-        "fieldmark --json --data /d status",
-        "fieldmark status --data /d --json",
+        "fieldmark --json --home /d status",
+        "fieldmark status --home /d --json",
     ] {
         let cli = parse(line).unwrap();
         assert!(cli.global.json && cli.global.home == Some("/d".into()), "{line}");
@@ -138,13 +129,6 @@ fn severities_are_a_list() {
     assert!(views.clean);
 }
 
-#[test]
-fn simulations_take_what_earlier_programs_took() {
-    assert!(parse("fieldmark simulate --from a.toml --sites 80,200 --gap 0.01 --windows 2").is_ok());
-    // Once the data folder, which no simulation needs.
-    assert!(parse("fieldmark simulate smoke.toml --data folder").is_ok());
-}
-
 /// What `fieldmark PATH FLAG` prints in a terminal with 100 columns.
 fn help(path: &str, flag: &str) -> String {
     let line = words(&format!("fieldmark {path} {flag}"));
@@ -162,43 +146,9 @@ fn paths(command: &clap::Command, path: &str) -> Vec<String> {
 }
 
 #[test]
-fn renamed_flags_keep_their_old_names_as_hidden_aliases() {
-    for (name, old, new, value) in [
-        ("evaluate", "--at-once", "--concurrency", "3"),
-        ("evaluate", "--fresh", "--no-cache", ""),
-        ("evaluate", "--forget", "--clear-cache", ""),
-        ("explain", "--at-once", "--concurrency", "3"),
-        ("explain", "--fresh", "--no-cache", ""),
-        ("explain", "--questions", "--max-evals", "60"),
-    ] {
-        let parsed = |option: &str| {
-            let cli = parse(&format!("fieldmark {name} model --dataset d {option}")).unwrap();
-            format!("{cli:?}")
-        };
-        let with_new = parsed(&format!("{new} {value}"));
-        assert_eq!(parsed(&format!("{old} {value}")), with_new, "{name} {old}");
-        assert_ne!(parsed(""), with_new, "{name} {new}");
-        let long = help(name, "--help");
-        assert!(long.contains(new) && !long.contains(old), "{long}");
-        assert!(!help(name, "-h").contains(old), "{name} {old}");
-    }
-}
-
-#[test]
-fn earlier_names_of_roles_are_hidden_aliases() {
-    let parsed = |line: String| format!("{:?}", parse(&format!("fieldmark {line}")).unwrap());
-    for (name, words, old, new) in [
-        ("init", "--role provider", "provider", "vendor"),
-        ("init", "--role contributor", "contributor", "company"),
-        ("trust add", "--author ada", "author", "vendor"),
-        ("trust remove", "--author ada", "author", "vendor"),
-        ("search", "--author ada", "author", "vendor"),
-        ("show", "--publisher ada", "publisher", "vendor"),
-    ] {
-        let line = format!("{name} {words}");
-        assert_eq!(parsed(line.replace(old, new)), parsed(line));
-        assert!(!help(name, "--help").contains(old), "{name}");
-    }
+fn provider_is_another_name_of_the_role_vendor() {
+    let parsed = |role: &str| format!("{:?}", parse(&format!("fieldmark init --role {role}")).unwrap());
+    assert_eq!(parsed("provider"), parsed("vendor"));
 }
 
 #[test]
@@ -270,25 +220,8 @@ fn all_kinds_of_series_have_the_same_verbs() {
 }
 
 #[test]
-fn earlier_spellings_of_series_commands_keep_their_meaning() {
-    let parsed = |line: &str| format!("{:?}", parse(&format!("fieldmark {line}")).unwrap());
-    for (line, old, new) in [
-        ("feedback request m --committee a,b", "request", "create"),
-        ("feedback join s --epsilon 8", "--epsilon", "--budget"),
-        (
-            "campaign join c --dataset d --epsilon-max 6",
-            "--epsilon-max",
-            "--budget",
-        ),
-    ] {
-        assert_eq!(parsed(line), parsed(&line.replace(old, new)));
-    }
-    for (limit, is_valid) in [
-        ("", false),
-        ("--budget 4", true),
-        ("--epsilon-max 2 --budget 4", true),
-    ] {
-        let line = format!("fieldmark challenge join c --dataset d --follow {limit}");
-        assert_eq!(parse(&line).is_ok(), is_valid, "{line}");
-    }
+fn following_a_challenge_needs_a_budget() {
+    let line = "fieldmark challenge join c --dataset d --follow";
+    assert_eq!(parse(line).unwrap_err(), ErrorKind::MissingRequiredArgument);
+    assert!(parse(&format!("{line} --budget 4")).is_ok());
 }

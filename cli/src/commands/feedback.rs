@@ -89,7 +89,7 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::List(args) => list(global, SeriesKind::Feedback, args, out),
         FeedbackAction::Windows => series::windows(global, out),
         FeedbackAction::Plan(args) => series::create(global, args, true, out),
-        FeedbackAction::Create(args) => series::create(global, args, args.dry_run, out),
+        FeedbackAction::Create(args) => series::create(global, args, false, out),
         FeedbackAction::Next(args) => series::next(global, args, out),
         FeedbackAction::Forget(Forget { days: Some(days), .. }) | FeedbackAction::Prune(Prune { days }) => {
             prune(global, *days, out)

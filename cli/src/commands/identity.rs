@@ -18,8 +18,6 @@ use crate::text;
 pub(crate) fn identity(global: &Global, args: &Identity, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         IdentityAction::Show => show(global, out),
-        IdentityAction::Backup(args) => super::backup::backup(global, args, out),
-        IdentityAction::Restore(args) => super::backup::restore(global, args, out),
         IdentityAction::CatchUp(args) => catch_up(global, args, out),
         IdentityAction::Revoke(args) => revoke(global, args, out),
     }

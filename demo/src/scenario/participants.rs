@@ -51,7 +51,7 @@ pub(super) const IMAGES: usize = 240;
 pub(super) fn everyone() -> Vec<(&'static str, &'static [&'static str])> {
     let aggregator: &[&str] = &["aggregator", "provider"];
     let researcher: &[&str] = &["provider"];
-    let contributor: &[&str] = &["contributor", "provider"];
+    let contributor: &[&str] = &["company", "provider"];
     let mut all = Vec::from(COMMITTEE.map(|name| (name, aggregator)));
     all.extend(RESEARCHERS.map(|(name, _)| (name, researcher)));
     all.extend(COMPANIES.map(|company| (company.name, contributor)));

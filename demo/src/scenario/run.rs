@@ -87,7 +87,7 @@ impl<'d> Run<'d> {
         let file = |kind: &str| self.folder.private().join(format!("{}.{kind}.csv", company.name));
         let [clean, views] = ["clean", "field"].map(|kind| file(kind).display().to_string());
         let options = ["--severity-of", severities, "--clean", "--max", "16"];
-        let words = ["dataset", "views", &clean, "--out", &views];
+        let words = ["data", "views", &clean, "--out", &views];
         company.ask(&[words, options].concat())?;
         Ok(views)
     }

@@ -153,8 +153,8 @@ fn add_datasets(run: &Run<'_>, people: &People) -> Result<()> {
     together(&COMPANIES, |company| {
         let one = people.named(company.name)?;
         let views = run.views(one, company.severities)?;
-        let add = ["dataset", "add", &views, "--name", DATASET];
-        one.ask(&[&add[..], &["--epsilon", BUDGET, "--delta", "1e-6"]].concat())
+        let add = ["data", "add", &views, "--name", DATASET];
+        one.ask(&[&add[..], &["--budget", BUDGET, "--delta", "1e-6"]].concat())
     })
     .map(|_| ())
 }

@@ -229,7 +229,7 @@ impl Backup {
         file.sealed = hex::encode(sealed.map_err(|_| BackupError::Malformed("it is too long".to_owned()))?);
         let text = toml::to_string(&file).map_err(|e| BackupError::Malformed(e.to_string()))?;
         Ok(format!(
-            "# Backup of a Fieldmark identity. `fieldmark identity restore` creates a data directory from it.\n{text}"
+            "# Backup of a Fieldmark identity. `fieldmark restore` creates a data directory from it.\n{text}"
         ))
     }
 

@@ -101,7 +101,7 @@ impl Allowance {
                 || allows_trust && trust.models_by.contains(&view.author);
             if view.release.runtime.is_code() && !is_trusted {
                 return Err(invalid(format!(
-                    "{} runs its vendor's code; to allow that on private records, run `fieldmark trust add --author {}`",
+                    "{} runs its vendor's code; to allow that on private records, run `fieldmark trust add --vendor {}`",
                     view.label(),
                     view.author
                 )));

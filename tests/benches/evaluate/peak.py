@@ -38,7 +38,7 @@ def peak(command: list[str]) -> float:
 def main(folder: pathlib.Path, program: str, data: str) -> None:
     tables = [folder / "table.csv", folder / "repeated.csv"]
     repeat(*tables)
-    command = [program, "evaluate", str(folder / "table"), "--data", data, "--json", "--dataset"]
+    command = [program, "evaluate", str(folder / "table"), "--home", data, "--json", "--dataset"]
     print(json.dumps([peak([*command, str(table)]) for table in tables]))
 
 

@@ -88,7 +88,7 @@ fn real(folder: &Path, as_json: bool) -> Result<()> {
         speed.and_then(Value::as_f64).context("no speed is told")
     };
     // Other texts, because the server remembers what it has read.
-    let alone = speed(REAL..2 * REAL, &["--at-once", "1"])?;
+    let alone = speed(REAL..2 * REAL, &["--concurrency", "1"])?;
     let baseline = (alone, "one question at a time".to_owned());
     let found = speed(0..REAL, &[])?;
     Line::new("llama.cpp with 2 slots", (found, "answers/s"), Ok(baseline)).print(as_json)

@@ -44,7 +44,7 @@ impl Company {
         let programs = &Programs::beside_this_test()?;
         let scratch = tempfile::tempdir()?;
         // `Server` uses the data directory `data`.
-        let operator = Participant::init(programs, scratch.path(), "data", &["contributor"])?;
+        let operator = Participant::init(programs, scratch.path(), "data", &["company"])?;
         let (node, _) = Node::started(&operator, scratch.path(), &NodeOptions::default())?;
         let options = [options, &["--feedback"]].concat();
         Ok(Self {

@@ -23,7 +23,7 @@ fn load_seconds(package: &str) -> Result<f64> {
     for _ in 0..RUNS {
         let done = programs
             .fieldmark()
-            .args(["pack", "--json"])
+            .args(["check", "--json"])
             .arg(reference(package))
             .output()?;
         ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));

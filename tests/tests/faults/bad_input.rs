@@ -20,7 +20,7 @@ mod port;
 /// Roles of a node that aggregates.
 const AGGREGATOR: &[&str] = &["aggregator", "provider"];
 /// Roles of a node that contributes.
-const COMPANY: &[&str] = &["contributor", "provider"];
+const COMPANY: &[&str] = &["company", "provider"];
 /// Longest that a node may take to refuse to start.
 const LIMIT: Duration = Duration::from_secs(30);
 

@@ -43,7 +43,7 @@ fn everyone(folder: &Path) -> Result<People> {
         .into_iter()
         .chain(HELPERS.map(|name| (name, aggregator)))
         .chain(RESEARCHERS.map(|name| (name, &["provider"] as &[&str])))
-        .chain(COMPANIES.map(|name| (name, &["contributor", "provider"] as &[&str])))
+        .chain(COMPANIES.map(|name| (name, &["company", "provider"] as &[&str])))
         .collect();
     let people = People::init(&Programs::beside_this_test()?, &folder.join("nodes"), &cast)?;
     people.trust(&[LEADER, HELPERS[0], HELPERS[1]])?;
@@ -74,12 +74,10 @@ fn add_datasets(people: &People, folder: &Path, seed: u64, severities: &str, eps
         hand.write(&clean)?;
         let (clean, field) = (clean.to_string_lossy(), field.to_string_lossy());
         let one = people.named(name)?;
-        let views = [
-            "dataset", "views", &clean, "--out", &field, "--clean", "--max", "16",
-        ];
+        let views = ["data", "views", &clean, "--out", &field, "--clean", "--max", "16"];
         one.ask(&[&views[..], &["--severity-of", severities]].concat())?;
-        let add = ["dataset", "add", &field, "--name", "digits"];
-        one.ask(&[&add[..], &["--epsilon", epsilon, "--delta", "1e-6"]].concat())
+        let add = ["data", "add", &field, "--name", "digits"];
+        one.ask(&[&add[..], &["--budget", epsilon, "--delta", "1e-6"]].concat())
     })?;
     Ok(())
 }

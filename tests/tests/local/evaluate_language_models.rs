@@ -133,13 +133,13 @@ fn a_table_and_two_models_give_a_verdict() -> Result<()> {
         found["comparisons"][0]["better"] == 0 && found["comparisons"][0]["lo"].as_f64() > Some(0.0),
         "{found}"
     );
-    desk.done(&format!("{line} --fresh"))?;
+    desk.done(&format!("{line} --no-cache"))?;
     ensure!(
         server.asked().len() == 2 * asked,
         "{asked} questions, then {}",
         server.asked().len()
     );
-    desk.done("evaluate --forget")?;
+    desk.done("evaluate --clear-cache")?;
     desk.done(&format!("{line} --html report.html"))?;
     ensure!(
         server.asked().len() == 3 * asked,

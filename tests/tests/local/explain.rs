@@ -175,7 +175,7 @@ fn importances_are_those_of_scikit_learn_and_correlated_columns_are_named() -> R
 fn a_seed_repeats_and_mistakes_are_told() -> Result<()> {
     let desk = Desk::new()?;
     let staff = "./fixtures/frameworks/pipeline/model.onnx --dataset fixtures/frameworks/pipeline/data.csv";
-    let with = |seed: u8| desk.text(&format!("{staff} --record p000 --questions 60 --seed {seed}"));
+    let with = |seed: u8| desk.text(&format!("{staff} --record p000 --max-evals 60 --seed {seed}"));
     let first = with(1)?;
     assert!(
         first.contains("city = Köln") && first.contains('█') && !first.contains('\u{1b}'),
@@ -187,12 +187,12 @@ fn a_seed_repeats_and_mistakes_are_told() -> Result<()> {
         "has no record 'nobody'; example ids: 'p000'",
     )?;
     desk.refused(
-        &format!("{staff} --record p000 --questions 5"),
+        &format!("{staff} --record p000 --max-evals 5"),
         "allow at least 11 with --max-evals",
     )?;
     desk.refused(&format!("{staff} --class maybe"), "has no class 'maybe'")?;
     desk.refused(
-        &format!("{staff} --picture 8x8"),
+        &format!("{staff} --image 8x8"),
         "are not greyscale or colour images of 8 × 8 pixels",
     )?;
     fs::write(desk.path("why.html"), "mine")?;
@@ -216,7 +216,7 @@ fn words_are_marked_and_the_one_behind_the_mistakes_is_found() -> Result<()> {
         desk.path("reviews.csv"),
         format!("id,text,label\n{}", (0..60).map(row).collect::<String>()),
     )?;
-    let reviews = "./fixtures/exports/sentiment --dataset reviews.csv --questions 300";
+    let reviews = "./fixtures/exports/sentiment --dataset reviews.csv --max-evals 300";
     let found = desk.json(&format!("{reviews} --html why.html"))?;
     let suspects: Vec<&str> = list(&found, "/overview/suspects/found")
         .iter()
@@ -264,7 +264,7 @@ fn words_are_marked_and_the_one_behind_the_mistakes_is_found() -> Result<()> {
 fn pictures_get_a_map_and_the_answer_of_their_framework() -> Result<()> {
     let desk = Desk::new()?;
     let photos = "./fixtures/frameworks/resnet --dataset fixtures/frameworks/resnet/data";
-    let found = desk.json(&format!("{photos} --examples 2 --questions 200"))?;
+    let found = desk.json(&format!("{photos} --examples 2 --max-evals 200"))?;
     let expected: Value = serde_json::from_slice(&fs::read(
         desk.path("fixtures/frameworks/resnet/probabilities.json"),
     )?)?;
@@ -315,7 +315,7 @@ fn a_record_needs_no_label() -> Result<()> {
         ("pipeline/model.onnx", (labelled, "p001"), ("new.csv", "p001")),
         ("resnet", (photos, "dog/02.jpg"), ("new", "02.jpg")),
     ] {
-        let line = |data: &str| format!("./fixtures/frameworks/{model} --dataset {data} --questions 100");
+        let line = |data: &str| format!("./fixtures/frameworks/{model} --dataset {data} --max-evals 100");
         let of = |(data, id): (&str, &str)| desk.json(&format!("{} --record {id}", line(data)));
         let (expected, found) = (&of(with)?["records"][0], &of(without)?["records"][0]);
         assert!(
@@ -329,7 +329,7 @@ fn a_record_needs_no_label() -> Result<()> {
         adds_up(found)?;
         desk.refused(&line(without.0), "has no labels, which error analysis needs")?;
     }
-    let alone = desk.json("./fixtures/frameworks/resnet --dataset new/02.jpg --questions 100")?;
+    let alone = desk.json("./fixtures/frameworks/resnet --dataset new/02.jpg --max-evals 100")?;
     assert_eq!(text(&alone, "/records/0/record"), "02.jpg");
     fs::write(desk.path("torn.jpg"), "text")?;
     desk.refused(
@@ -346,7 +346,7 @@ fn rows_of_pixels_are_drawn_as_pictures() -> Result<()> {
         .first()
         .context("one hand is dealt")?
         .write(&desk.path("digits.csv"))?;
-    let digits = "./demo/cnn --dataset digits.csv --examples 1 --repeats 2 --questions 3000";
+    let digits = "./demo/cnn --dataset digits.csv --examples 1 --repeats 2 --max-evals 3000";
     let found = desk.json(&format!("{digits} --html why.html"))?;
     assert_eq!(number(&found, "/overview/shuffled/map/across"), 8.0);
     let record = &found["records"][0];
@@ -362,13 +362,10 @@ fn rows_of_pixels_are_drawn_as_pictures() -> Result<()> {
     adds_up(record)?;
     assert!(fs::read_to_string(desk.path("why.html"))?.contains("data:image/png;base64,"));
     let id = text(record, "/record");
-    let one = format!("./demo/cnn --dataset digits.csv --record {id} --questions 3000");
+    let one = format!("./demo/cnn --dataset digits.csv --record {id} --max-evals 3000");
     let drawn = desk.text(&one)?;
     assert!(drawn.matches('▲').count() > 1 && drawn.contains('▓'), "{drawn}");
-    assert!(
-        desk.text(&format!("{one} --picture no"))?
-            .contains("other columns")
-    );
+    assert!(desk.text(&format!("{one} --image no"))?.contains("other columns"));
     Ok(())
 }
 
@@ -392,7 +389,7 @@ fn a_server_is_asked_with_prompts_and_nothing_twice() -> Result<()> {
         })
     });
     let tickets = format!("smol --dataset tickets.csv --endpoint {}", server.url());
-    let found = desk.json(&format!("{tickets} --record 1 --questions 60"))?;
+    let found = desk.json(&format!("{tickets} --record 1 --max-evals 60"))?;
     let record = &found["records"][0];
     assert_eq!(
         (text(record, "/answer"), text(record, "/truth"), strongest(record)),
@@ -407,7 +404,7 @@ fn a_server_is_asked_with_prompts_and_nothing_twice() -> Result<()> {
         asked <= 60 && asked as f64 == number(record, "/questions"),
         "{asked}"
     );
-    assert_eq!(desk.json(&format!("{tickets} --record 1 --questions 60"))?, found);
+    assert_eq!(desk.json(&format!("{tickets} --record 1 --max-evals 60"))?, found);
     assert_eq!(
         server.asked().len(),
         2 * asked,

@@ -71,7 +71,7 @@ impl Author {
         command
             .current_dir(self.folder.path())
             .args(words)
-            .args(["--json", "--data", "data"]);
+            .args(["--json", "--home", "data"]);
         command
     }
 

@@ -35,8 +35,7 @@ impl Company {
     fn with(name: &str, data: &str, options: &[&str]) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let programs = Programs::beside_this_test()?;
-        let participant =
-            Participant::init(&programs, &folder.path().join("nodes"), "solo", &["contributor"])?;
+        let participant = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["company"])?;
         let (node, _) = Node::started(&participant, folder.path(), &NodeOptions::default())?;
         let (from, package) = (fixtures(name), folder.path().join(name));
         let exported = if from.join("config.json").is_file() {
@@ -61,7 +60,7 @@ impl Company {
         }
         let exported = download.join(exported.strip_prefix(&from)?);
         participant.ask(&[
-            "init-model",
+            "import",
             "--from",
             &exported.to_string_lossy(),
             &package.to_string_lossy(),
@@ -77,7 +76,7 @@ impl Company {
         }
         participant.ask(&["publish", &package.to_string_lossy()])?;
         let data = from.join(data);
-        let add = ["dataset", "add", &data.to_string_lossy(), "--name", name];
+        let add = ["data", "add", &data.to_string_lossy(), "--name", name];
         participant.ask(&[&add, options].concat())?;
         Ok(Self {
             participant,

@@ -21,8 +21,8 @@ const CAST: [(&str, &[&str]); 5] = [
     (LEADER, &["aggregator"]),
     (HELPER, &["aggregator"]),
     (AUTHOR, &["provider"]),
-    (COMPANIES[0], &["contributor"]),
-    (COMPANIES[1], &["contributor"]),
+    (COMPANIES[0], &["company"]),
+    (COMPANIES[1], &["company"]),
 ];
 /// Images of each company. Together they have exactly the author's, so only noise separates the clean slice from the reference.
 /// Every checked bound is then about 10σ from its threshold, and the test fails by chance with probability below 1e-7.
@@ -96,12 +96,12 @@ fn add_datasets(people: &People, folder: &Path, digits: &Digits) -> Result<()> {
         let severities = "low-light=4,blur=1,occlusion=1,sensor-noise=1";
         let file = file.to_string_lossy();
         people.named(name)?.ask(&[
-            "dataset",
+            "data",
             "add",
             &file,
             "--name",
             "digits",
-            "--epsilon",
+            "--budget",
             "8",
             "--severity-of",
             severities,

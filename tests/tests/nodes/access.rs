@@ -53,7 +53,7 @@ impl Market {
         })
     }
 
-    /// Runs `identity backup` or `identity restore` with the participant's backup file.
+    /// Runs `backup` or `restore` with the participant's backup file.
     fn identity(&self, one: &Participant, action: &str) -> Result<()> {
         let (file, secret) = (
             self.folder.path().join(format!("{}.backup", one.name)),
@@ -61,7 +61,6 @@ impl Market {
         );
         fs::write(&secret, "correct horse battery\n")?;
         one.ask(&[
-            "identity",
             action,
             &file.to_string_lossy(),
             "--passphrase-file",

@@ -16,7 +16,7 @@ use crate::server::{Faulty, says};
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn acme(folder: &Path) -> Result<Participant> {
-    Participant::init(&Programs::beside_this_test()?, folder, "acme", &["contributor"])
+    Participant::init(&Programs::beside_this_test()?, folder, "acme", &["company"])
 }
 
 /// Output for people, of a command that `ada` runs with sudo.
@@ -170,12 +170,12 @@ fn a_truncated_backup_still_restores_the_identity() -> Result<()> {
     );
     fs::write(&secret, "correct horse battery\n")?;
     let (file, secret) = (backup.to_string_lossy(), secret.to_string_lossy());
-    acme.ask(&["identity", "backup", &file, "--passphrase-file", &secret])?;
+    acme.ask(&["backup", &file, "--passphrase-file", &secret])?;
     let text = fs::read_to_string(&backup)?;
     fs::write(&backup, text.get(..text.len() - 50).context("a short backup")?)?;
     let (again, restore) = (
         acme.with_data(&folder.path().join("again")),
-        ["identity", "restore", &file, "--passphrase-file", &secret],
+        ["restore", &file, "--passphrase-file", &secret],
     );
     fails(&again, &restore, "--identity-only")?;
     let restored = again.ask(&[&restore[..], &["--identity-only"]].concat())?;

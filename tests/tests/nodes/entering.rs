@@ -38,7 +38,7 @@ fn a_submitted_model_enters_the_next_window_and_followers_report_to_it() -> Resu
     network.create("tills", KEYS)?;
     for company in COMPANIES {
         fs::write(network.path(&format!("{company}.csv")), &table)?;
-        let follow = format!("challenge join tills --dataset {company}.csv --follow --epsilon-max 1.5");
+        let follow = format!("challenge join tills --dataset {company}.csv --follow --budget 1.5");
         ensure!(network.run(company, &format!("{follow} --trust-models"))?.code == Some(2));
         let joined = network.ask(company, &follow)?;
         ensure!(at(&joined, "/consent/windows_left") == 1, "{joined}");

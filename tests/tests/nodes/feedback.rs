@@ -113,7 +113,7 @@ impl Series<'_> {
 
     /// The command with which a company joins.
     fn join(&self, options: &str) -> String {
-        format!("feedback join {} --epsilon {EPSILON} {options}", self.name)
+        format!("feedback join {} --budget {EPSILON} {options}", self.name)
     }
 }
 
@@ -146,7 +146,7 @@ fn text<'v>(value: &'v Value, pointer: &str) -> Result<&'v str> {
 fn serve(company: &Participant, scratch: &Path, models: &[&str], options: &[&str]) -> Result<Server> {
     fs::create_dir_all(scratch)?;
     let data = company.data.to_string_lossy();
-    let options = [&["--feedback", "--data", &data], options].concat();
+    let options = [&["--feedback", "--home", &data], options].concat();
     Server::start(company.programs(), scratch, models, &options)
 }
 

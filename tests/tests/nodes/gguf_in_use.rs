@@ -45,7 +45,7 @@ impl Desk {
             &Programs::beside_this_test()?,
             folder.path(),
             "solo",
-            &["contributor"],
+            &["company"],
         )?;
         Ok(Some(Self {
             folder,
@@ -168,12 +168,12 @@ fn answers_are_printed_kept_and_labelled() -> Result<()> {
         "{listed}"
     );
     for (place, truth, verdict) in [
-        (0, "--right", "correct"),
-        (1, "--wrong", "incorrect"),
+        (0, "--correct", "correct"),
+        (1, "--incorrect", "incorrect"),
         (2, "A dog", "incorrect"),
     ] {
         let id = text(&waiting, &format!("/waiting/{place}/request_id"))?;
-        let told = desk.printed(&["feedback", "give", id, truth])?;
+        let told = desk.printed(&["feedback", "label", id, truth])?;
         ensure!(told.contains(&format!(" was {verdict};")), "{told}");
     }
     let tally = desk.json(&["feedback", "show"])?;
@@ -192,10 +192,13 @@ fn answers_are_printed_kept_and_labelled() -> Result<()> {
         text(&sorted, "/request_ids/0")?,
         text(&sorted, "/predictions/0/label")?,
     );
-    desk.refused(&["feedback", "give", id, "perhaps"], "is not a label of")?;
-    desk.refused(&["feedback", "give", id, "--wrong"], "provide the correct label")?;
+    desk.refused(&["feedback", "label", id, "perhaps"], "is not a label of")?;
+    desk.refused(
+        &["feedback", "label", id, "--incorrect"],
+        "provide the correct label",
+    )?;
     ensure!(
-        desk.printed(&["feedback", "give", id, label])?
+        desk.printed(&["feedback", "label", id, label])?
             .contains(" was correct;")
     );
     node.stop()
@@ -423,7 +426,7 @@ impl Network {
     const NAMES: [&str; 2] = ["atlas", "boreal"];
 
     fn start(desk: &Desk) -> Result<Self> {
-        let roles: &[&str] = &["aggregator", "contributor", "provider"];
+        let roles: &[&str] = &["aggregator", "company", "provider"];
         let (folder, cast) = (desk.folder.path(), Self::NAMES.map(|name| (name, roles)));
         let people = People::init(desk.user.programs(), &folder.join("data"), &cast)?;
         people.trust(&Self::NAMES)?;
@@ -500,7 +503,7 @@ fn a_challenge_on_free_text_is_released_and_a_subscriber_hears_of_it() -> Result
     );
     let data = expected_answers(author, desk.folder.path())?;
     let board = network.released(&network.spec(&desk, "clean", keys)?, |one| {
-        one.ask(&["data", "add", &data, "--name", "questions", "--epsilon", "20"])?;
+        one.ask(&["data", "add", &data, "--name", "questions", "--budget", "20"])?;
         let join = ["challenge", "join", "brief", "--dataset", "questions"];
         one.run_within(&join, LIMIT)?.success().map(drop)
     })?;
@@ -539,17 +542,17 @@ fn free_text_that_was_served_is_reported_in_a_window() -> Result<()> {
     let keys = "records_max = 2\nopens_in_seconds = 40\nwindow_seconds = 60\n[feedback]\nperiod_seconds = 3600\nwindows = 2\nrate = 1.0";
     network.released(&network.spec(&desk, "field", keys)?, |one| {
         // Four records are too few to show a score.
-        let mut join = vec!["feedback", "join", "brief", "--epsilon", "20", "--force"];
+        let mut join = vec!["feedback", "join", "brief", "--budget", "20", "--force"];
         join.extend((one.name == "atlas").then_some("--trust-models"));
         one.ask(&join)?;
         let second = if one.name == "atlas" {
-            "--wrong"
+            "--incorrect"
         } else {
             "a typed label"
         };
-        for verdict in ["--right", second] {
+        for verdict in ["--correct", second] {
             let answer = one.ask(&["infer", "writer", QUESTIONS[0]])?;
-            one.ask(&["feedback", "give", text(&answer, "/request_ids/0")?, verdict])?;
+            one.ask(&["feedback", "label", text(&answer, "/request_ids/0")?, verdict])?;
         }
         Ok(())
     })?;

@@ -153,14 +153,14 @@ fn create_for_patterns(network: &Consortium, keys: &[&str]) -> Result<Value> {
 
 /// Registers `COMPANY.csv` as the dataset `own`, and joins with it.
 fn join(network: &Consortium, company: &str, reading: &str, options: &str) -> Result<Value> {
-    let add = format!("data add {company}.csv --name own --epsilon 16 --delta 1e-6 {reading}");
+    let add = format!("data add {company}.csv --name own --budget 16 --delta 1e-6 {reading}");
     network.ask(company, &add)?;
     let show = ["campaign", "show", CAMPAIGN];
     network
         .people
         .named(company)?
         .ask_until_found(&show, LIMIT, || Ok(()))?;
-    let join = format!("campaign join {CAMPAIGN} --dataset own --epsilon-max 12 {options}");
+    let join = format!("campaign join {CAMPAIGN} --dataset own --budget 12 {options}");
     network.ask(company, &join)
 }
 
@@ -182,7 +182,7 @@ fn check_one_epsilon(network: &Consortium, company: &str) -> Result<()> {
     let total = number(&finished(network, company)?, "/epsilon_total")?;
     // The rounds cover the comparison.
     ensure!((total - 8.0).abs() < 1e-2, "{total}");
-    let dry_run = format!("campaign join {CAMPAIGN} --dataset own --epsilon-max 12 --dry-run");
+    let dry_run = format!("campaign join {CAMPAIGN} --dataset own --budget 12 --dry-run");
     for (line, pointer) in [
         (dry_run.as_str(), "/preview/reveals/epsilon"),
         ("budget own", "/budgets/0/epsilon_composed"),
@@ -195,7 +195,7 @@ fn check_one_epsilon(network: &Consortium, company: &str) -> Result<()> {
 
 /// Starts a node for somebody who has no part in the campaign.
 fn newcomer(network: &Consortium, programs: &Programs) -> Result<(Participant, Node)> {
-    let user = Participant::init(programs, &network.path("nodes"), "newcomer", &["contributor"])?;
+    let user = Participant::init(programs, &network.path("nodes"), "newcomer", &["company"])?;
     for aggregator in network.identities()?.0 {
         user.ask(&["trust", "add", &aggregator])?;
     }

@@ -74,7 +74,7 @@ fn text<'v>(value: &'v Value, pointer: &str) -> Result<&'v str> {
 /// What a command says to people.
 fn said(one: &Participant, words: &[&str]) -> Result<String> {
     let mut command = one.programs().fieldmark();
-    command.args(words).arg("--data").arg(&one.data);
+    command.args(words).arg("--home").arg(&one.data);
     Ok(answer(one.programs(), command, LIMIT)?.success()?.stdout)
 }
 
@@ -171,7 +171,7 @@ fn taking_part_twice(acme: &Participant, folder: &Path, next: &str) -> Result<()
     for name in ["ward-7", "ward-8"] {
         let file = records(&folder.join(format!("{name}.csv")))?;
         let source = ["--source", "wards"];
-        acme.ask(&[&["dataset", "add", &file, "--name", name], &source[..]].concat())?;
+        acme.ask(&[&["data", "add", &file, "--name", name], &source[..]].concat())?;
     }
     let id = next.split(' ').nth(3).context("the command names a challenge")?;
     let join = ["challenge", "join", id, "--dataset", "ward-7"];
@@ -244,7 +244,7 @@ fn naming_whom_to_trust(oak: &Participant, north: &Participant) -> Result<()> {
     let command = format!("fieldmark trust add {}", north.identity);
     for (line, code, expected) in [
         ("trust add north", USAGE, command.clone()),
-        ("trust add north --author", USAGE, format!("{command} --vendor")),
+        ("trust add north --vendor", USAGE, format!("{command} --vendor")),
         (
             "trust add north --models-by",
             USAGE,
@@ -296,13 +296,8 @@ fn a_lost_laptop_costs_no_identity_and_leaves_no_node_key_valid() -> Result<()> 
     let (backup, secret) = (folder.path().join("ada.backup"), folder.path().join("secret"));
     fs::write(&secret, "correct horse battery\n")?;
     let (file, secret) = (backup.to_string_lossy(), secret.to_string_lossy());
-    let with_secret = |action| ["identity", action, &*file, "--passphrase-file", &*secret];
-    refused(
-        &laptop,
-        &["identity", "backup", &file],
-        USAGE,
-        "FIELDMARK_PASSPHRASE",
-    )?;
+    let with_secret = |action| [action, &*file, "--passphrase-file", &*secret];
+    refused(&laptop, &["backup", &file], USAGE, "FIELDMARK_PASSPHRASE")?;
     laptop.ask(&with_secret("backup"))?;
     let backed_up = audit_log(&laptop)?;
     ensure!(

@@ -17,8 +17,8 @@ use serde_json::Value;
 const LIMIT: Duration = Duration::from_secs(60);
 const CAST: [(&str, &[&str]); 3] = [
     ("ada", &["provider"]),
-    ("atlas", &["contributor"]),
-    ("mallory", &["contributor"]),
+    ("atlas", &["company"]),
+    ("mallory", &["company"]),
 ];
 const MODEL: &str = "digits-logistic";
 

@@ -21,11 +21,7 @@ const MODEL: &str = "digits-logistic";
 fn a_person_labels_what_was_served() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let folder = tempfile::tempdir()?;
-    let people = People::init(
-        &programs,
-        &folder.path().join("data"),
-        &[(COMPANY, &["contributor"])],
-    )?;
+    let people = People::init(&programs, &folder.path().join("data"), &[(COMPANY, &["company"])])?;
     let nodes = Nodes::start(&people, folder.path())?;
     let atlas = people.named(COMPANY)?;
     let package = publish(atlas, folder.path())?;
@@ -38,7 +34,7 @@ fn a_person_labels_what_was_served() -> Result<()> {
     let id = first["request_ids"][0]
         .as_str()
         .context("an answer names its prediction")?;
-    atlas.ask(&["feedback", "give", id, "3"])?;
+    atlas.ask(&["feedback", "label", id, "3"])?;
     ensure!(labelled(atlas)? == (1, 3), "one of three has its truth");
 
     if let Some(mut browser) = Browser::launch(&programs)? {
@@ -78,11 +74,7 @@ fn words_and_columns_are_explained_as_one_prediction_follows_the_other() -> Resu
         return Ok(());
     };
     let folder = tempfile::tempdir()?;
-    let people = People::init(
-        &programs,
-        &folder.path().join("data"),
-        &[(COMPANY, &["contributor"])],
-    )?;
+    let people = People::init(&programs, &folder.path().join("data"), &[(COMPANY, &["company"])])?;
     let nodes = Nodes::start(&people, folder.path())?;
     let atlas = people.named(COMPANY)?;
     let fixture = |name: &str| format!("{}/fixtures/{name}", env!("CARGO_MANIFEST_DIR"));

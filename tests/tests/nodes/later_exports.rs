@@ -18,7 +18,7 @@ fn only_new_records_get_a_new_budget_and_only_on_request() -> Result<()> {
         &Programs::beside_this_test()?,
         folder.path(),
         "acme",
-        &["contributor"],
+        &["company"],
     )?;
     let _node = Node::started(&user, folder.path(), &NodeOptions::default())?.0;
     // Writes a cumulative export, and returns the command that registers it.

@@ -23,7 +23,7 @@ fn printed(network: &Consortium, name: &str) -> Result<String> {
     let reader = network.people.named(READER)?;
     let mut command = reader.programs().fieldmark();
     command
-        .arg("--data")
+        .arg("--home")
         .arg(&reader.data)
         .args(["leaderboard", name]);
     let output = fieldmark_tests::answer(reader.programs(), command, LIMIT)?.success()?;
@@ -49,7 +49,7 @@ fn a_leaderboard_cannot_be_filled_unnoticed_lose_its_name_or_be_taken_back() -> 
         format!("record_id,label,x0,x1\n{rows}"),
     )?;
     for company in COMPANIES {
-        network.ask(company, "data add sides.csv --name sides --epsilon 8")?;
+        network.ask(company, "data add sides.csv --name sides --budget 8")?;
     }
     open_and_early_is_warned_of_and_marked(&network)?;
     network.create("tills", KEYS)?;
@@ -119,7 +119,7 @@ fn the_result_stays(network: &mut Consortium, board: &Value) -> Result<()> {
     let (backup, secret) = (network.path("two.backup"), network.path("secret"));
     fs::write(&secret, "only for this test\n")?;
     let (backup, secret) = (backup.to_string_lossy(), secret.to_string_lossy());
-    let with_secret = |action| ["identity", action, &*backup, "--passphrase-file", &*secret];
+    let with_secret = |action| [action, &*backup, "--passphrase-file", &*secret];
     network.people.named("two")?.ask(&with_secret("backup"))?;
     network.nodes.kill("two")?;
     let joining = NodeOptions {
@@ -160,7 +160,7 @@ fn the_result_stays(network: &mut Consortium, board: &Value) -> Result<()> {
         reader.programs(),
         &network.path("nodes"),
         "newcomer",
-        &["contributor"],
+        &["company"],
     )?;
     for aggregator in network.identities()?.0 {
         newcomer.ask(&["trust", "add", &aggregator])?;

@@ -30,7 +30,7 @@ impl Market {
         let (mut people, mut nodes) = (Vec::new(), Vec::new());
         let mut options = NodeOptions::default();
         for name in names {
-            let roles = ["provider", "contributor"];
+            let roles = ["provider", "company"];
             let one = Participant::init(&programs, &folder.path().join("data"), name, &roles)?;
             prepare(&one)?;
             let (node, ready) = Node::started(&one, folder.path(), &options)?;
@@ -171,7 +171,7 @@ fn a_model_comes_when_it_is_asked_and_leaves_with_what_nothing_needs() -> Result
         Path::new(&*copy).join("fieldmark.toml"),
         manifest.replace("1.0.0", "1.0.1"),
     )?;
-    ensure!(acme.ask(&["pack", &copy])?.get("version") == Some(&"1.0.1".into()));
+    ensure!(acme.ask(&["check", &copy])?.get("version") == Some(&"1.0.1".into()));
     let again = acme.run(&["pull", "times", "--out", &copy])?;
     ensure!(
         again.code == Some(1) && again.stderr.contains("not empty"),

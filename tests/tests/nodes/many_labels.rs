@@ -48,7 +48,7 @@ fn a_model_with_a_thousand_names_is_found_by_a_peer_and_answers_with_them() -> R
     let folder = tempfile::tempdir()?;
     let (programs, nodes) = (Programs::beside_this_test()?, folder.path().join("nodes"));
     let ada = Participant::init(&programs, &nodes, "ada", &["provider"])?;
-    let acme = Participant::init(&programs, &nodes, "acme", &["contributor"])?;
+    let acme = Participant::init(&programs, &nodes, "acme", &["company"])?;
     let (first, ready) = Node::started(&ada, folder.path(), &NodeOptions::default())?;
     let bootstrap = ready.multiaddrs.clone();
     let joining = NodeOptions {

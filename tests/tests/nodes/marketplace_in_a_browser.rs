@@ -44,7 +44,7 @@ fn strangers_releases_are_found_told_apart_and_inert() -> Result<()> {
         pages: true,
         ..NodeOptions::default()
     };
-    let reader = Participant::init(&programs, folder.path(), "reader", &["contributor"])?;
+    let reader = Participant::init(&programs, folder.path(), "reader", &["company"])?;
     let (_node, ready) = Node::started(&reader, folder.path(), &options)?;
     let site = format!("http://{}", ready.pages.context("no pages")?);
     (options.pages, options.bootstrap) = (false, ready.multiaddrs);
@@ -54,7 +54,7 @@ fn strangers_releases_are_found_told_apart_and_inert() -> Result<()> {
         Ok((Node::started(&ada, &directory, &options)?, ada))
     };
     let ((_first, known), (_second, stranger)) = (start("known")?, start("stranger")?);
-    reader.ask(&["trust", "add", "--author", &known.identity])?;
+    reader.ask(&["trust", "add", "--vendor", &known.identity])?;
 
     let table = format!(
         "{}\n{}\n{}",

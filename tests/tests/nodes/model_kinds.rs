@@ -78,7 +78,7 @@ fn every_kind_reaches_a_leaderboard_in_both_modes_with_the_score_of_evaluate() -
         for company in COMPANIES {
             network.ask(
                 company,
-                &format!("data add {path} --name {model} --epsilon 20{option}"),
+                &format!("data add {path} --name {model} --budget 20{option}"),
             )?;
         }
         compare(&network, case).context(model)?;

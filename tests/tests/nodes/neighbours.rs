@@ -189,7 +189,7 @@ fn get(url: &str, token: Option<&str>) -> Result<String> {
 #[ignore = "slow: waits for nodes"]
 fn every_command_and_route_is_classified() -> Result<()> {
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let one = Participant::init(&programs, folder.path(), "one", &["contributor"])?;
+    let one = Participant::init(&programs, folder.path(), "one", &["company"])?;
     let (_node, ready) =
         fieldmark_tests::Node::started(&one, folder.path(), &fieldmark_tests::NodeOptions::default())?;
     let token = fs::read_to_string(one.data.join("api-token"))?;

@@ -190,7 +190,7 @@ fn namesakes_are_distinguished(network: &Consortium, buyer: &Participant, lab: &
         format!("lab ({known}): trusted by you; first seen"),
         format!("lab ({new}): first seen"),
     );
-    let refused = printed(acme, "show --publisher lab")?;
+    let refused = printed(acme, "show --vendor lab")?;
     assert_eq!(refused.code, Some(1));
     mentions(
         &refused,
@@ -210,7 +210,7 @@ fn namesakes_are_distinguished(network: &Consortium, buyer: &Participant, lab: &
     ] {
         mentions(&printed(acme, line)?, &[&trusted])?;
     }
-    let publisher = printed(acme, &format!("show --publisher {known}"))?;
+    let publisher = printed(acme, &format!("show --vendor {known}"))?;
     mentions(
         &publisher,
         &["2 models in 3 releases", "tumour-net@1.0.0", &stranger],
@@ -224,7 +224,7 @@ fn namesakes_are_distinguished(network: &Consortium, buyer: &Participant, lab: &
             .contains(&endorsed)
             .then_some(()))
     })?;
-    let policy = acme.ask(&["trust", "add", "--author", &new])?;
+    let policy = acme.ask(&["trust", "add", "--vendor", &new])?;
     assert_eq!(at(&policy, "/authors")?, &json!([buyer.identity]));
     Ok(())
 }

@@ -25,8 +25,8 @@ const CAST: [(&str, &[&str]); 5] = [
     (LEADER, &["aggregator"]),
     (HELPER, &["aggregator"]),
     (RESEARCHER, &["provider"]),
-    (COMPANIES[0], &["contributor"]),
-    (COMPANIES[1], &["contributor"]),
+    (COMPANIES[0], &["company"]),
+    (COMPANIES[1], &["company"]),
 ];
 const MODELS: [&str; 2] = ["logistic", "cnn"];
 /// Comes for the second window, which the first of [`MODELS`] leaves.
@@ -97,7 +97,7 @@ fn prepare(people: &People, folder: &Path) -> Result<()> {
         let one = people.named(name)?;
         let severities = "low-light=2,blur=2,occlusion=2,sensor-noise=2";
         one.ask(&[
-            "dataset",
+            "data",
             "views",
             &clean,
             "--out",
@@ -109,15 +109,7 @@ fn prepare(people: &People, folder: &Path) -> Result<()> {
             "16",
         ])?;
         one.ask(&[
-            "dataset",
-            "add",
-            &field,
-            "--name",
-            "digits",
-            "--epsilon",
-            "8",
-            "--delta",
-            "1e-6",
+            "data", "add", &field, "--name", "digits", "--budget", "8", "--delta", "1e-6",
         ])
     })?;
     let spec = Spec {

@@ -149,7 +149,7 @@ fn a_newer_namesake_is_listed_last(network: &Consortium, programs: &Programs) ->
     assert_eq!(at(&all, "/releases/0/evidence/0/rank")?, 1);
     assert_eq!(column(&all, "/publisher/name_is_shared")?, [true; 4]);
     let fingerprint = new.get(..20).context("a short key")?;
-    let by_fingerprint = network.ask(ACME, &format!("search --author {fingerprint}"))?;
+    let by_fingerprint = network.ask(ACME, &format!("search --vendor {fingerprint}"))?;
     assert_eq!(column(&by_fingerprint, "/license")?, ["cc-by-nc-4.0"]);
     is_printed(network, programs, [known, new])
 }
@@ -157,7 +157,7 @@ fn a_newer_namesake_is_listed_last(network: &Consortium, programs: &Programs) ->
 fn is_printed(network: &Consortium, programs: &Programs, publishers: [&str; 2]) -> Result<()> {
     for sort in ["relevance", "field"] {
         let mut command = programs.fieldmark();
-        command.args(["search", "--sort", sort, "--data"]);
+        command.args(["search", "--sort", sort, "--home"]);
         let text = String::from_utf8(command.arg(&network.people.named(ACME)?.data).output()?.stdout)?;
         let phrases = [
             "Leaderboard tickets by lab (",

@@ -58,7 +58,7 @@ fn a_hundred_shards_are_stored_once_while_they_run_and_rm_frees_them() -> Result
     // A reflink takes no space either, but has an inode of its own.
     let has_reflinks = rustix::fs::ioctl_ficlone(tempfile::tempfile()?, File::open(shard(1))?).is_ok();
     let ada = Participant::init(&programs, dir.path(), "ada", &["provider"])?;
-    let acme = Participant::init(&programs, dir.path(), "acme", &["contributor"])?;
+    let acme = Participant::init(&programs, dir.path(), "acme", &["company"])?;
     let mut options = NodeOptions::default();
     let (_ada_node, ready) = Node::started(&ada, dir.path(), &options)?;
     options.bootstrap = ready.multiaddrs;

@@ -289,7 +289,7 @@ fn dry_run_text(network: &Consortium, who: &str, arguments: &str) -> Result<Stri
     let person = network.people.named(who)?;
     let line = format!("campaign join {arguments} --budget 4 --dry-run");
     let mut command = person.programs().fieldmark();
-    command.arg("--data").arg(&person.data).args(line.split(' '));
+    command.arg("--home").arg(&person.data).args(line.split(' '));
     let output = fieldmark_tests::answer(person.programs(), command, LIMIT)?.success()?;
     Ok(output.stdout + &output.stderr)
 }

@@ -87,7 +87,7 @@ fn share(answer: &Value, slice: &str) -> Result<f64> {
 fn a_model_of_texts_is_scored_on_texts_and_on_what_becomes_of_them() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let programs = Programs::beside_this_test()?;
-    let company = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["contributor"])?;
+    let company = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["company"])?;
     let (node, _) = Node::started(&company, folder.path(), &NodeOptions::default())?;
     let (model, data) = (folder.path().join("mood"), folder.path().join("talk.csv"));
     package(&model)?;
@@ -101,7 +101,7 @@ fn a_model_of_texts_is_scored_on_texts_and_on_what_becomes_of_them() -> Result<(
     ])?;
     company.ask(&["publish", &model.to_string_lossy()])?;
     company.ask(&[
-        "dataset",
+        "data",
         "add",
         &data.to_string_lossy(),
         "--name",

@@ -52,7 +52,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]
     rows: u64,
     /// Number of images
-    #[arg(long, alias = "pictures", value_name = "N", default_value_t = 10_000)]
+    #[arg(long, value_name = "N", default_value_t = 10_000)]
     images: u64,
     /// Short texts
     #[arg(long, value_name = "N", default_value_t = 10_000)]

@@ -22,10 +22,10 @@ use crate::{demo, sim};
 const PROGRAM: &str = "fieldmark";
 
 /// Makes a data folder; the folder follows.
-const INIT: &[&str] = &["init", "--data"];
+const INIT: &[&str] = &["init", "--home"];
 
 /// Runs a node on that folder, telling its events as JSON lines; the folder follows.
-const NODE_RUN: &[&str] = &["node", "run", "--json", "--data"];
+const NODE_RUN: &[&str] = &["node", "run", "--json", "--home"];
 
 /// The event by which a node says that it serves.
 const READY: &str = "ready";

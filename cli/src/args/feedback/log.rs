@@ -23,7 +23,7 @@ pub(crate) struct Log {
     #[arg(long, value_name = "COLUMN", required_unless_present_any = ["probabilities", "inputs"])]
     pub(crate) prediction: Option<String>,
     /// One column per class, one with a list, or one for the positive class
-    #[arg(long, alias = "probability", value_name = "A,B", value_delimiter = ',')]
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) probabilities: Vec<String>,
     /// Column with the probability of the predicted class, as in PyCaret
     #[arg(long, value_name = "COLUMN", requires = "prediction", conflicts_with_all = ["probabilities", "threshold"])]

@@ -105,7 +105,7 @@ fn options_that_the_command_line_rules_out_are_named() {
         ),
         ("evaluate --scores s --target speech --fill 0", "--fill --target"),
         (
-            "evaluate --scores s --repeat 1 --fresh --slice a=b",
+            "evaluate --scores s --repeat 1 --no-cache --slice a=b",
             "--no-cache --repeat --slice",
         ),
         ("evaluate --dataset d --save-task t --html h", "--html"),

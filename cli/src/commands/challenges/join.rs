@@ -160,8 +160,7 @@ fn print_joined(
 /// Why `--budget` does not pay for a task of this ε, if it does not.
 pub(super) fn over_budget(cost: f64, args: &Join) -> Option<String> {
     let limit = args.budget?;
-    (limit < cost && args.epsilon_max.is_none())
-        .then(|| format!("the challenge costs ε = {cost}, more than --budget {limit}"))
+    (limit < cost).then(|| format!("the challenge costs ε = {cost}, more than --budget {limit}"))
 }
 
 impl Route for Joining<'_> {
@@ -316,10 +315,7 @@ impl<'a> Joining<'a> {
 
     /// The most ε of all windows, with `--follow`.
     fn limit(&self) -> Option<f64> {
-        self.args
-            .epsilon_max
-            .or(self.args.budget)
-            .filter(|_| self.args.follow)
+        self.args.budget.filter(|_| self.args.follow)
     }
 
     /// The servers that would receive records, if an approver has to agree first.

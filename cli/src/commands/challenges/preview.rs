@@ -88,8 +88,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
 
 /// Corrects the node's preview and its JSON for the options that only joining would store.
 fn apply_options(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview, value: &mut Value) {
-    let limit = joining.args.epsilon_max.or(joining.args.budget);
-    if let Some(limit) = limit.filter(|_| joining.args.follow) {
+    if let Some(limit) = joining.args.budget.filter(|_| joining.args.follow) {
         exposure::allow_up_to(found, limit);
         add_field(value, "reveals", &found.reveals);
     }

@@ -138,7 +138,7 @@ pub(crate) fn sagemaker(options: &Options) -> Result<Vec<Row>> {
 /// Seconds of `fieldmark.predict` with an id for each row, beside the same call without.
 pub(crate) fn predict(_: &Options) -> Result<Vec<Row>> {
     let (programs, scratch) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let user = Participant::init(&programs, scratch.path(), "data", &["contributor"])?;
+    let user = Participant::init(&programs, scratch.path(), "data", &["company"])?;
     let (node, _) = Node::started(&user, scratch.path(), &NodeOptions::default())?;
     user.ask(&["publish", &digits("logistic")?.to_string_lossy()])?;
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -175,7 +175,7 @@ pub(crate) fn predict(_: &Options) -> Result<Vec<Row>> {
 
 fn cost(rows: usize, format: Format) -> Result<Cost> {
     let (programs, scratch) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let user = Participant::init(&programs, scratch.path(), "data", &["contributor"])?;
+    let user = Participant::init(&programs, scratch.path(), "data", &["company"])?;
     // Eviction would understate the bytes of a row.
     let config = user.data.join("config.toml");
     fs::write(&config, with_room(&fs::read_to_string(&config)?))?;

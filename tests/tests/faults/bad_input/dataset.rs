@@ -21,7 +21,7 @@ fn a_dataset_that_does_not_fit_the_model_is_told_by_its_columns() -> Result<()> 
         fs::write(&path, text).unwrap();
         path.to_string_lossy().into_owned()
     };
-    let add = |path: &str, name: &str| solo.run(&["dataset", "add", path, "--name", name]);
+    let add = |path: &str, name: &str| solo.run(&["data", "add", path, "--name", name]);
     refused(&add(&file("empty.csv", ""), "empty")?, FAILED, &["empty.csv"]);
     refused(
         &add(&file("bare.csv", "a,b\n1,2\n"), "bare")?,
@@ -51,7 +51,7 @@ fn a_dataset_that_does_not_fit_the_model_is_told_by_its_columns() -> Result<()> 
         .try_for_each(|hand| hand.write(&clean))?;
     let (clean, views) = (clean.to_string_lossy(), views.to_string_lossy());
     solo.ask(&[
-        "dataset",
+        "data",
         "views",
         &clean,
         "--out",

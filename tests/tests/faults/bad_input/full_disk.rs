@@ -94,7 +94,7 @@ fn add_until_it_fails(solo: &Participant, folder: &Path) -> Result<Vec<String>> 
         fs::write(&path, wordy(number))?;
         // A snapshot would be refused before the store is written.
         let answer = solo.run(&[
-            "dataset",
+            "data",
             "add",
             &path.to_string_lossy(),
             "--name",
@@ -134,7 +134,7 @@ fn a_full_disk_stops_the_node_and_nothing_acknowledged_is_lost() -> Result<()> {
 
     disk.relieve()?;
     let (node, _) = Node::started(&solo, folder.path(), &NodeOptions::default())?;
-    let known = solo.ask(&["dataset", "list"])?.to_string();
+    let known = solo.ask(&["data", "list"])?.to_string();
     for name in &acknowledged {
         assert!(
             known.contains(&format!("\"{name}\"")),

@@ -48,7 +48,7 @@ fn packages_that_cannot_run_are_refused_before_anything_is_signed() -> Result<()
         let package = trained_package(solo.programs(), scratch.path())?;
         make(&package)?;
         let package = package.to_string_lossy();
-        refused(&solo.run(&["pack", &package])?, FAILED, says);
+        refused(&solo.run(&["check", &package])?, FAILED, says);
         refused(&solo.run(&["publish", &package])?, FAILED, says);
     }
     refused(

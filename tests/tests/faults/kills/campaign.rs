@@ -105,7 +105,7 @@ fn create_and_join(people: &People, path: &Path, trusting: &[&str]) -> Result<()
             CAMPAIGN,
             "--dataset",
             "digits",
-            "--epsilon-max",
+            "--budget",
             "12",
         ];
         join.extend(trusting.contains(name).then_some("--trust-models"));

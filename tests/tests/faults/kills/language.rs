@@ -216,7 +216,7 @@ fn a_node_that_is_killed_in_an_answer_leaves_nothing_and_answers_after_its_next_
         .success()?;
     let mut infer = programs.fieldmark();
     infer
-        .args(["infer", "tiny", "Tell a very long story.", "--data"])
+        .args(["infer", "tiny", "Tell a very long story.", "--home"])
         .arg(&ada.data);
     let mut client = infer.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     client

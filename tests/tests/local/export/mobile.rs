@@ -39,7 +39,7 @@ fn the_mobile_format_answers_as_the_original() -> Result<()> {
         ensure!(readme.contains(expected), "no '{expected}' in {readme}");
     }
 
-    author.ask(&["model", "export", "./model", "--for", "web", "site", "--no-trial"])?;
+    author.ask(&["model", "export", "./model", "--for", "web", "site", "--no-test"])?;
     fs::write(author.path("package.json"), r#"{ "type": "module" }"#)?;
     let mut node = author.programs.leashed("node".as_ref());
     node.current_dir(author.folder.path())

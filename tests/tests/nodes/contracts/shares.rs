@@ -59,7 +59,7 @@ fn inverted_labels_are_named_before_a_join_and_never_stop_a_script() -> Result<(
     assert_eq!(sound["mismatches"]["warnings"], json!([]), "{sound}");
     assert!(sound.to_string().contains("runs its vendor's code"), "{sound}");
     let vendor = network.people.identities(&[OPERATOR])?.concat();
-    network.ask(acme, &format!("trust add --author {vendor}"))?;
+    network.ask(acme, &format!("trust add --vendor {vendor}"))?;
     let inverted = "--label-map 0=fraud,1=legit";
     let share = "75% of the 1000 labelled records are 'fraud', but the data contract expects 10% to 45%";
     let checked = network.run(acme, &format!("{check} {inverted}"))?.success()?;

@@ -31,7 +31,7 @@ impl Company {
             &Programs::beside_this_test()?,
             folder.path(),
             "bank",
-            &["contributor"],
+            &["company"],
         )?;
         Ok(Self {
             user,

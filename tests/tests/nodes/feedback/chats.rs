@@ -127,7 +127,7 @@ impl Application {
             &Programs::beside_this_test()?,
             folder.path(),
             "solo",
-            &["contributor"],
+            &["company"],
         )?;
         let options = [&["--upstream", &url, "--otlp", &url], options].concat();
         Ok(Self {

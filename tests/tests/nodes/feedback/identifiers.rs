@@ -17,7 +17,7 @@ fn no_identifier_of_a_person_reaches_the_spool_or_the_log() -> Result<()> {
         &Programs::beside_this_test()?,
         folder.path(),
         "solo",
-        &["contributor"],
+        &["company"],
     )?;
     let (package, scratch) = (
         TRIAGE.package(&folder.path().join("triage"))?,

@@ -61,7 +61,7 @@ fn one_command_opens_a_series_that_pull_and_serve_mention() -> Result<()> {
     TRIAGE.publish(&network)?;
     let acme = network.people.named(ACME)?;
     let committee = network.identities()?.0.join(",");
-    let request = ["feedback", "request", "triage", "--committee", &committee];
+    let request = ["feedback", "create", "triage", "--committee", &committee];
     network
         .people
         .named(OPERATOR)?
@@ -75,7 +75,7 @@ fn one_command_opens_a_series_that_pull_and_serve_mention() -> Result<()> {
     let all_terms = ["Who aggregates", "take part: anyone", "subtract its own report"];
     let short_terms = ["who can read it", "anyone", "can estimate your totals"];
     for (option, enrolments, terms, digits) in [("--dry-run", 0, all_terms, 64), ("", 1, short_terms, 20)] {
-        let preview = printed(acme, &format!("{hint} --epsilon 8 {option}"))?;
+        let preview = printed(acme, &format!("{hint} --budget 8 {option}"))?;
         mentions(&preview, &terms)?;
         mentions(&preview, &["charged once"])?;
         let keys = committee.split(',').filter_map(|key| key.get(..digits));

@@ -57,7 +57,7 @@ fn logged_row(case: &Case, id: &str) -> Value {
 #[test]
 fn served_and_logged_predictions_get_the_metrics_of_their_kind() -> Result<()> {
     let (programs, folder, cases) = (Programs::beside_this_test()?, tempfile::tempdir()?, cases::all());
-    let user = Participant::init(&programs, folder.path(), "acme", &["contributor"])?;
+    let user = Participant::init(&programs, folder.path(), "acme", &["company"])?;
     let _node = Node::started(&user, folder.path(), &NodeOptions::default())?;
     let packages: Vec<String> = cases
         .iter()
@@ -217,7 +217,7 @@ fn a_series_releases_the_metric_of_each_kind_from_both_modes() -> Result<()> {
     }
     let author = network.people.identities(&[OPERATOR])?.concat();
     for company in COMPANIES {
-        network.ask(company, &format!("trust add --author {author}"))?;
+        network.ask(company, &format!("trust add --vendor {author}"))?;
     }
     // The reranker is the embedder's rival.
     cases.retain(|case| case.name != "reranker");

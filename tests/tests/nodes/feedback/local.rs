@@ -35,7 +35,7 @@ impl Company {
             &Programs::beside_this_test()?,
             folder.path(),
             "solo",
-            &["contributor"],
+            &["company"],
         )?;
         let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
         for model in [TRIAGE, RIVAL] {

@@ -14,7 +14,7 @@ const IMPORT: &str = "import chargebacks.csv --id payment --label outcome";
 #[test]
 fn a_partitioned_log_gets_early_and_late_labels() -> Result<()> {
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let user = Participant::init(&programs, folder.path(), "bank", &["contributor"])?;
+    let user = Participant::init(&programs, folder.path(), "bank", &["company"])?;
     let run = |line: &str| {
         let mut command = user.command(&Vec::from_iter(["feedback"].into_iter().chain(line.split(' '))));
         command.current_dir(folder.path());
@@ -80,7 +80,7 @@ fn a_partitioned_log_gets_early_and_late_labels() -> Result<()> {
 #[test]
 fn labels_that_could_be_misread_are_refused_or_named() -> Result<()> {
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let user = Participant::init(&programs, folder.path(), "bank", &["contributor"])?;
+    let user = Participant::init(&programs, folder.path(), "bank", &["company"])?;
     let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
     let ask = |line: &str| {
         let mut command = user.command(&Vec::from_iter(["feedback"].into_iter().chain(line.split(' '))));
@@ -130,7 +130,7 @@ fn labels_that_could_be_misread_are_refused_or_named() -> Result<()> {
 #[test]
 fn a_confidence_gives_the_auroc_and_is_refused_as_a_probability() -> Result<()> {
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let user = Participant::init(&programs, folder.path(), "bank", &["contributor"])?;
+    let user = Participant::init(&programs, folder.path(), "bank", &["company"])?;
     let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
     let run = |line: &str| {
         let mut command = user.command(&Vec::from_iter(["feedback"].into_iter().chain(line.split(' '))));

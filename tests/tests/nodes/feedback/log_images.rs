@@ -19,7 +19,7 @@ def predict(model, inputs):
 #[test]
 fn logged_image_files_are_stored_as_the_inputs_of_the_release() -> Result<()> {
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let user = Participant::init(&programs, folder.path(), "shop", &["vendor", "contributor"])?;
+    let user = Participant::init(&programs, folder.path(), "shop", &["vendor", "company"])?;
     let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
     let run = |line: &str| {
         let mut command = user.command(&Vec::from_iter(line.split(' ')));

@@ -53,7 +53,7 @@ const EXAMPLES: [Example; 3] = [
 #[test]
 fn the_logs_in_the_guide_give_their_accuracy() -> Result<()> {
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let user = Participant::init(&programs, folder.path(), "bank", &["contributor"])?;
+    let user = Participant::init(&programs, folder.path(), "bank", &["company"])?;
     let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
     let ask = |line: &str| {
         let words = line

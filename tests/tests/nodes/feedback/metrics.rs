@@ -29,7 +29,7 @@ impl Workspace {
             &Programs::beside_this_test()?,
             folder.path(),
             "solo",
-            &["contributor"],
+            &["company"],
         )?;
         Ok(Self { user, folder })
     }

@@ -13,7 +13,7 @@ use super::{count, list, post, serve, wait_until_stored};
 use crate::modes::mentions;
 
 fn company(folder: &Path) -> Result<(Participant, Node)> {
-    let user = Participant::init(&Programs::beside_this_test()?, folder, "solo", &["contributor"])?;
+    let user = Participant::init(&Programs::beside_this_test()?, folder, "solo", &["company"])?;
     let (node, _) = Node::started(&user, folder, &NodeOptions::default())?;
     Ok((user, node))
 }

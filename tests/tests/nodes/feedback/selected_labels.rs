@@ -28,7 +28,7 @@ fn bank() -> Result<(tempfile::TempDir, Participant, Node)> {
         &Programs::beside_this_test()?,
         folder.path(),
         "bank",
-        &["contributor"],
+        &["company"],
     )?;
     let (node, _) = Node::started(&user, folder.path(), &NodeOptions::default())?;
     Ok((folder, user, node))

@@ -30,8 +30,8 @@ fn the_largest_reports_and_shares_pass_through_a_relay() -> Result<()> {
     let line = invite(&hub, &[])?;
     let (lab, _lab_node) = newcomer(a, "lab", &["aggregator", "provider"], &line)?;
     let (two, _two_node) = newcomer(b, "two", &["aggregator"], &line)?;
-    let (acme, _acme_node) = newcomer(c, "acme", &["contributor"], &line)?;
-    let (globex, _globex_node) = newcomer(d, "globex", &["contributor"], &line)?;
+    let (acme, _acme_node) = newcomer(c, "acme", &["company"], &line)?;
+    let (globex, _globex_node) = newcomer(d, "globex", &["company"], &line)?;
 
     train((a, &lab), &two, [(c, &acme), (d, &globex)], WIDE)?;
     // Each company's two reports have several megabytes.
@@ -97,10 +97,10 @@ fn create(
 fn join(host: &Host, company: &Participant, invite: &str) -> Result<Value> {
     let rows = host.folder().join("own.csv");
     fs::write(&rows, csv(&images(&company.name, WIDE), true)?)?;
-    let add = format!("data add {} --name own --epsilon 16 --delta 1e-6", rows.display());
+    let add = format!("data add {} --name own --budget 16 --delta 1e-6", rows.display());
     ask(company, &add)?;
     company.ask(&["join", invite, "--trust"])?;
     company.ask_until_found(&["campaign", "show", CAMPAIGN], LIMIT, || Ok(()))?;
-    let join = format!("campaign join {CAMPAIGN} --dataset own --epsilon-max 12 --trust-models");
+    let join = format!("campaign join {CAMPAIGN} --dataset own --budget 12 --trust-models");
     ask(company, &join)
 }

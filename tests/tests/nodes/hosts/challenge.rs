@@ -28,12 +28,12 @@ pub(super) fn dataset(host: &Host, company: &Participant) -> Result<()> {
     let path = host.folder().join(format!("{}.csv", company.name));
     fs::write(&path, rows)?;
     company.ask(&[
-        "dataset",
+        "data",
         "add",
         &path.to_string_lossy(),
         "--name",
         "sides",
-        "--epsilon",
+        "--budget",
         "8",
     ])?;
     Ok(())
@@ -97,8 +97,8 @@ fn a_model_its_users_and_its_board_are_on_three_hosts() -> Result<()> {
     let lab = a.init("lab", &["aggregator", "provider"])?;
     let _lab_node = Running::start(&lab)?;
     let line = invite(&lab, &[])?;
-    let (acme, _acme_node) = newcomer(b, "acme", &["contributor"], &line)?;
-    let (globex, _globex_node) = newcomer(c, "globex", &["contributor"], &line)?;
+    let (acme, _acme_node) = newcomer(b, "acme", &["company"], &line)?;
+    let (globex, _globex_node) = newcomer(c, "globex", &["company"], &line)?;
     let (two, _two_node) = newcomer(c, "two", &["aggregator"], &line)?;
     publish(a, &lab, "sides")?;
     pull_and_ask(b, &acme, "sides")?;
@@ -118,8 +118,8 @@ fn a_challenge_works_where_nobody_can_dial_its_aggregators() -> Result<()> {
     let line = invite(&hub, &[])?;
     let (lab, _lab_node) = newcomer(a, "lab", &["aggregator", "provider"], &line)?;
     let (two, _two_node) = newcomer(b, "two", &["aggregator"], &line)?;
-    let (acme, _acme_node) = newcomer(c, "acme", &["contributor"], &line)?;
-    let (globex, _globex_node) = newcomer(d, "globex", &["contributor"], &line)?;
+    let (acme, _acme_node) = newcomer(c, "acme", &["company"], &line)?;
+    let (globex, _globex_node) = newcomer(d, "globex", &["company"], &line)?;
     publish(a, &lab, "sides")?;
     released((a, &lab), &two, [(c, &acme), (d, &globex)])
 }
@@ -153,8 +153,8 @@ fn members_of_a_private_network_punch_holes_and_are_eligible() -> Result<()> {
         let node = Running::start(&one)?;
         Ok((one, node))
     };
-    let (acme, _acme_node) = member(office, "acme", "contributor")?;
-    let (globex, _globex_node) = member(b, "globex", "contributor")?;
+    let (acme, _acme_node) = member(office, "acme", "company")?;
+    let (globex, _globex_node) = member(b, "globex", "company")?;
     let (two, _two_node) = member(a, "two", "aggregator")?;
     // The leader hands out the challenge's invites, which only an administrator can do.
     until("the promotion", FOUND_MAX, || {

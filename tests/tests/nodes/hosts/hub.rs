@@ -65,7 +65,7 @@ impl<'h> Network<'h> {
         let _namesake_node = Running::start(&namesake)?;
         publish(from, &namesake, "sides")?;
 
-        let (acme, node) = newcomer(to, "acme", &["contributor"], &line)?;
+        let (acme, node) = newcomer(to, "acme", &["company"], &line)?;
         for name in [
             "ada/tiny",
             &format!("{}/sides", ada.identity),

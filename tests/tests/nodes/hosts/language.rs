@@ -37,10 +37,10 @@ fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_
     }
     let line = invite(&ada, &[])?;
 
-    let (acme, _acme_node) = newcomer(second, "acme", &["contributor"], &line)?;
+    let (acme, _acme_node) = newcomer(second, "acme", &["company"], &line)?;
     acme.ask_until_found(&["show", "smol-q4"], FOUND_MAX, || Ok(()))?;
     acme.run_within(&["pull", "smol-q4"], WORK_MAX)?.success()?;
-    let options = ["--data", &acme.data.to_string_lossy(), "--token", KEY];
+    let options = ["--home", &acme.data.to_string_lossy(), "--token", KEY];
     let server = Server::start(second.programs(), second.folder(), &["smol-q4"], &options)?;
     let mut client = fieldmark_tests::python3(second.programs())?;
     client.env("PYTHONPATH", clients);
@@ -56,7 +56,7 @@ fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_
     ensure!(said.contains("Paris"), "{said}");
     server.stop()?;
 
-    let (globex, _globex_node) = newcomer(third, "globex", &["contributor"], &line)?;
+    let (globex, _globex_node) = newcomer(third, "globex", &["company"], &line)?;
     for name in ["smol-q4", "tiny"] {
         globex.ask_until_found(&["show", name], FOUND_MAX, || Ok(()))?;
         globex.run_within(&["pull", name], WORK_MAX)?.success()?;

@@ -121,7 +121,7 @@ impl Market<'_> {
             ask(company, &format!("trust add {}", self.partner.identity))?;
             eventually(
                 company,
-                "feedback join sides-in-use --epsilon 8 --trust-models --force",
+                "feedback join sides-in-use --budget 8 --trust-models --force",
             )?;
         }
         wait_for(acme, "sides", ("granted", "renewal"))?;
@@ -177,11 +177,11 @@ fn a_model_is_found_granted_pulled_renewed_through_feedback_and_refused_afterwar
     hosts.take_home(&programs, 2)?;
     let hosts = hosts.first()?;
     let [office, other, home] = hosts;
-    let vendor = office.init("vendor", &["aggregator", "provider", "contributor"])?;
+    let vendor = office.init("vendor", &["aggregator", "provider", "company"])?;
     let _vendor_node = Running::start(&vendor)?;
     let line = invite(&vendor, &[])?;
     let (partner, _partner_node) = newcomer(other, "partner", &["aggregator"], &line)?;
-    let (acme, _acme_node) = newcomer(home, "acme", &["contributor"], &line)?;
+    let (acme, _acme_node) = newcomer(home, "acme", &["company"], &line)?;
     let market = Market {
         hosts,
         vendor,

@@ -41,8 +41,8 @@ fn run_pilot(policy: Policy) -> Result<()> {
     let [_, _, a, b, c] = hosts.first()?;
     let mut pilot = Pilot::start(&hosts, policy)?;
     let (vendor, _vendor_node) = pilot.company(a, "vendor", "aggregator")?;
-    let (acme, _acme_node) = pilot.company(b, "acme", "contributor")?;
-    let (globex, _globex_node) = pilot.company(c, "globex", "contributor")?;
+    let (acme, _acme_node) = pilot.company(b, "acme", "company")?;
+    let (globex, _globex_node) = pilot.company(c, "globex", "company")?;
     let (leader, companies) = ((a, &vendor), [(b, &acme), (c, &globex)]);
     for (_, company) in companies {
         company.ask(&["trust", "add", &vendor.identity])?;
@@ -191,10 +191,10 @@ fn doctor_names_the_failing_step_and_an_idle_connection_stays_open() -> Result<(
     };
     let [_, _, idle, other] = hosts.first()?;
     let pilot = Pilot::start(&hosts, Policy::Inspect)?;
-    let _acme = pilot.company(idle, "acme", "contributor")?;
+    let _acme = pilot.company(idle, "acme", "company")?;
     let (before, started) = (idle.sockets("dport = :3128")?, Instant::now());
 
-    let globex = pilot.invite(other, "globex", "contributor")?;
+    let globex = pilot.invite(other, "globex", "company")?;
     let (proxy, authority) = (
         pilot.proxies.proxy_url(other),
         pilot.proxies.path("public-ca.pem"),
@@ -225,7 +225,7 @@ fn doctor_names_the_failing_step_and_an_idle_connection_stays_open() -> Result<(
 fn check_unknown_name(hosts: &Hosts) -> Result<()> {
     let [_, _, host] = hosts.first()?;
     let pilot = Pilot::start(hosts, Policy::Tunnel)?;
-    let company = pilot.invite(host, "initech", "contributor")?;
+    let company = pilot.invite(host, "initech", "company")?;
     edit_bootstrap(&company, Pilot::SITE, "typo.example.org")?;
     check_doctor(&company, &[], "name")
 }

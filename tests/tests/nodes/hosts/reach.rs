@@ -19,7 +19,7 @@ fn others_go_on_without_the_host_through_which_they_met() -> Result<()> {
     let hub_node = Running::start(&hub)?;
     let line = invite(&hub, &[])?;
     let (ada, ada_node) = newcomer(second, "ada", &["provider"], &line)?;
-    let (acme, _acme_node) = newcomer(third, "acme", &["contributor"], &line)?;
+    let (acme, _acme_node) = newcomer(third, "acme", &["company"], &line)?;
     publish(second, &ada, "before")?;
     pull_and_ask(third, &acme, "before")?;
     hub_node.kill();
@@ -47,7 +47,7 @@ fn a_model_is_pulled_from_a_host_that_nobody_can_dial() -> Result<()> {
     publish(home, &ada, "sides")?;
     // Where the laptop's own connection leads, and where nothing but a common acquaintance does.
     pull_and_ask(office, &hub, "sides")?;
-    let (acme, _acme_node) = newcomer(company, "acme", &["contributor"], &line)?;
+    let (acme, _acme_node) = newcomer(company, "acme", &["company"], &line)?;
     pull_and_ask(company, &acme, "sides")?;
     let status = ada.ask(&["status"])?;
     ensure!(status.get("reached") == Some(&Value::Bool(false)), "{status}");
@@ -63,7 +63,7 @@ fn a_name_that_means_nothing_at_the_start_is_looked_up_again() -> Result<()> {
     let [office, home] = hosts.first()?;
     let hub = office.init("hub", &["provider"])?;
     let _hub_node = Running::start(&hub)?;
-    let acme = home.init("acme", &["contributor"])?;
+    let acme = home.init("acme", &["company"])?;
     let join = "join = [\"/dns4/hub.example/udp/4600/quic-v1\"]\n";
     fs::write(acme.data.join("peers.toml"), join)?;
     home.know("127.0.0.1 localhost\n")?;
@@ -90,7 +90,7 @@ fn hosts_with_ipv6_alone_work_together() -> Result<()> {
     second.without_ipv4()?;
     let ada = first.init("ada", &["provider"])?;
     let _ada_node = Running::start(&ada)?;
-    let (acme, _acme_node) = newcomer(second, "acme", &["contributor"], &invite(&ada, &[])?)?;
+    let (acme, _acme_node) = newcomer(second, "acme", &["company"], &invite(&ada, &[])?)?;
     publish(first, &ada, "sides")?;
     pull_and_ask(second, &acme, "sides")
 }
@@ -104,7 +104,7 @@ fn hosts_on_a_lan_need_no_invite() -> Result<()> {
     let [first, second] = hosts.first()?;
     let (ada, acme) = (
         first.init("ada", &["provider"])?,
-        second.init("acme", &["contributor"])?,
+        second.init("acme", &["company"])?,
     );
     let _ada_node = Running::start(&ada)?;
     let _acme_node = Running::start(&acme)?;

@@ -34,7 +34,7 @@ impl Company {
         let [certificate, key] =
             ["tls.crt", "tls.key"].map(|name| office.folder().join(name).display().to_string());
         let company = Self {
-            owner: office.init("acme", &["contributor"])?,
+            owner: office.init("acme", &["company"])?,
             certificate,
             key,
         };

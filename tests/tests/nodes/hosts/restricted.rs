@@ -30,7 +30,7 @@ fn a_relay_carries_restricted_weights_to_a_customer_and_not_to_a_stranger() -> R
     let _relay_node = Running::start(&relay)?;
     let line = invite(&relay, &[])?;
     let (vendor, _vendor_node) = newcomer(first, "vendor", &["provider"], &line)?;
-    let (customer, _customer_node) = newcomer(second, "customer", &["contributor"], &line)?;
+    let (customer, _customer_node) = newcomer(second, "customer", &["company"], &line)?;
     let closed = package(first.folder(), "closed", ("weights.bin", "closed"))?;
     // More than one circuit carries.
     fs::File::create(first.folder().join("closed/shard.bin"))?.set_len(70 << 20)?;
@@ -42,7 +42,7 @@ fn a_relay_carries_restricted_weights_to_a_customer_and_not_to_a_stranger() -> R
     ])?;
 
     // The stranger signs a public release of the same files, and joins without them.
-    let stranger = third.init("stranger", &["contributor"])?;
+    let stranger = third.init("stranger", &["company"])?;
     let alone = Running::start(&stranger)?;
     stranger.ask(&["publish", &closed])?;
     stranger.ask(&["rm", "closed"])?;

@@ -21,7 +21,7 @@ fn pulled_between(homes: &[Home]) -> Result<()> {
     publish(home, &ada, "sides")?;
     let companies: Vec<_> = companies.iter().zip(["acme", "globex"]).collect();
     together(&companies, |(host, name)| {
-        let (company, _node) = newcomer(host, name, &["contributor"], &line)?;
+        let (company, _node) = newcomer(host, name, &["company"], &line)?;
         pull_and_ask(host, &company, "sides")
     })?;
     Ok(())
@@ -76,7 +76,7 @@ fn an_invite_from_behind_a_router_leads_others_in() -> Result<()> {
     publish(office, &hub, "sides")?;
     let (ada, _ada_node) = newcomer(first, "ada", &["provider"], &invite(&hub, &[])?)?;
     ada.ask_until_found(&["show", "sides"], FOUND_MAX, || Ok(()))?;
-    let (acme, _acme_node) = newcomer(second, "acme", &["contributor"], &invite(&ada, &[])?)?;
+    let (acme, _acme_node) = newcomer(second, "acme", &["company"], &invite(&ada, &[])?)?;
     pull_and_ask(second, &acme, "sides")
 }
 
@@ -92,7 +92,7 @@ fn a_public_node_that_moves_behind_a_router_is_reached_through_a_relay() -> Resu
     let _ada_node = Running::start(&ada)?;
     // The hub dials the laptop and the company dials the hub, so both know that they are public.
     let (hub, _hub_node) = newcomer(office, "hub", &["provider"], &invite(&ada, &[])?)?;
-    let (acme, _acme_node) = newcomer(company, "acme", &["contributor"], &invite(&hub, &[])?)?;
+    let (acme, _acme_node) = newcomer(company, "acme", &["company"], &invite(&hub, &[])?)?;
     publish(office, &hub, "before")?;
     ada.ask_until_found(&["show", "before"], FOUND_MAX, || Ok(()))?;
     acme.ask_until_found(&["show", "before"], FOUND_MAX, || Ok(()))?;

@@ -65,7 +65,7 @@ fn disturbed(disturb: impl FnOnce(&Host, &Participant, Running) -> Result<Runnin
     from.send_at_most(MEGABITS)?;
     let ada = from.init("ada", &["provider"])?;
     let ada_node = Running::start(&ada)?;
-    let (acme, _acme_node) = newcomer(to, "acme", &["contributor"], &invite(&ada, &[])?)?;
+    let (acme, _acme_node) = newcomer(to, "acme", &["company"], &invite(&ada, &[])?)?;
     ada.ask(&["publish", &large_model(from)?.to_string_lossy()])?;
     acme.ask_until_found(&["show", "large"], FOUND_MAX, || Ok(()))?;
     let before = to.traffic()?.received;
@@ -128,7 +128,7 @@ fn a_long_line_that_loses_packets_is_used() -> Result<()> {
     let [from, to] = hosts.first()?;
     let ada = from.init("ada", &["provider"])?;
     let _ada_node = Running::start(&ada)?;
-    let (acme, _acme_node) = newcomer(to, "acme", &["contributor"], &invite(&ada, &[])?)?;
+    let (acme, _acme_node) = newcomer(to, "acme", &["company"], &invite(&ada, &[])?)?;
     ada.ask(&["publish", &large_model(from)?.to_string_lossy()])?;
     acme.ask_until_found(&["show", "large"], FOUND_MAX, || Ok(()))?;
     // Where each loss halves the speed it takes more than a minute.

@@ -76,7 +76,7 @@ fn only_trust_in_an_authors_models_selects_trusted_mode() -> Result<()> {
         "models = ['keywords']\nrecords_max = 20000\nwindow_seconds = 86400",
     )?;
     let author = &network.people.named(OPERATOR)?.identity;
-    network.ask(ACME, &format!("trust add --author {author}"))?;
+    network.ask(ACME, &format!("trust add --vendor {author}"))?;
     network.ask(GLOBEX, &format!("trust add --models-by {author}"))?;
     let (trusted, _) = joined(&network, GLOBEX, &join(GLOBEX, "tickets", ""))?;
 
@@ -105,7 +105,7 @@ fn a_dataset_is_registered_only_after_an_isolated_report_has_left() -> Result<()
         "models = ['keywords']\nrecords_max = 200\nwindow_seconds = 86400",
     )?;
     let author = &network.people.named(OPERATOR)?.identity;
-    network.ask(ACME, &format!("trust add --author {author}"))?;
+    network.ask(ACME, &format!("trust add --vendor {author}"))?;
     network.ask(ACME, &join(ACME, "tickets", ""))?;
     let sends_at_ms = until("the report to be planned", SCORED_MAX, || {
         Ok(network.ask(ACME, "challenge show tickets")?["contribution"]["sends_at_ms"].as_u64())

@@ -80,7 +80,7 @@ fn an_old_kernel_in_a_container_contributes_and_states_its_level_everywhere() ->
         refused(
             network,
             OPERATOR,
-            "check packages/keywords --isolation required",
+            "check packages/keywords --isolation full",
             &[LEVEL],
         )?;
         network.create(

@@ -162,7 +162,7 @@ fn a_released_node_refuses_the_restricted_manifest(harness: &Harness) -> Result<
         unpacked(&wheel, &harness.network.path("wheel"))?,
         harness.network.path("released"),
     );
-    let old = Participant::init(&programs, &folder, "released", &["contributor"])?;
+    let old = Participant::init(&programs, &folder, "released", &["company"])?;
     let options = NodeOptions {
         bootstrap: harness.network.nodes.of(OPERATOR)?.1.multiaddrs.clone(),
         ..NodeOptions::default()

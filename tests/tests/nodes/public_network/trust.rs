@@ -80,10 +80,10 @@ fn restores_no_default_as_its_own_choice(
     let secret = folder.join("secret");
     fs::write(&secret, "correct horse battery\n")?;
     let file = format!("{0}/backup --passphrase-file {0}/secret", folder.display());
-    ask(company, &format!("identity backup {file}"))?;
+    ask(company, &format!("backup {file}"))?;
     let restored = |name: &str, options: &str| {
         let again = company.with_data(&folder.join(name));
-        ask(&again, &format!("identity restore {file} {options}"))?;
+        ask(&again, &format!("restore {file} {options}"))?;
         anyhow::Ok(again)
     };
     let file_of = |one: &Participant, name: &str| fs::read_to_string(one.data.join(name));
