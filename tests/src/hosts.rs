@@ -163,17 +163,6 @@ impl Hosts {
         &self.hosts
     }
 
-    /// Gives a host other programs, such as those of an earlier release.
-    ///
-    /// # Errors
-    /// When there is no such host, or the programs are not there.
-    pub fn install(&mut self, host: usize, programs: &Programs) -> Result<()> {
-        let host = self.hosts.get_mut(host).context("no such host was made")?;
-        let folder = host.folder.join("other-programs");
-        host.programs = host.namespace.programs(programs, &folder)?;
-        Ok(())
-    }
-
     /// The first ones, each by a name of its own: `let [office, home] = hosts.first()?`.
     ///
     /// # Errors

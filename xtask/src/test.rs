@@ -31,7 +31,7 @@ mod root;
 
 /// How many tests nextest and `cargo test` run at a time.
 const THREADS: [&str; 2] = ["NEXTEST_TEST_THREADS", "RUST_TEST_THREADS"];
-/// The maintainers' directory with released wheels, which is not part of the repository.
+/// The maintainers' directory with datasets and the data of released versions, which is not part of the repository.
 const SHARED: &str = "../shared";
 /// The fast tests that need the full build, one name per line.
 const LIBTORCH_TESTS: &str = include_str!("../libtorch-tests.txt");
@@ -45,7 +45,7 @@ pub(crate) struct Options {
     /// Build and test this package alone; several can be named
     #[arg(long = "package", short, value_name = "NAME")]
     packages: Vec<String>,
-    /// Run the slow tests instead: real servers, browsers, several hosts, released versions (downloads 3.4 GB once)
+    /// Run the slow tests instead: real servers, browsers, several hosts, stored data (downloads 3.4 GB once)
     #[arg(long)]
     slow: bool,
     /// Run both the fast and the slow tests

@@ -1,7 +1,7 @@
 //! Feedback from production traffic: from `serve --feedback` and late labels to local reports and private leaderboards.
 //!
 //! What this guards: traffic of one client or route that is not recorded; a label that is acknowledged and lost; a request in two
-//! windows; a second charge for a series; erased text that remains on disk; series of released versions that stop.
+//! windows; a second charge for a series; erased text that remains on disk.
 
 use std::fs;
 use std::path::Path;
@@ -36,7 +36,6 @@ mod persons;
 mod power;
 mod ratings;
 mod real_data;
-mod released;
 mod remembers;
 mod routes;
 mod selected_labels;

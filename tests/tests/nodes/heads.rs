@@ -21,7 +21,6 @@ mod persons;
 mod planning;
 mod private_base;
 pub(crate) mod relayed;
-mod released;
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const CAMPAIGN: &str = "patterns";
@@ -104,13 +103,7 @@ fn number(value: &Value, pointer: &str) -> Result<f64> {
 }
 
 /// Plans and creates the campaign, with class sums and two gradient rounds. `options` name the model and the author's rows.
-fn create(
-    network: &Consortium,
-    planner: &str,
-    options: &str,
-    records: usize,
-    keys: &[&str],
-) -> Result<Value> {
+fn create(network: &Consortium, options: &str, records: usize, keys: &[&str]) -> Result<Value> {
     let (committee, eligible) = network.identities()?;
     let line = format!(
         "campaign plan {options} --companies 2 --records {records} --epsilon 8 --committee {} --eligible {} \
@@ -118,7 +111,7 @@ fn create(
         committee.join(","),
         eligible.join(",")
     );
-    let plan = network.ask(planner, &line)?;
+    let plan = network.ask(OPERATOR, &line)?;
     let file = network.path(&format!("{CAMPAIGN}.toml"));
     let settings = [
         "rounds = 3",
@@ -148,7 +141,7 @@ fn create_for_patterns(network: &Consortium, keys: &[&str]) -> Result<Value> {
         "./cnn --dataset public.csv --classes {} --dimension 30",
         classes(CLASSES)
     );
-    create(network, OPERATOR, &options, RECORDS, keys)
+    create(network, &options, RECORDS, keys)
 }
 
 /// Registers `COMPANY.csv` as the dataset `own`, and joins with it.
@@ -372,12 +365,12 @@ fn compressed_and_ranked(network: &Consortium) -> Result<()> {
 }
 
 /// Runs a regression campaign to its end, and verifies its result.
-fn train_on_rents(network: &Consortium, planner: &str, keys: &[&str]) -> Result<()> {
+fn train_on_rents(network: &Consortium) -> Result<()> {
     symlink(
         format!("{PROJECT}/tests/fixtures/compress/rents"),
         network.path("fixture"),
     )?;
-    network.ask(planner, "import --from fixture/model.onnx rents --license mit")?;
+    network.ask(OPERATOR, "import --from fixture/model.onnx rents --license mit")?;
     let table = fs::read_to_string(network.path("fixture/data.csv"))?;
     let features = table.lines().filter_map(|line| Some(line.rsplit_once(',')?.0));
     fs::write(
@@ -386,7 +379,7 @@ fn train_on_rents(network: &Consortium, planner: &str, keys: &[&str]) -> Result<
     )?;
     // Without targets, the base predicts the middle of the range.
     let options = "./rents --dataset public.csv --target value --target-range -4..8";
-    create(network, planner, options, table.lines().count() - 1, keys)?;
+    create(network, options, table.lines().count() - 1, &[])?;
     for company in COMPANIES {
         fs::write(network.path(&format!("{company}.csv")), &table)?;
         join(network, company, "--target value", "--trust-models")?;
@@ -404,8 +397,7 @@ fn train_on_rents(network: &Consortium, planner: &str, keys: &[&str]) -> Result<
 #[ignore = "slow: waits for windows"]
 fn a_regression_head_lowers_the_error_of_its_base() -> Result<()> {
     let network = Consortium::start()?;
-    train_on_rents(&network, OPERATOR, &[])?;
-    // A radius needs task version 9, in which a result has its own card.
+    train_on_rents(&network)?;
     network.ask(TRUSTED, &format!("pull {RESULT} --out result"))?;
     let card = fs::read_to_string(network.path("result/README.md"))?;
     ensure!(card.contains("A regression model, trained with"), "{card}");

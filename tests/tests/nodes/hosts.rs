@@ -10,8 +10,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-pub(crate) use fieldmark_tests::two_class_package as model;
-use fieldmark_tests::{Host, Participant, Running};
+use fieldmark_tests::{Host, Participant, Running, two_class_package as model};
 use serde_json::{Value, json};
 
 mod challenge;
@@ -21,7 +20,6 @@ mod marketplace;
 mod pilot;
 mod proxied;
 mod reach;
-pub(crate) mod released;
 mod replicas;
 mod restricted;
 mod routers;

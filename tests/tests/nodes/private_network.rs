@@ -14,7 +14,6 @@ use fieldmark_tests::{Participant, Programs, Running, two_class_package, until};
 use serde_json::{Value, json};
 
 use crate::hosts::invite;
-use crate::hosts::released::{FIFTH, unpacked, wheel};
 use probe::Probe;
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -216,11 +215,8 @@ fn probe_http_ports(lab: &Participant) -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow: six nodes, one of a released version"]
+#[ignore = "slow: five nodes"]
 fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
-    let Some(wheel) = wheel(FIFTH)? else {
-        return Ok(());
-    };
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
     let lab = init(folder, "lab", &["--private"])?;
@@ -231,13 +227,7 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
     let addresses: Vec<String> = status(&lab, "reachable")?;
     let bootstrap = Vec::from_iter(addresses.iter().flat_map(|address| ["--bootstrap", address]));
     let stranger = init(folder, "stranger", &[])?;
-    let old = Participant::init_with(
-        &unpacked(&wheel, &folder.join("wheel"))?,
-        folder,
-        "old",
-        &["--network", "pilot"],
-    )?;
-    let _nodes = (start(&stranger, &bootstrap)?, start(&old, &bootstrap)?);
+    let _stranger_node = start(&stranger, &bootstrap)?;
 
     let lines = [invite(&lab, &[])?, invite(&lab, &[])?];
     let (acme, _acme_node) = join(folder, "acme", &lines[0])?;
@@ -274,7 +264,7 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
     tokio::runtime::Runtime::new()?.block_on(probe_peer_ports(&lab, &member, &outsiders, &file))?;
     probe_http_ports(&lab)?;
 
-    for one in [&stranger, &old, &copier, &globex] {
+    for one in [&stranger, &copier, &globex] {
         let found = one.ask(&["search"])?.to_string();
         ensure!(!found.contains("secret"), "{}: {found}", one.name);
         ensure!(
@@ -283,7 +273,6 @@ fn outsiders_get_nothing_on_any_protocol_or_port() -> Result<()> {
             one.name
         );
     }
-    refused(&old.with_data(&globex.data), &["node", "run"], "format 2")?;
     refused(
         &stranger,
         &["join", &invite(&lab, &[])?],

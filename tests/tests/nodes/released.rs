@@ -1,13 +1,12 @@
 //! Data folders of released versions open, and tell what they told.
 //!
-//! `tests/fixtures/released` has at least one company's directory of each version. The complete archives and the lists of
-//! released interfaces are in `../shared/released`, and are tested where that exists.
+//! `tests/fixtures/released` has at least one company's directory of each version. The complete archives and the list of
+//! the released interface are in `../shared/released`, and are tested where that exists.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fieldmark_ledger_rocks::RocksStore;
@@ -16,10 +15,22 @@ use fieldmark_node_core::series::restore;
 use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3, until};
 use serde_json::Value;
 
-use crate::hosts::released::{FIFTH, SEVENTH, SIXTH, shared, unpacked, wheel};
+use crate::modes::at;
 use crate::proofs;
 
+mod budgets;
 mod running;
+
+/// What `interface.py` finds missing since version 0.6.0, and the name by which the changelog lists it.
+const REMOVED: [(&str, &str); 4] = [
+    ("flag: feedback plan --task-version", "--task-version"),
+    ("flag: feedback create --task-version", "--task-version"),
+    ("api: CampaignSpec.task_version", "task_version"),
+    ("api: ChallengeSpec.task_version", "task_version"),
+];
+/// How long a test watches a node that must do nothing. Version 0.6.0 opened these windows, and paid for them, within 7 s.
+const QUIET: Duration = Duration::from_secs(15);
+const LIMIT: Duration = Duration::from_secs(240);
 
 /// What a version left in an archive of its name.
 struct Release {
@@ -367,6 +378,72 @@ fn is_migrated_whole(home: &Path) -> Result<()> {
     Ok(())
 }
 
+/// A path in `../shared/released`; `None` skips the test. CI recognises such skips by `../shared` in the reason.
+fn shared(name: &str) -> Option<PathBuf> {
+    let path = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released")).join(name);
+    if !path.exists() {
+        fieldmark_tests::skip(&format!("../shared/released/{name} not found"));
+        return None;
+    }
+    Some(path)
+}
+
+/// A data source, its number of charges, and their sum in ρ, whether committed or reserved.
+type Spending = (&'static str, u64, f64);
+
+/// Checks all budgets of a company.
+fn has_spent(company: &Participant, expected: &[Spending]) -> Result<()> {
+    let output = company.ask(&["budget"])?;
+    let budgets = at(&output, "/budgets")?.as_array().context("no budgets")?;
+    ensure!(budgets.len() == expected.len(), "{output}");
+    for (budget, &(source, charges, rho)) in budgets.iter().zip(expected) {
+        let number = |field| at(budget, field)?.as_f64().context("not a number");
+        let spent = number("/rho_committed")? + number("/rho_reserved")?;
+        ensure!(
+            at(budget, "/source")? == source
+                && at(budget, "/charges")? == charges
+                && (spent - rho).abs() < 1e-9,
+            "{} should have {charges} charges of ρ = {rho} in total on '{source}': {budget}",
+            company.name
+        );
+    }
+    Ok(())
+}
+
+/// The details and remedies of a node's health condition `series-retired`.
+fn retirements(party: &Participant) -> Result<Vec<String>> {
+    let status = party.ask(&["status"])?;
+    let health = status
+        .get("health")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
+    let retired = health.filter(|entry| entry["condition"] == "series-retired");
+    Ok(retired.map(Value::to_string).collect())
+}
+
+/// Waits until `status` names a series as retired, with the command that creates it again.
+fn shows_as_retired(party: &Participant, series: &str) -> Result<()> {
+    until(
+        &format!("{} to show {series} as retired", party.name),
+        LIMIT,
+        || {
+            let is_it = |entry: &String| entry.contains(series) && entry.contains(" create");
+            Ok(retirements(party)?.iter().any(is_it).then_some(()))
+        },
+    )
+}
+
+/// Checks that a join is refused because its series is retired.
+fn cannot_join(company: &Participant, line: &str) -> Result<()> {
+    let output = company.run(&Vec::from_iter(line.split_whitespace()))?;
+    ensure!(
+        output.code != Some(0) && output.stderr.contains("is retired"),
+        "{line}: {output:?}"
+    );
+    Ok(())
+}
+
 fn unpack(archive: &Path, folder: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(archive).arg("-C").arg(folder);
@@ -496,162 +573,27 @@ fn everything_that_released_versions_left_opens() -> Result<()> {
 
 #[test]
 #[ignore = "slow: released versions"]
-fn a_released_backup_is_restored_with_its_identity_and_spending() -> Result<()> {
-    let persons = serde_json::json!({"epsilon": 8.0, "limit": 8.0, "source": "persons"});
-    let served = serde_json::json!({"epsilon": 2.460_236_312_729_739_5, "limit": 4.0, "source": "served.polarity-in-use"});
-    is_restored(FIFTH, "only for this tutorial", std::slice::from_ref(&persons))?;
-    is_restored(SIXTH, "only for this test", &[persons, served])?;
-    let customers = serde_json::json!({"epsilon": 6.0, "limit": 6.0, "source": "customers"});
-    is_restored(SEVENTH, "only for this test", &[customers])?;
-    let customers =
-        serde_json::json!({"epsilon": 5.468_747_585_976_521, "limit": 6.0, "source": "customers"});
-    is_restored("151ba7ea", "only for this test", &[customers])
-}
-
-/// Restores the backup of the company `acme` in a release's archive, which has `spent` this much.
-fn is_restored(release: &str, passphrase: &str, spent: &[Value]) -> Result<()> {
-    let Some(archive) = shared(&format!("{release}.tar.gz")) else {
-        return Ok(());
-    };
-    let folder = tempfile::tempdir()?;
-    unpack(&archive, folder.path())?;
-    let root = folder.path().join(release);
-    let acme = root.join("acme");
-    let programs = Programs::beside_this_test()?
-        .with_env("FIELDMARK_PASSPHRASE", passphrase)
-        .with_env("LD_PRELOAD", clock_of(&root)?);
-    let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
-    let restored = someone.with_data(&folder.path().join("restored"));
-    let output = restored.ask(&["restore", &acme.join("acme.backup").to_string_lossy()])?;
-    still_told(&serde_json::json!({ "spent": spent }), &output, "restore")?;
-    let key = |home: &Path| fs::read(home.join("identity.key"));
-    ensure!(
-        key(&restored.data)? == key(&acme.join("node"))?,
-        "the identity has changed"
-    );
-    Ok(())
-}
-
-#[test]
-#[ignore = "slow: released versions"]
-fn an_archived_operator_opens_later_windows_and_archived_consents_join_them() -> Result<()> {
-    const LIMIT: Duration = Duration::from_secs(120);
-    let Some(archive) = shared("b2defcdf.tar.gz") else {
-        return Ok(());
-    };
-    let folder = tempfile::tempdir()?;
-    unpack(&archive, folder.path())?;
-    let root = folder.path().join("b2defcdf");
-    // The series opens a window every 30 days, and its reports are due after 18 hours.
-    let first_opening = UNIX_EPOCH + Duration::from_secs(1_801_024_981);
-    let clock = clock_at(&root, first_opening + Duration::from_hours(30 * 24 + 19))?;
-    let programs = Programs::beside_this_test()?.with_env("LD_PRELOAD", clock);
-    let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
-    let [operator, company] = ["northgate", "atlas"].map(|name| {
-        let mut person = someone.with_data(&root.join("nodes").join(name));
-        name.clone_into(&mut person.name);
-        person
-    });
-    let (_operator_node, ready) = Node::started(&operator, folder.path(), &NodeOptions::default())?;
-    let options = NodeOptions {
-        bootstrap: ready.multiaddrs,
-        ..NodeOptions::default()
-    };
-    let (_company_node, _) = Node::started(&company, folder.path(), &options)?;
-    let wait_for = |window: &str, pointer: &str, expected: Value| {
-        until(&format!("{pointer} of {window} to be {expected}"), LIMIT, || {
-            let shown = company.ask_until_found(&["challenge", "show", window], LIMIT, || Ok(()))?;
-            Ok((shown.pointer(pointer) == Some(&expected)).then_some(()))
-        })
-    };
-    // The archive lacks the other aggregators, so these windows cannot finish.
-    wait_for("digits-mlp-in-use-w1", "/contribution/counts/records", 0.into())?;
-    operator.ask(&[
-        "challenge",
-        "next",
-        "digits-in-the-field",
-        "--window-seconds",
-        "3600",
-    ])?;
-    wait_for("digits-in-the-field-w2", "/consent/windows_joined", 3.into())
-}
-
-#[test]
-#[ignore = "slow: released versions"]
-fn released_commands_flags_routes_and_fields_still_exist() -> Result<()> {
+fn only_what_the_changelog_lists_is_gone_from_the_released_interface() -> Result<()> {
     let Some(script) = shared("interface.py") else {
         return Ok(());
     };
     let programs = Programs::beside_this_test()?;
-    let folder = tempfile::tempdir()?;
-    let mut checked = BTreeSet::new();
-    // The first build has no list.
-    for release in RELEASES.iter().skip(1).rev() {
-        let name = format!("interface-{}.json", release.name);
-        let mut offered: Value = serde_json::from_slice(&fs::read(script.with_file_name(&name))?)?;
-        let commands = offered.get_mut("commands").and_then(Value::as_object_mut);
-        // Each command costs several processes, so one is left out if later lists had all its flags.
-        commands.context("no commands")?.retain(|command, flags| {
-            let before = checked.len();
-            let flags = flags.as_object().into_iter().flatten();
-            checked.extend(flags.map(|(flag, takes_value)| format!("{command} {flag} {takes_value}")));
-            checked.insert(command.clone());
-            checked.len() > before
-        });
-        let list = folder.path().join(name);
-        fs::write(&list, offered.to_string())?;
-        let mut python = python3(&programs)?;
-        python.arg(&script).arg("check").arg(programs.path("fieldmark"));
-        let output = python.arg(list).output()?;
-        ensure!(output.status.success(), "{}: {output:?}", release.name);
+    let mut python = python3(&programs)?;
+    python.arg(&script).arg("check").arg(programs.path("fieldmark"));
+    let output = python
+        .arg(script.with_file_name("interface-151ba7ea.json"))
+        .output()?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let gone = printed
+        .lines()
+        .filter(|line| *line != "everything is still taken");
+    let is_as_listed = gone.eq(REMOVED.map(|(line, _)| line));
+    ensure!(is_as_listed && !printed.is_empty(), "{output:?}");
+
+    let changelog = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../CHANGELOG.md"))?;
+    let (unreleased, _) = changelog.split_once("\n## 0.6.0").context("no version 0.6.0")?;
+    for (_, name) in REMOVED {
+        ensure!(unreleased.contains(name), "the changelog does not list {name}");
     }
     Ok(())
-}
-
-#[test]
-#[ignore = "slow: released versions"]
-fn the_fifth_release_refuses_a_migrated_directory_and_its_backup() -> Result<()> {
-    let Some(wheel) = wheel(FIFTH)? else {
-        return Ok(());
-    };
-    let scratch = tempfile::tempdir()?;
-    let folder = scratch.path();
-    let init = |programs: Programs, name: &str| {
-        let programs = programs.with_env("FIELDMARK_PASSPHRASE", "only for this test");
-        Participant::init(&programs, folder, name, &["contributor"])
-    };
-    let refuses = |one: &Participant, words: &[&str]| -> Result<()> {
-        let output = one.run_within(words, Duration::from_secs(30))?;
-        let text = output.stdout + &output.stderr;
-        ensure!(
-            output.code == Some(1) && text.contains("update fieldmark"),
-            "{words:?}: {text}"
-        );
-        Ok(())
-    };
-    let old = init(unpacked(&wheel, &folder.join("wheel"))?, "old")?;
-    let new = init(Programs::beside_this_test()?, "new")?.with_data(&old.data);
-    let config = fs::read(old.data.join("config.toml"))?;
-    let backup = folder.join("backup").display().to_string();
-
-    // The new command reads the store of a running released node without migrating it.
-    let (node, _) = Node::started(&old, folder, &NodeOptions::default())?;
-    new.ask(&["backup", &backup])?;
-    node.stop()?;
-    old.ask(&["identity", "show"])?;
-    refuses(&old.with_data(&folder.join("restored")), &["restore", &backup])?;
-
-    let (node, _) = Node::started(&new, folder, &NodeOptions::default())?;
-    new.ask(&["status"])?;
-    node.stop()?;
-    is_migrated_whole(&old.data)?;
-    let run = ["node", "run", "--listen", "/ip4/127.0.0.1/tcp/0"];
-    refuses(&old, &run)?;
-    refuses(&old, &["trust", "list"])?;
-
-    // A migration that was killed between the store and config.toml is refused too, and the next start finishes it.
-    fs::write(old.data.join("config.toml"), config)?;
-    refuses(&old, &run)?;
-    Node::started(&new, folder, &NodeOptions::default())?.0.kill();
-    is_migrated_whole(&old.data)
 }

@@ -13,7 +13,6 @@ use fieldmark_protocol::RecordId;
 use fieldmark_tests::{Participant, Programs, Running, two_class_package, until};
 use serde_json::{Value, json};
 
-use crate::hosts::released::{FIFTH, unpacked, wheel};
 use peer::{Address, GROUPS, NOT_OFFERED, OFFER, Peer, requests};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -301,13 +300,6 @@ fn no_node_hands_restricted_weights_to_a_stranger() -> Result<()> {
     let fourth = Member::new(&programs, folder, "fourth", None, &[])?;
     let join = |name| Member::new(&programs, folder, name, Some(&fourth), &hub);
     let (vendor, mirror, customer) = (join("vendor")?, join("mirror")?, join("customer")?);
-    let released = wheel(FIFTH)?
-        .map(|wheel| unpacked(&wheel, &folder.join("wheel")))
-        .transpose()?;
-    let old = released
-        .as_ref()
-        .map(|programs| Member::new(programs, folder, "old", Some(&fourth), &[]));
-    let old = old.transpose()?;
     let stranger = Member::new(&programs, folder, "stranger", None, &[])?;
     let forged = forge(
         &stranger.one,
@@ -327,15 +319,12 @@ fn no_node_hands_restricted_weights_to_a_stranger() -> Result<()> {
         forged,
     };
     let (closed, id) = (releases.closed, releases.closed.to_string());
-    let nodes: Vec<&Member> = [&vendor, &mirror, &customer, &fourth]
-        .into_iter()
-        .chain(&old)
-        .collect();
-    for node in &nodes {
+    let nodes = [&vendor, &mirror, &customer, &fourth];
+    for node in nodes {
         node.pull(releases.open)?;
     }
     mirror.pull(closed)?;
-    for node in [&customer, &fourth].into_iter().chain(&old) {
+    for node in [&customer, &fourth] {
         refused(&node.one, &["pull", &id], "fieldmark access request")?;
     }
     customer

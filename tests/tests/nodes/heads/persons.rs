@@ -44,7 +44,6 @@ fn a_campaign_charges_each_person_once_for_all_their_images_in_both_modes() -> R
     crate::persons::lacks_outside_snapshots("mrn-x", &network.path("nodes"))
 }
 
-/// No node of task version 8 can take part in this campaign, so its result need not keep the base's card.
 fn has_its_own_card(network: &Consortium) -> Result<()> {
     network.ask(TRUSTED, &format!("pull {RESULT} --out result"))?;
     let card = fs::read_to_string(network.path("result/README.md"))?;

@@ -61,7 +61,7 @@ pub(crate) fn released(
     run_challenge(leader, &spec, companies)
 }
 
-pub(super) fn run_challenge(
+fn run_challenge(
     (host, leader): (&Host, &Participant),
     spec: &str,
     companies: [(&Host, &Participant); 2],

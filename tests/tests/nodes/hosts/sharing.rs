@@ -1,10 +1,7 @@
-//! Downloads from several nodes, also of released versions, and of new versions of a model. Who sent how much is read from the
-//! hosts' network interfaces.
+//! Downloads from several nodes, and of new versions of a model. Who sent how much is read from the hosts' network interfaces.
 
 use anyhow::{Result, ensure};
 use fieldmark_tests::{Crowd, Host, Hosts, Programs, or_skip};
-
-use super::released::{FIFTH, unpacked, wheel};
 
 /// A model that one link carries in six seconds: long enough for the nodes to find each other on a busy machine.
 const WEIGHTS_BYTES: usize = 6_000_000;
@@ -25,16 +22,11 @@ fn sent_during<T>(hosts: &Hosts, work: impl FnOnce() -> Result<T>) -> Result<Vec
         .collect()
 }
 
-/// Four hosts, of which one has the programs of a released version.
-fn with_a_released_node(released: usize, test: impl FnOnce(&Hosts, &Crowd) -> Result<()>) -> Result<()> {
-    let Some(wheel) = wheel(FIFTH)? else {
+/// Four hosts, of which the first has published a large model.
+fn with_a_large_model(test: impl FnOnce(&Hosts, &Crowd) -> Result<()>) -> Result<()> {
+    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 4)) else {
         return Ok(());
     };
-    let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 4)) else {
-        return Ok(());
-    };
-    let folder = tempfile::tempdir()?;
-    hosts.install(released, &unpacked(&wheel, folder.path())?)?;
     let crowd = Crowd::start(&hosts)?;
     crowd.publish("large", "1.0.0", &[("weights.bin", 1, WEIGHTS_BYTES)])?;
     test(&hosts, &crowd)
@@ -64,8 +56,8 @@ fn a_new_version_fetches_only_the_files_that_changed() -> Result<()> {
 
 #[test]
 #[ignore = "slow: several hosts"]
-fn downloaders_serve_each_other_what_they_get_from_a_released_author() -> Result<()> {
-    with_a_released_node(0, |hosts, crowd| {
+fn downloaders_serve_each_other_what_they_get_from_the_author() -> Result<()> {
+    with_a_large_model(|hosts, crowd| {
         let [author] = hosts.first()?;
         author.send_at_most(MEGABITS)?;
         let sent = sent_during(hosts, || Crowd::pull(&crowd.others, "large"))?;
@@ -80,8 +72,8 @@ fn downloaders_serve_each_other_what_they_get_from_a_released_author() -> Result
 
 #[test]
 #[ignore = "slow: several hosts"]
-fn a_released_node_pulls_from_a_new_one_and_then_serves_beside_two() -> Result<()> {
-    with_a_released_node(1, |hosts, crowd| {
+fn a_download_comes_from_all_three_holders() -> Result<()> {
+    with_a_large_model(|hosts, crowd| {
         let (holders, last) = crowd.others.split_at(2);
         Crowd::pull(holders, "large")?;
         hosts

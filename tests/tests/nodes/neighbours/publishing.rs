@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use super::data::{Kind, table_package};
 use super::{Harness, LIMIT, PLANTED, stranger};
-use crate::hosts::released::{SEVENTH, unpacked, wheel};
 
 const CHURN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../demo/assets/churn");
 const CHALLENGE: &str = "records_max = 200\nwindow_seconds = 3600";
@@ -93,7 +92,6 @@ fn nothing_that_is_signed_quotes_a_private_record() -> Result<()> {
     }
     models(&harness)?;
     tasks(&harness)?;
-    a_released_node_refuses_the_restricted_manifest(&harness)?;
     identities(&harness)?;
     members(&harness)?;
     stranger::search(&harness)?;
@@ -151,31 +149,6 @@ fn models(harness: &Harness) -> Result<()> {
     }
     Kind::Table.publish(harness, "old")?;
     refused_then_signed(harness, OPERATOR, "model withdraw old --reason TEXT").map(drop)
-}
-
-/// It would otherwise take the manifest for a public file. It still reads the vendor's later records.
-fn a_released_node_refuses_the_restricted_manifest(harness: &Harness) -> Result<()> {
-    let Some(wheel) = wheel(SEVENTH)? else {
-        return Ok(());
-    };
-    let (programs, folder) = (
-        unpacked(&wheel, &harness.network.path("wheel"))?,
-        harness.network.path("released"),
-    );
-    let old = Participant::init(&programs, &folder, "released", &["contributor"])?;
-    let options = NodeOptions {
-        bootstrap: harness.network.nodes.of(OPERATOR)?.1.multiaddrs.clone(),
-        ..NodeOptions::default()
-    };
-    let _node = Node::started(&old, &folder, &options)?;
-    old.ask_until_found(&["show", "sign"], LIMIT, || Ok(()))?;
-    let listed = old.ask(&["search"])?.to_string();
-    ensure!(
-        listed.contains("early") && !listed.contains("closed@"),
-        "{listed}"
-    );
-    ensure!(old.run(&["pull", "closed"])?.code != Some(0));
-    Ok(())
 }
 
 fn tasks(harness: &Harness) -> Result<()> {

@@ -16,8 +16,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::{
     ColumnLevels, ConditionInputs, Conditions, ExternalModel, Extra, LossEncoding, Pairing, PersonRows,
-    PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic, Step, SuppliedScore, TargetRange, Task,
-    Training,
+    PromptTask, Ranking, ScoreKind, Statistic, Step, SuppliedScore, TargetRange, Task, Training,
 };
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, Record, RecordId, SecretKey};
@@ -79,9 +78,7 @@ fn released(change: impl FnOnce(&mut Task)) -> Result<(Proof, Value)> {
     let mut task = Task::example()
         .with_committee(committee.iter().map(Signer::seat))
         .with_statistics(&releases, &SLICES, 1_000);
-    task.version = SCORER_VERSION;
     change(&mut task);
-    task.version = task.version.max(task.statistics.extra.least_version());
     Task::decode(&task.encode())?;
     let id = operator.say(&mut store, Kind::Task, task.encode());
     let slice = |name: &str| Slice {
@@ -114,7 +111,7 @@ fn file_of(proof: &Proof) -> Result<NamedTempFile> {
     Ok(file)
 }
 
-/// Sets conditions of version 12: the ranges of one column, and the categories of another.
+/// Sets conditions on the ranges of one column and the categories of another.
 fn test_columns(task: &mut Task, loss: LossEncoding) {
     let mut classes = vec!["no".to_owned(), "yes".to_owned()];
     let columns = [
@@ -136,7 +133,6 @@ fn test_columns(task: &mut Task, loss: LossEncoding) {
     let extra = &mut task.statistics.extra;
     extra.conditions = Conditions::for_model(ConditionInputs::Other, &classes, &columns);
     extra.conditions.loss = loss;
-    assert_eq!(extra.least_version(), 12);
 }
 
 /// Sets a score kind, with what it requires.

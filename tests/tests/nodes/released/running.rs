@@ -1,4 +1,5 @@
-//! A campaign and series that version 0.6.0 left running go on. `tests/fixtures/released/make_running.py` made their networks.
+//! A campaign and series that version 0.6.0 left running go on, and older series on classes stop.
+//! `tests/fixtures/released/README.md` describes their networks.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,14 +10,15 @@ use fieldmark_tests::{Node, NodeOptions, Participant, Programs, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{clock_at, still_told, unpack};
+use super::{
+    LIMIT, QUIET, cannot_join, clock_at, has_spent, retirements, shows_as_retired, still_told, unpack,
+};
 use crate::modes::at;
 use crate::server::{Faulty, says};
 
 /// The first one is the vendor and the committee's leader.
 const PARTIES: [&str; 4] = ["lab", "north", "acme", "globex"];
 const COMPANIES: [&str; 2] = ["acme", "globex"];
-const LIMIT: Duration = Duration::from_secs(240);
 
 /// The nodes of an archive.
 struct Network {
@@ -96,6 +98,15 @@ impl Network {
         outputs.try_for_each(|(line, before)| still_told(before, &self.ask(name, line)?, line))
     }
 
+    /// Checks that no node regards a series as retired.
+    fn has_nothing_retired(&self) -> Result<()> {
+        for party in &self.parties {
+            let retired = retirements(party)?;
+            ensure!(retired.is_empty(), "{}: {retired:?}", party.name);
+        }
+        Ok(())
+    }
+
     /// Checks a window's leaderboard. Its noise has a standard deviation of a few hundredths.
     fn scores(&self, window: &str, expected: f64) -> Result<()> {
         let board = self.ask("lab", &format!("leaderboard {window} --wait {}", LIMIT.as_secs()))?;
@@ -146,8 +157,11 @@ fn an_unfinished_campaign_finishes_and_its_dataset_keeps_its_unit_and_budget() -
     for field in ["/accounting", "/source", "/datasets", "/epsilon_limit"] {
         still_told(at(before, field)?, at(now, field)?, field)?;
     }
-    let [spent_before, spent] = [before, now].map(|own| own.get("epsilon_spent").and_then(Value::as_f64));
-    ensure!(Some(0.0) < spent_before && spent_before < spent, "{budget}");
+    // The series' first window at ε = 2, and the whole campaign at ε = 10, whose comparison is charged in parallel.
+    for company in COMPANIES {
+        has_spent(network.party(company)?, &[("customers", 16, 1.627_431_262_511)])?;
+    }
+    network.has_nothing_retired()?;
 
     until("the command that changes its unit", LIMIT, || {
         let status = network.ask("acme", "status")?.to_string();
@@ -184,5 +198,41 @@ fn series_on_a_prompt_on_ratings_and_on_entities_continue() -> Result<()> {
     network.scores("tickets-w1", 0.25)?;
     // Both take the requests that version 0.6.0 stored. The tagger finds one of two entities.
     network.scores("assistant-in-use-w1", 0.75)?;
-    network.scores("tagger-in-use-w1", 2.0 / 3.0)
+    network.scores("tagger-in-use-w1", 2.0 / 3.0)?;
+    // Each window has ε = 8. A request is in one window only, whereas the dataset has paid for both.
+    let spending = [
+        ("served.assistant-in-use", 1, 1.052_358_004_552),
+        ("served.tagger-in-use", 1, 1.052_358_004_555),
+        ("tickets", 2, 2.104_716_009_108),
+    ];
+    for company in COMPANIES {
+        has_spent(network.party(company)?, &spending)?;
+    }
+    network.has_nothing_retired()
+}
+
+#[test]
+#[ignore = "slow: released versions"]
+fn predictions_for_a_retired_series_are_kept_and_not_reported() -> Result<()> {
+    for archive in ["932cbb1d-predictions", "539495ca-predictions"] {
+        let mut network = Network::unpack(archive)?;
+        // The window has just opened, and its reports are due at once.
+        network.start("next_window", &PARTIES)?;
+        for name in ["lab", "acme", "globex"] {
+            shows_as_retired(network.party(name)?, "sides-in-use")?;
+        }
+        cannot_join(network.party("acme")?, "feedback join sides-in-use --budget 10")?;
+        std::thread::sleep(QUIET);
+        for company in COMPANIES {
+            has_spent(network.party(company)?, &[("served.sides-in-use", 0, 0.0)])?;
+        }
+        let challenge = network.ask("lab", "challenge show sides-in-use")?;
+        ensure!(at(&challenge, "/phase")? == "open", "{challenge}");
+        still_told(
+            at(&network.read("expected/acme.json")?, "/feedback show/tallies")?,
+            at(&network.ask("acme", "feedback show")?, "/tallies")?,
+            archive,
+        )?;
+    }
+    Ok(())
 }
