@@ -156,13 +156,34 @@ fn first_version(extra: &Extra) -> u32 {
     first.unwrap_or(1)
 }
 
-/// Whether a release with this mark compares the whole lengths of a pair's texts. An earlier one keeps its outputs.
-pub(crate) const fn compares_whole_pairs(measured_from: u32) -> bool {
-    measured_from >= PAIR_MARK
-}
+/// What a release's other fields do not tell about its outputs. Earlier releases stored the least task version that measures them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ReleaseMark(pub(crate) u32);
 
-/// The mark of a release for which [`compares_whole_pairs`] holds.
-pub(crate) const PAIR_MARK: u32 = 13;
+impl ReleaseMark {
+    /// The mark of a new release.
+    #[must_use]
+    pub const fn new(tokenizes_pairs: bool, is_multi_label: bool) -> Self {
+        match (tokenizes_pairs, is_multi_label) {
+            (true, _) => Self(13),
+            (false, true) => Self(5),
+            (false, false) => Self(0),
+        }
+    }
+
+    /// Whether its tokenizer compares the whole lengths of a pair's texts, as transformers does. If both exceed the limit, an earlier
+    /// release may give the odd token to the shorter one.
+    #[must_use]
+    pub const fn compares_whole_pairs(self) -> bool {
+        self.0 >= 13
+    }
+
+    /// Whether several of its labels may hold at once.
+    #[must_use]
+    pub const fn may_be_multi_label(self) -> bool {
+        self.0 > 0
+    }
+}
 
 #[cfg(test)]
 mod tests {

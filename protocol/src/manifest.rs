@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use crate::archive::ReleaseMark;
 use crate::card::{Card, CardError};
 use crate::release::{
     Artifact, ClassScores, Decision, LANGUAGE_BYTES_MAX, LANGUAGES_MAX, Release, ReleaseError, Threshold,
@@ -201,7 +202,12 @@ impl Manifest {
             input_reference: counted.inputs,
             described: self.is_described(),
             trained: None,
-            compares_whole_pairs: self.tokenizer.is_some() && self.inputs.len() > 1,
+            mark: ReleaseMark::new(
+                self.tokenizer.is_some() && self.inputs.len() > 1,
+                self.outputs
+                    .iter()
+                    .any(|output| output.role.is_some_and(Role::is_independent)),
+            ),
             decision: self.decision(),
             origin: None,
             restriction: None,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
+use crate::archive::ReleaseMark;
 use crate::decode::{self, DecodeError};
 use crate::id::{ContentHash, IdError};
 use crate::manifest::HEAD_FILE;
@@ -182,9 +183,7 @@ pub struct Release {
     pub input_reference: Vec<u32>,
     pub described: bool,
     pub trained: Option<RecordId>,
-    /// Whether its tokenizer compares the whole lengths of a pair's texts, as transformers does. If both exceed the limit, an earlier
-    /// release may give the odd token to the shorter one.
-    pub compares_whole_pairs: bool,
+    pub mark: ReleaseMark,
     /// Where the model was imported from, if it is republished.
     pub origin: Option<HubOrigin>,
     /// Who may download its weights; `None` if anyone may.
@@ -447,7 +446,7 @@ fn from_wire(wire: wire::Release) -> Result<Release, ReleaseError> {
         input_reference: wire.input_reference,
         described: wire.described,
         trained,
-        compares_whole_pairs: crate::archive::compares_whole_pairs(wire.measured_from),
+        mark: ReleaseMark(wire.measured_from),
         origin: wire.origin.map(Into::into),
         restriction: wire.restriction.map(TryInto::try_into).transpose()?,
         languages: wire.languages,
@@ -494,7 +493,7 @@ fn to_wire(release: &Release) -> wire::Release {
         packed_labels: Vec::new(),
         described: release.described,
         trained: release.trained.map(RecordId::to_vec).unwrap_or_default(),
-        measured_from: u32::from(release.compares_whole_pairs) * crate::archive::PAIR_MARK,
+        measured_from: release.mark.0,
         decision: release.decision.to_wire(),
         origin: release.origin.clone().map(Into::into),
         restriction: release.restriction.as_ref().map(Into::into),

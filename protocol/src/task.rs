@@ -30,7 +30,6 @@ pub use conditions::{
     ENTITY_TYPES_MAX, FAMILIES_MAX, Feature, LEVELS_MAX, LevelSet, LossEncoding, Measure, TOPICS_MAX, Topics,
 };
 pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn, EDGES_MAX};
-pub use images::SHORT_WINDOW_PIXELS;
 pub use kinds::{ScoreKind, Statistic};
 pub use ranking::{PERSON_ROWS_MAX, Pairing, PersonRows, Ranking};
 pub use recurrence::{FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};

@@ -443,7 +443,7 @@ pub(crate) fn release(name: &str) -> Release {
         input_reference: Vec::new(),
         described: false,
         trained: None,
-        compares_whole_pairs: false,
+        mark: Default::default(),
         decision: Default::default(),
         origin: None,
         restriction: None,

@@ -391,7 +391,7 @@ fn version_1() -> Vec<Record> {
         input_reference: Vec::new(),
         described: false,
         trained: None,
-        compares_whole_pairs: false,
+        mark: Default::default(),
         decision: Default::default(),
         origin: None,
         restriction: None,

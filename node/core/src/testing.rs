@@ -311,7 +311,6 @@ impl Field {
         task.privacy.sigma_squared = 1;
         task.min_batch = 3;
         task.eligibility = self.eligibility.clone();
-        if matches!(task.eligibility, Eligibility::Invited(_)) {}
         task
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use fieldmark_api::contract::ColumnSpec;
 use fieldmark_node_data::{ID_NAMES, ReadOptions, alike, column_names, detect_kind};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::task::{ColumnKind, Contract, ContractClass, ContractColumn, Task};
+use fieldmark_protocol::task::{ColumnKind, Contract, ContractClass, ContractColumn};
 
 /// The columns that the reader gives a role by their name, besides the id.
 const ROLE_NAMES: [&str; 6] = ["label", "target", "class", "y", "slice", "group"];

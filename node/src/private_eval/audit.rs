@@ -282,7 +282,7 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
         Extra::default(),
         ["field".to_owned()],
     );
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let sample = || {
         vec![Tensor::fp32(
             "x",

@@ -9,7 +9,7 @@ use fieldmark_node_data::{DataKind, ReadOptions, Source};
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_prediction::conditions::{DatasetConditions, reads_images};
 use fieldmark_prediction::{DatasetSchema, IS_OPTIMISED, Prediction, Preparation, Record, Signature};
-use fieldmark_protocol::task::{ConditionFamily, Feature, LevelSet, LossEncoding, Measure, Statistics};
+use fieldmark_protocol::task::{ConditionFamily, Feature, LevelSet, Measure, Statistics};
 
 use super::contained::contained;
 use super::judge::Question;

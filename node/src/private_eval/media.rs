@@ -14,13 +14,12 @@ use fieldmark_node_data::{
     audio_time, deriving_time, find_decoder, image_times, image_unit_time,
 };
 use fieldmark_prediction::{Preparation, Record};
-use fieldmark_protocol::task::{PIXELS_DEFAULT, SHORT_WINDOW_PIXELS, Task};
+use fieldmark_protocol::task::{PIXELS_DEFAULT, Task};
 use fieldmark_tensors::Tensor;
 use fieldmark_tensors::size_class::BySize;
 
 use super::pace::{ARRAY_IMAGE, CpuClock, with_margin};
 use super::{interrupted, storage};
-use crate::home::now_ms;
 use crate::support::{lock, spawn_blocking};
 
 /// The most pixels of each class of images but the largest.

@@ -23,7 +23,7 @@ pub(crate) fn runnable(
     node: &NodeHandle,
     spec: &ChallengeSpec,
 ) -> Result<(ChallengeSpec, Vec<Mistake>), CommandError> {
-    let mut spec = completed(node, spec.clone())?;
+    let spec = completed(node, spec.clone())?;
     let is_run = |extra: &fieldmark_protocol::task::Extra| {
         !matches!(extra.score, ScoreKind::Preference | ScoreKind::Supplied)
     };
@@ -35,7 +35,7 @@ pub(crate) fn runnable(
         Err(error) => return Ok((spec, vec![Mistake::new("task", error.message)])),
     };
     let (question, mut mistakes) = (Question::new(&[], &extra), Vec::new());
-    for (at, name) in spec.models.clone().iter().enumerate() {
+    for (at, name) in spec.models.iter().enumerate() {
         let Ok(id) = catalogue::resolve(&node.store, name) else {
             continue;
         };

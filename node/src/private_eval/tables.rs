@@ -22,7 +22,7 @@ use fieldmark_node_core::series::contributor::Sample;
 use fieldmark_node_data::{DatasetFile, PERSON_RECORDS_MAX};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::task::{Extra, Task};
+use fieldmark_protocol::task::Task;
 
 use super::cached::{admission, was_reported};
 use super::comparison::{self, Comparison};
@@ -71,7 +71,7 @@ pub fn time_table_round(file: DatasetFile, setup: &Setup) -> Result<TableTimes, 
         setup.steps,
     );
     let started = Instant::now();
-    let parts = Parts::read(file, setup, &[0; 32], &Extra::default())?;
+    let parts = Parts::read(file, setup, &[0; 32])?;
     let read = started.elapsed();
     let histograms = Vec::from_iter(parts.report(setup, &[], shape)?.into_iter().map(i128::from));
     let started = Instant::now();
@@ -105,7 +105,6 @@ pub(crate) async fn prepare(
     }
     let (node, sample) = (node.clone(), Sample::of_campaign(view.id, setup.records_max));
     let (stamp, mut file) = (Stamp::new(&data, None), file(&node, &data).await?);
-    let extra = view.campaign.round.statistics.extra.clone();
     blocking(move || {
         let secret = &node.home.dataset_secret;
         if sample::is_needed(&data, sample.size) {
@@ -115,7 +114,7 @@ pub(crate) async fn prepare(
             );
             file = file.restricted_to(drawing.draw(&node.store, &roster, 1)?.0);
         }
-        let parts = Arc::new(Parts::read(file, &setup, secret, &extra)?);
+        let parts = Arc::new(Parts::read(file, &setup, secret)?);
         lock(&node.state::<Caches>().0).insert(
             sample.scope,
             Cached {
@@ -268,8 +267,7 @@ impl Step {
         let (stamp, file) = (Stamp::new(&data, Some(self.batch)), file(node, &data).await?);
         let file =
             persons::restrict(node, (self.batch, &self.task), (&data, file), PERSON_RECORDS_MAX).await?;
-        let extra = self.task.statistics.extra.clone();
-        let parts = Arc::new(blocking(move || Parts::read(file, &setup, &secret, &extra)).await?);
+        let parts = Arc::new(blocking(move || Parts::read(file, &setup, &secret)).await?);
         let cached = Cached {
             data,
             admission: self.admission(node)?,
@@ -327,13 +325,8 @@ struct Parts {
 }
 
 impl Parts {
-    fn read(
-        file: DatasetFile,
-        setup: &Setup,
-        secret: &[u8; 32],
-        extra: &Extra,
-    ) -> Result<Self, CommandError> {
-        let table = table::read_for(Some(extra), file, &setup.layout, secret)?;
+    fn read(file: DatasetFile, setup: &Setup, secret: &[u8; 32]) -> Result<Self, CommandError> {
+        let table = table::read(file, &setup.layout, secret)?;
         let (rounds, held_out) = match setup.rounds {
             1 => (table.all(), Rows::new(&setup.layout)),
             _ => (table.training(), table.held_out()),

@@ -9,7 +9,6 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{DatasetFile, Target, TargetKind};
 use fieldmark_prediction::{ColumnReader, DatasetSchema, LabelRules};
 use fieldmark_protocol::PersonId;
-use fieldmark_protocol::task::Extra;
 
 use crate::datasets::split::{CLEAN, RowSplit};
 use crate::support::invalid;
@@ -112,16 +111,6 @@ impl Table {
 /// # Errors
 /// The file lacks that slice or a column, has the wrong kind of label, or has changed since it was opened.
 pub fn read(file: DatasetFile, layout: &Layout, secret: &[u8; 32]) -> Result<Table, CommandError> {
-    read_for(None, file, layout, secret)
-}
-
-/// As [`read`], with the labels matched as in a `task`.
-pub(crate) fn read_for(
-    task: Option<&Extra>,
-    file: DatasetFile,
-    layout: &Layout,
-    secret: &[u8; 32],
-) -> Result<Table, CommandError> {
     file.check_slices([CLEAN]).map_err(invalid)?;
     let (readers, options) = (
         readers(layout, &DatasetSchema::of(&file))?,

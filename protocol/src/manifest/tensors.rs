@@ -222,21 +222,6 @@ impl Input {
         !self.columns.is_empty() || !self.categories.is_empty() || self.picture.is_some()
     }
 
-    /// Whether a category is spelled in a way that parsing a table loses, such as `01067`, `True` or `20.12.2026`.
-    pub(super) fn has_coded_categories(&self) -> bool {
-        self.categories
-            .values()
-            .flatten()
-            .any(|category| match category.parse::<f64>() {
-                Ok(number) => number.to_string() != *category,
-                Err(_) => {
-                    category.trim() != category
-                        || ["true", "false"].contains(&category.to_lowercase().as_str())
-                        || category.chars().all(|c| c.is_ascii_digit() || ",./ ".contains(c))
-                }
-            })
-    }
-
     /// Name, datatype and shape.
     #[must_use]
     pub fn spec(&self) -> TensorSpec {

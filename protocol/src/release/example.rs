@@ -37,7 +37,7 @@ impl Release {
             input_reference: Vec::new(),
             described: false,
             trained: None,
-            compares_whole_pairs: false,
+            mark: crate::archive::ReleaseMark::default(),
             decision: Default::default(),
             origin: None,
             restriction: None,

@@ -367,7 +367,7 @@ mod tests {
         };
         let sound = with([None, Some([50_000, 200_000])]).unwrap();
         let stated = sound.statistics.extra.contract.unwrap().classes[1].share();
-        assert_eq!((sound.version, stated), (11, Some([0.05, 0.2])));
+        assert_eq!(stated, Some([0.05, 0.2]));
         let error = |shares| with(shares).unwrap_err().to_string();
         assert!(error([None, Some([2, 1])]).contains("lower one first"));
         assert!(error([None, Some([0, 1_000_001])]).contains("from 0 to 1"));

@@ -3,7 +3,7 @@
 use super::{PIXELS_DEFAULT, Task};
 
 /// The most pixels of an image if a window is too short for the default.
-pub const SHORT_WINDOW_PIXELS: [u32; 2] = [512 * 512, 128 * 128];
+const SHORT_WINDOW_PIXELS: [u32; 2] = [512 * 512, 128 * 128];
 /// A task that states no size has the default one from this length of its window.
 const SHORT_WINDOW_MS: u64 = 300_000;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::conditions::{Conditions, LossEncoding};
+use super::conditions::Conditions;
 use super::contract::Contract;
 use super::kinds::{ScoreKind, Statistic};
 use super::ranking::{Pairing, PersonRows, Ranking};

@@ -85,7 +85,7 @@ pub fn published(store: &dyn Read, author: &PublicKey, release: &Release) -> Che
     let mine = catalogue::by_author(store, author)?;
     let same =
         |r: &&catalogue::ReleaseView| r.release.name == release.name && r.release.version == release.version;
-    // Earlier versions did not copy the card's languages into the record, truncated pairs differently, and left
+    // Earlier versions did not copy the card's languages into the record, gave some manifests another mark, and left
     // the manifest and the sample of a restricted release public.
     let differs = |before: &Release| {
         let languages = before.languages.clone();
@@ -97,7 +97,7 @@ pub fn published(store: &dyn Read, author: &PublicKey, release: &Release) -> Che
             != Release {
                 languages,
                 restriction,
-                compares_whole_pairs: before.compares_whole_pairs,
+                mark: before.mark,
                 ..release.clone()
             }
     };

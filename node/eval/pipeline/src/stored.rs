@@ -103,7 +103,7 @@ fn finish(analysis: Analysis, samples: &Samples, info: RunInfo) -> Result<Evalua
     let records = (!has_views).then_some(samples.records.len() as u64);
     let name = info.dataset.clone();
     let mut analysed = analysis.finish(RunInfo { records, ..info })?;
-    let has_classes = samples.assumes_classes && samples.metric == fieldmark_scorers::ACCURACY.name;
+    let has_classes = samples.assumes_classes && samples.metric == ACCURACY.name;
     let misfit = analysed.misfit.take().filter(|_| has_classes);
     let labels = samples
         .records

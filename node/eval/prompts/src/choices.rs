@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     fn city(response: &str) -> Option<usize> {
-        super::picked(&["Lyon", "Nice", "Paris", "Lille"].map(str::to_owned), response).ok()
+        picked(&["Lyon", "Nice", "Paris", "Lille"].map(str::to_owned), response).ok()
     }
 
     const DISCUSSIONS: [&str; 3] = [

@@ -203,7 +203,7 @@ fn tokenizer(release: &Release, source: Source<'_>) -> Result<Option<TokenizerFi
         tokens_max: tokenizer.length_max.unwrap_or(0),
         prefix: tokenizer.prefix,
         pads_to_max: tokenizer.pad_to_max,
-        truncates_pairs_early: !release.compares_whole_pairs,
+        truncates_pairs_early: !release.mark.compares_whole_pairs(),
     }))
 }
 

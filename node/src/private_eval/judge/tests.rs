@@ -47,7 +47,7 @@ fn classes() -> Extra {
 #[test]
 fn answers_are_counted_in_the_task_s_order_of_classes() {
     let (extra, slices) = (classes(), ["clean".to_owned()]);
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let model = own(&["yes", "no"]);
     question.fits(&model).unwrap();
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
@@ -71,7 +71,7 @@ fn answers_are_counted_in_the_task_s_order_of_classes() {
 #[test]
 fn the_class_that_a_model_names_is_its_answer_however_likely() {
     let (extra, slices) = (classes(), ["clean".to_owned()]);
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     let said = |named| {
         let logits = vec![3.0, 1.0].into();
@@ -92,7 +92,7 @@ fn the_class_that_a_model_names_is_its_answer_however_likely() {
 #[test]
 fn a_release_with_other_classes_is_refused() {
     let (extra, slices) = (classes(), []);
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let error = question.fits(&own(&["yes", "no", "maybe"])).unwrap_err();
     assert!(error.contains("must be the same"), "{error}");
 }
@@ -100,7 +100,7 @@ fn a_release_with_other_classes_is_refused() {
 #[test]
 fn a_label_outside_the_task_s_classes_counts_as_wrong_for_its_record_alone() {
     let (extra, slices) = (classes(), ["clean".to_owned()]);
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let source = source(Target::Class("maybe".to_owned()), &["clean"]);
     let view = question
         .view(&source.target, &scores(&own(&["no", "yes"]), &[1.0, 2.0]))
@@ -117,7 +117,7 @@ fn a_label_outside_the_task_s_classes_counts_as_wrong_for_its_record_alone() {
 #[test]
 fn a_record_without_any_view_does_not_count() {
     let (extra, slices) = (classes(), ["clean".to_owned(), "blur".to_owned()]);
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     assert_eq!(question.outcome(&source, &[None, None], &[]), None);
     let unanswered = Some(question.unanswered(&source));
@@ -136,7 +136,7 @@ fn a_number_is_judged_within_the_declared_range() {
         ..Extra::default()
     };
     let slices = ["clean".to_owned()];
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let source = source(Target::Value(5.0), &["clean"]);
     let view = question.view(&source.target, &Prediction::Value(15.0)).unwrap();
     assert_eq!((view.error, view.place), (0.5, 0.75));
@@ -152,7 +152,7 @@ fn a_preference_is_between_two_named_models() {
         ..Extra::default()
     };
     let slices = ["all".to_owned()];
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let models = ["one@1.0.0", "two@1.0.0"].map(str::to_owned);
     let mut source = source(Target::Preference(Preference::B), &["all"]);
     source.attributes = BTreeMap::from([
@@ -210,7 +210,7 @@ fn texts_are_normalised_and_a_tie_goes_to_the_first_class_of_the_model() {
 #[test]
 fn free_text_is_compared_with_its_own_truth() {
     let (extra, slices) = (Extra::default(), ["clean".to_owned()]);
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let view = |truth: &str| {
         let (truth, said) = (
             Target::Class(truth.to_owned()),

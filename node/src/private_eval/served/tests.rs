@@ -121,7 +121,7 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
     let plain = Extra::default();
     let truths = members.map(|kept| {
         Some(
-            labelled(&Question::new(&[], &plain, 1), &kept, &[])?
+            labelled(&Question::new(&[], &plain), &kept, &[])?
                 .target
                 .to_string(),
         )
@@ -137,7 +137,7 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
         },
         ["field".to_owned()],
     );
-    let question = Question::new(&slices, &extra, 1);
+    let question = Question::new(&slices, &extra);
     let unlabelled = outcome(&question, None, &[None]).details.unwrap();
     assert_eq!((unlabelled.class, unlabelled.views), (None, vec![vec![None]]));
 }
@@ -216,7 +216,7 @@ fn no_prediction_keeps_others_from_counting() {
             missing_views,
             ..Extra::default()
         };
-        let question = Question::new(&slices, &extra, 1);
+        let question = Question::new(&slices, &extra);
         let schema = Schema::new(&SchemaParams {
             models: 1,
             slices: 1,
@@ -287,7 +287,7 @@ fn a_stored_row_is_replayed_under_other_names_shapes_and_float_widths() {
 #[test]
 fn a_request_has_a_view_in_its_own_slice_and_in_field() {
     let (slices, extra) = (["field", "web", "phone"].map(str::to_owned), Extra::default());
-    let question = Question::new(&slices, &extra, 6);
+    let question = Question::new(&slices, &extra);
     let present = |outcomes: &[ViewOutcome]| {
         Vec::from_iter(
             views(&question, 2, outcomes, Some("Phone"))

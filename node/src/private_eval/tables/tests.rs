@@ -112,7 +112,7 @@ impl TableCampaign {
         let (drawn, _) = drawing
             .draw(store, &file.roster(&SECRET).unwrap(), PERSON_RECORDS_MAX)
             .unwrap();
-        Parts::read(file.restricted_to(drawn), &self.setup, &SECRET, &Extra::default()).unwrap()
+        Parts::read(file.restricted_to(drawn), &self.setup, &SECRET).unwrap()
     }
 
     /// The rows of the rounds and those of the comparison, each as sorted texts.

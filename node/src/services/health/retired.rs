@@ -69,7 +69,7 @@ fn creation(store: &dyn Read, task: &Task) -> Result<(&'static str, String), Sto
             let (extra, seconds) = (&task.statistics.extra, series.period_ms / 1_000);
             let positive = extra.positive.and_then(|at| extra.classes.get(usize::from(at)));
             let options = [
-                Some(advised("--name", &format!("{}-2", task.name))),
+                Some(advised("--name", format!("{}-2", task.name))),
                 Some(format!("--every {seconds}s --epsilon {}", task.privacy.epsilon())),
                 (series.label_delay_ms > 0)
                     .then(|| format!("--label-delay {}s", series.label_delay_ms / 1_000)),

@@ -403,7 +403,7 @@ fn meets_goals(name: &str, task: &Task, rows: &[Value]) -> Result<bool> {
     classes.sort();
     classes.dedup();
     let layout = Layout::of_levels(&columns, &classes, extra.target_range.map(|range| range.ends()))?
-        .unbounded(extra.counts_omissions);
+        .unbounded(extra.counts_omissions());
     let tested = |finding: &fieldmark_fl::findings::ConditionScore| {
         let family = extra.conditions.families.get(usize::from(finding.family))?;
         let column = columns

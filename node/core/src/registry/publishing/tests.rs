@@ -27,7 +27,7 @@ fn intent(name: &str) -> Intent {
 fn the_same_files_are_already_published_although_they_now_truncate_pairs_otherwise() {
     let (store, ada, id) = published();
     let mut again = release("1.0.0").with_access(Access::Feedback, vec![MIRROR]);
-    again.compares_whole_pairs = true;
+    again.mark = fieldmark_protocol::archive::ReleaseMark::new(true, false);
     let found = crate::registry::announce::published(&store, &ada.author, &again);
     assert_eq!(found.unwrap().unwrap(), Some(id));
 }

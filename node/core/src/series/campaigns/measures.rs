@@ -11,7 +11,7 @@ use super::draft::contract_sections;
 use super::{Wishes, table};
 use crate::aggregation::params::{extra_params, statistics_params};
 use crate::specs::challenges::ranking::{self, Keys};
-use crate::specs::challenges::{SpecError, omissions, target_range};
+use crate::specs::challenges::{SpecError, target_range};
 use crate::specs::spec_file::Refused;
 
 /// The numbers of bins that are tried in turn if the default does not leave room for every site.

@@ -466,7 +466,16 @@ pub(crate) fn class_count(release: &Release) -> Option<usize> {
         0 => scores.filter_map(values_per_record).max()?,
         count => count,
     };
-    (count > 1 && !super::scoring::has_open_classes(release)).then_some(count)
+    (count > 1 && !has_open_classes(release)).then_some(count)
+}
+
+/// Whether a release may predict classes that it does not list: words, or sets of labels. A multi-label model of images cannot be
+/// told from its release alone.
+fn has_open_classes(release: &Release) -> bool {
+    if release.labels.is_empty() {
+        return release.outputs.iter().any(|output| output.datatype == "BYTES");
+    }
+    release.mark.may_be_multi_label() && matches!(release.inputs.as_slice(), [input] if input.shape.len() < 3)
 }
 
 /// Whether the only output that can name a class is a string.

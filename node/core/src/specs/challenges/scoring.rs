@@ -4,7 +4,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
-    ENGINES, ExternalModel, PIXELS_RANGE, PROMPT_BYTES_MAX, PromptTask, ScoreKind, Statistic, SuppliedScore,
+    ENGINES, ExternalModel, PIXELS_RANGE, PROMPT_BYTES_MAX, PromptTask, ScoreKind, SuppliedScore,
     TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE,
 };
 
@@ -233,7 +233,11 @@ mod tests {
         let extra = Draft(&spec(PROMPTED, pin)).extra().unwrap();
         assert_eq!((extra.score, extra.metric()), (ScoreKind::Graded, "rouge_l"));
         assert_eq!(extra.external[0].pins(), "ollama, digest 0123456789ab");
-        assert!(extra.collected.contains(&Statistic::Failures));
+        assert!(
+            extra
+                .collected
+                .contains(&fieldmark_protocol::task::Statistic::Failures)
+        );
     }
 
     #[test]

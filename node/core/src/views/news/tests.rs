@@ -373,7 +373,7 @@ fn inputs_that_moved_away_from_the_author_s_data_are_drift() {
         input_reference: vec![500, 500],
         described: false,
         trained: None,
-        compares_whole_pairs: false,
+        mark: Default::default(),
         decision: Default::default(),
         origin: None,
         restriction: None,

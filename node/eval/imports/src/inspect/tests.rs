@@ -1,5 +1,6 @@
 //! What Inspect 0.3.298 wrote for its mock model, without the samples' messages.
 
+use std::fs;
 use std::io::Write as _;
 use std::path::PathBuf;
 

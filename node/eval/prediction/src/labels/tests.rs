@@ -255,25 +255,20 @@ fn a_whole_number_has_one_class_however_the_reader_spells_it() {
 }
 
 #[test]
-fn a_sign_is_part_of_a_label_in_every_task() {
-    let released = LabelRules {
-        is_released: true,
-        ..LabelRules::default()
-    };
-    for rules in [LabelRules::default(), released] {
-        for (label, classes, expected) in [
-            ("-1", ["0", "1"], None),
-            ("A-", ["A", "A+"], None),
-            ("a-", ["A+", "A-"], Some("A-")),
-            ("grade -1", ["grade 1", "grade 2"], None),
-            ("covid_19", ["COVID-19", "flu"], Some("COVID-19")),
-        ] {
-            let classes = classes.map(str::to_owned);
-            assert_eq!(
-                rules.class(label, &classes).map(String::as_str),
-                expected,
-                "{label}"
-            );
-        }
+fn a_sign_is_part_of_a_label() {
+    let rules = LabelRules::default();
+    for (label, classes, expected) in [
+        ("-1", ["0", "1"], None),
+        ("A-", ["A", "A+"], None),
+        ("a-", ["A+", "A-"], Some("A-")),
+        ("grade -1", ["grade 1", "grade 2"], None),
+        ("covid_19", ["COVID-19", "flu"], Some("COVID-19")),
+    ] {
+        let classes = classes.map(str::to_owned);
+        assert_eq!(
+            rules.class(label, &classes).map(String::as_str),
+            expected,
+            "{label}"
+        );
     }
 }

@@ -165,7 +165,7 @@ async fn only_earlier_releases_truncate_pairs_early() {
     let builder = RunnerBuilder::new(home.path(), SupervisorConfig::beside_current_exe().unwrap());
     let current = Package::read(&folder).unwrap().hash().unwrap();
     let mut earlier = current.clone();
-    earlier.compares_whole_pairs = false;
+    earlier.mark = Default::default();
     for (release, is_early) in [(current, false), (earlier, true)] {
         let spec = builder.prepare(&release, Source::Folder(&folder)).await.unwrap();
         assert_eq!(spec.tokenizer.unwrap().truncates_pairs_early, is_early);

@@ -10,7 +10,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Eligibility, Recurrence};
 use fieldmark_protocol::{Kind, PublicKey, RecordId, ReportId, merkle, text, wire};
 
-use super::challenges::{objection, operator_role};
+use super::challenges::operator_role;
 use super::*;
 use crate::aggregation::params::schema_params;
 use crate::views::simulated::{Signer, conclude};

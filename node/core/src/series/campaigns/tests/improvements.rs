@@ -8,7 +8,7 @@ use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::campaign::{ParentFinding, Participation};
-use fieldmark_protocol::machine::{Batch, Column, Store as _};
+use fieldmark_protocol::machine::{Batch, Store as _};
 use fieldmark_protocol::task::ColumnLevels;
 use fieldmark_protocol::trust::TrustPolicy;
 

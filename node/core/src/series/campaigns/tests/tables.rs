@@ -5,9 +5,7 @@ use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::task::Task;
-use fieldmark_protocol::wire;
 use fieldmark_results::isolation::IsolationLevel;
-use prost::Message as _;
 
 use super::*;
 use crate::aggregation::params;

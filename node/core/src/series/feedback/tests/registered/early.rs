@@ -143,3 +143,17 @@ fn none_opens_beside_an_open_window() {
     open_early(&mut node);
     assert!(matches!(early(&node), Err(NextError::StillOpen(name)) if name == "cats-in-use-e1"));
 }
+
+#[test]
+fn a_retired_series_opens_no_window_and_takes_no_report() {
+    for is_retired in [false, true] {
+        let mut node = operating(|task| task.statistics.extra.has_earlier_labels = is_retired);
+        register(&mut node, "first");
+        work(&mut node, 100_000);
+        agree(&mut node, 0);
+        assert_eq!(has_report(&node, ""), !is_retired);
+        assert_eq!(matches!(early(&node), Err(NextError::Retired(_))), is_retired);
+        work(&mut node, 200_000);
+        assert_eq!(window(&node, "-w1").is_none(), is_retired);
+    }
+}
