@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_protocol::campaign::{Campaign, Participation};
+use fieldmark_protocol::campaign::{Campaign, Participation, TaskPosition};
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use crate::catalogue::resolve::{Candidate, by_prefix, only};
@@ -28,6 +29,17 @@ pub struct CampaignView {
     pub created_at_ms: u64,
     /// Set when its author stopped it.
     pub stopped: Option<WithdrawnView>,
+}
+
+impl CampaignView {
+    /// The terms of its first round, whether or not that is signed.
+    #[must_use]
+    pub fn first_round(&self) -> Task {
+        self.campaign.task(&TaskPosition {
+            campaign: self.id,
+            ..TaskPosition::default()
+        })
+    }
 }
 
 /// The campaign with this record id.

@@ -324,7 +324,7 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub default_label: Option<String>,
         /// Whether reports compare labelled with unlabelled requests, so that results hide the metrics that the labels would bias.
-        /// Default: true for classes or numbers with `score_logs` or a ranking metric, unless `paired = false`.
+        /// Default: true for classes or numbers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub check_labels: Option<bool>,
         /// Whether new releases of the models enter the next window by themselves. Default: false.

@@ -270,13 +270,13 @@ impl<'a> Findings<'a> {
 
     pub(super) fn add_consent(&mut self, consent: &ConsentHealth) -> Result<(), StoreError> {
         let name = &consent.name;
+        if let Some(task) = consent.retired.as_ref().filter(|_| consent.follows) {
+            self.problems
+                .extend(retired::problem(self.store, name, task, false)?);
+            return Ok(());
+        }
         let latest = consent.latest.map(|batch| tasks::task(self.store, &batch.task));
         match latest.transpose()?.flatten() {
-            Some(view) if consent.follows && view.task.is_retired() => {
-                self.problems
-                    .extend(retired::problem(self.store, name, &view.task, false)?);
-                return Ok(());
-            }
             Some(view)
                 if consent.follows
                     || contributor::under_way(self.store)?

@@ -38,10 +38,7 @@ pub(super) fn campaigns(store: &dyn Read, operator: &PublicKey) -> Result<Vec<He
             && Series::of(store, &view.id)?.is_some_and(|series| series.stopped.is_none())
             && campaigns::progress(store, &view)?.stage != Stage::Finished
         {
-            // A round names no campaign before it is signed.
-            let mut first = view.campaign.round.clone();
-            first.training.iter_mut().for_each(|own| own.campaign = view.id);
-            problems.extend(problem(store, view.campaign.name(), &first, true)?);
+            problems.extend(problem(store, view.campaign.name(), &view.first_round(), true)?);
         }
     }
     Ok(problems)

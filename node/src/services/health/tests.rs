@@ -102,6 +102,7 @@ fn changed_terms_and_a_skipped_window_are_reported() {
     let id = Signer::identity(2).say(&mut store, Kind::Task, task.encode());
     let batch = BatchId { task: id, window: 0 };
     let mut consent = ConsentHealth {
+        retired: None,
         name: "live".to_owned(),
         follows: true,
         latest: Some(batch),

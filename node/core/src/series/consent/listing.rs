@@ -4,11 +4,12 @@ use fieldmark_api::challenges::{SkippedWindow, StandingConsent};
 use fieldmark_api::consents::ConsentRow;
 use fieldmark_api::series::JoinKind;
 use fieldmark_fl::privacy::Rho;
-use fieldmark_ledger::series;
 use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_ledger::{campaigns, series};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Task;
 
 use super::{CONSENTS, Consent, Scope, Tracked, of_series, of_task};
 use crate::aggregation::committee::{CertifiedCommittee, KeyError};
@@ -33,6 +34,8 @@ pub struct ConsentHealth {
     pub objection: Option<String>,
     /// Why the series cannot continue.
     pub blocked: Option<String>,
+    /// A task of its series, if that is retired.
+    pub retired: Option<Task>,
 }
 
 impl Consent {
@@ -77,7 +80,17 @@ impl Consent {
             decided,
             objection,
             blocked: self.blocked(store)?,
+            retired: self.retired(store)?,
         })
+    }
+
+    /// The agreed task if it is retired. A campaign may not have signed its first round.
+    pub(super) fn retired(&self, store: &dyn Read) -> Result<Option<Task>, StoreError> {
+        let task = match self.choice.scope {
+            Scope::Campaign => campaigns::campaign(store, &self.series)?.map(|view| view.first_round()),
+            _ => tasks::task(store, &self.terms)?.map(|view| view.task),
+        };
+        Ok(task.filter(Task::is_retired))
     }
 
     /// Why a feedback series is paused.
@@ -96,20 +109,20 @@ impl Consent {
 
     /// Why a series that this node follows cannot continue: its rules, the committee of its latest window, or a pause.
     pub(super) fn blocked(&self, store: &dyn Read) -> Result<Option<String>, StoreError> {
-        if self.follows()
-            && let Some(view) = self.latest(store)?
-        {
-            let error = CertifiedCommittee::check(store, &view.task)?
-                .err()
-                .filter(KeyError::is_permanent);
-            let lost = error.map(|error| format!("'{}' gets no more reports: {error}", self.name));
-            let reason = view.task.retirement().or(lost);
-            if reason.is_some() && !self.is_over(store)? {
-                return Ok(reason);
-            }
+        if !self.follows() {
+            return Ok(None);
         }
-        match self.pause() {
-            Some(reason) if self.follows() && !self.is_over(store)? => Ok(Some(reason)),
+        let checked = self
+            .latest(store)?
+            .map(|view| CertifiedCommittee::check(store, &view.task));
+        let error = checked
+            .transpose()?
+            .and_then(Result::err)
+            .filter(KeyError::is_permanent);
+        let lost = error.map(|error| format!("'{}' gets no more reports: {error}", self.name));
+        let retirement = self.retired(store)?.and_then(|task| task.retirement());
+        match retirement.or(lost).or_else(|| self.pause()) {
+            Some(reason) if !self.is_over(store)? => Ok(Some(reason)),
             _ => Ok(None),
         }
     }

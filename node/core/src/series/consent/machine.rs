@@ -191,11 +191,13 @@ impl Consents {
             ctx.log(Transition::new("series", consent.series, "blocked", reason));
         }
         if consent.choice.scope == Scope::Campaign && consent.follows() {
-            let until_ms = if consent.is_over(&ctx.view)? { 0 } else { u64::MAX };
+            let has_ended = consent.is_over(&ctx.view)? || consent.retired(&ctx.view)?.is_some();
+            let until_ms = if has_ended { 0 } else { u64::MAX };
             contributor::persons::hold_campaign(ctx, consent.series, until_ms)?;
         }
         if let Some(enrolment) = consent.enrolment()
             && let Some(agreed) = tasks::task(&ctx.view, &consent.terms)?
+            && !agreed.task.is_retired()
             && Series::of(&ctx.view, &consent.series)?.is_none_or(|series| series.stopped.is_none())
         {
             let persons = feedback::person_windows(&ctx.view, &agreed, &enrolment.dataset)?;

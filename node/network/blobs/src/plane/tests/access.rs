@@ -44,7 +44,7 @@ async fn the_rule_sees_the_named_release_on_both_ways() {
 async fn a_download_without_data_looks_like_a_blob_that_is_not_served() {
     let ((author, hash), empty) = (author(), node(CLIENT_KEY, open_to_all()));
     let _download = empty.store.open_partial(&hash, SIZE).unwrap();
-    let inquiry = wire::Inquiry { hash, size: SIZE }.encode();
+    let inquiry = Inquiry { hash, size: SIZE }.encode();
     let refusing = Answers::new(author.store.clone(), Arc::new(|_, _| false), 1);
     let downloading = Answers::new(empty.store.clone(), open_to_all(), 1);
     assert_eq!(
