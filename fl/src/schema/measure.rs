@@ -9,7 +9,7 @@
 
 use super::block::Family;
 use super::outcome::{Details, RecordOutcome};
-use super::{EntryKind, Schema, ScoreKind};
+use super::{EntryKind, Schema, ScoreKind, Statistic};
 use crate::registry::Layout;
 use thiserror::Error;
 
@@ -292,12 +292,15 @@ impl Schema {
         Ok(())
     }
 
-    /// Whether the vector is made of details rather than of plain tables.
+    /// Whether the vector is made of details rather than of plain tables, in which no model fails.
     fn needs_details(&self) -> bool {
         let extra = &self.params().statistics.extra;
         extra.missing_views
             || extra.score != ScoreKind::Correct
-            || !extra.collected.is_empty()
+            || extra
+                .collected
+                .iter()
+                .any(|statistic| *statistic != Statistic::Failures)
             || extra.ranked.is_some()
             || extra.counts_classes
             || !extra.conditions.is_empty()

@@ -221,7 +221,8 @@ impl Lone {
                 // Trusted mode stops at a model that fails on every record, which a dataset of one record can be.
                 let own = self.report(&task, modes.first().unwrap(), alone).await;
                 assert_eq!(difference, own, "{} in {:?}", alone.path, task.statistics.extra);
-                assert_eq!(own.first(), Some(&1));
+                // A record whose label is no class is counted by itself.
+                assert!(own.first() == Some(&1) || own.iter().sum::<u64>() == 1, "{own:?}");
             }
         }
     }

@@ -232,7 +232,10 @@ fn a_head_plan_must_match_the_first_round() {
         ..sample()
     };
     let error = Campaign::decode(&early.encode()).unwrap_err().to_string();
-    assert!(error.contains("version of a head campaign is 4"), "{error}");
+    assert!(
+        error.contains("protocol version that can train a head"),
+        "{error}"
+    );
 }
 
 #[test]

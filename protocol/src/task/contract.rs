@@ -382,7 +382,7 @@ mod tests {
         assert!(error(|c| c.columns[0].kind = ColumnKind::Text).contains("number or integer"));
         assert!(error(|c| c.columns[0].categories.push("a".into())).contains("type category"));
         assert!(error(|c| c.label_column = "x".into()).contains("twice"));
-        assert!(error(|c| c.classes[0].share_micro = Some([2, 1])).contains("version"));
+        assert!(error(|c| c.classes[0].share_micro = Some([2, 1])).contains("lower one first"));
         assert!(error(|c| c.classes.reverse()).contains("differ"));
         assert!(error(|c| c.columns[0].unit = "\u{1b}".into()).contains("control character"));
         assert!(error(|c| c.label_description = "a".repeat(CONTRACT_BYTES_MAX)).contains("size"));

@@ -155,7 +155,7 @@ fn rich() -> Task {
         missing_views: true,
         ..Extra::default()
     };
-    task
+    task.of_earlier_rules(1)
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn golden_bytes_of_a_task_with_further_statistics() {
 
 #[test]
 fn a_regression_survives_its_payload() {
-    let mut task = sample();
+    let mut task = Task::example();
     task.statistics.extra = Extra {
         score: ScoreKind::Closeness,
         collected: [Statistic::Regression, Statistic::Drift].into(),

@@ -293,7 +293,7 @@ fn take(store: &mut MemoryStore, record: &Record) {
 }
 
 fn values(number: usize) -> Vec<u64> {
-    vec![3, (number % 4) as u64]
+    vec![3, (number % 4) as u64, 0]
 }
 
 /// The committee as a contributor sees it, with every aggregator's certificate.
@@ -322,7 +322,8 @@ fn report(world: &World, number: usize) -> (PublicKey, Report) {
     let job = Job::Shares(ShareJob::Shard {
         shape: params::shape(&world.task),
         metadata,
-        values: values(number),
+        // An earlier task does not count unmatched labels.
+        values: values(number)[..2 + usize::from(!world.task.is_retired())].to_vec(),
         recipients: world.committee.clone(),
         seed: seed("shard", number),
     });

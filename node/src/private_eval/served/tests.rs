@@ -160,15 +160,11 @@ fn under_a_contract_class_indices_and_other_labels_are_not_scored() {
             .unwrap_or_else(|| label.into());
         let mut kept = served(Some(&matched.class), false);
         kept.truth.as_mut().unwrap().by_position = matched.by_position;
-        assert_eq!(labelled(&question, &kept, &[]).is_some(), counts, "{label}");
+        let source = labelled(&question, &kept, &classes);
+        let counted = outcome(&question, source.as_ref(), &[Some(ViewOutcome::default())]);
+        assert_eq!(counted.details.unwrap().is_unmatched, !counts, "{label}");
     }
     assert!(outcome(&question, None, &[None]).details.unwrap().is_unlabelled);
-
-    let extra = Extra { ..extra.clone() };
-    let question = Question::new(&slices, &extra);
-    let bird = labelled(&question, &served(Some("bird"), false), &[]);
-    let counted = outcome(&question, bird.as_ref(), &[Some(ViewOutcome::default())]);
-    assert!(counted.details.unwrap().is_unmatched);
 }
 
 #[test]

@@ -62,14 +62,13 @@ fn every_record_is_answered_once_with_the_value_that_divides_it() {
         .skip(1)
         .map(|row| row.split(',').nth(1).unwrap())
         .collect();
-    assert_eq!(found.column.unwrap(), cities);
-    // The model was trained on these, and a plain challenge counts right answers and confidences alone.
+    assert_eq!(found.column.clone().unwrap(), cities);
+    // The model was trained on these.
     assert_eq!(found.outcomes.len(), cities.len());
     assert!(
-        found
-            .outcomes
+        views(&found, 0)
             .iter()
-            .all(|outcome| outcome.correct == [[true]] && outcome.confidence[0][0] > 0.5)
+            .all(|view| view.correct && view.confidence > 0.5)
     );
 }
 

@@ -19,7 +19,7 @@ use crate::io::{
 use crate::lone_node::{Node, committee};
 use crate::series::contributor::{self, State};
 
-mod chain;
+pub(crate) mod chain;
 mod heads;
 mod improvements;
 mod tables;

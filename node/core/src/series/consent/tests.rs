@@ -339,7 +339,9 @@ fn each_difference_is_named() {
     assert_eq!(changed(|task| task.statistics.records_max += 1), "records_max");
     // A feedback series that does not follow releases keeps its models and noise.
     let (agreed, _) = feedback::tests::example_terms(&Node::keeping(0, 1_000_000));
-    let mut now = agreed.clone().with_window(5, 6);
+    let mut now = agreed
+        .clone()
+        .with_window(agreed.opens_at_ms, agreed.closes_at_ms + 1);
     assert_eq!(difference(&agreed, &now), None);
     now.privacy.sigma_squared += 1;
     assert_eq!(difference(&agreed, &now), Some("noise"));

@@ -249,7 +249,7 @@ fn whoever_is_too_late_by_a_wrong_clock_is_told_so() {
 
 #[test]
 fn when_a_report_sets_out_tells_nothing_of_what_its_records_did_to_the_models() {
-    let right = || Ok(vec![40, 40]);
+    let right = || Ok(vec![40, 40, 0]);
     let quick = sets_out(200, &right()).unwrap();
     let slept = sets_out(2_900, &right()).unwrap();
     assert_eq!((quick, slept), (PLANNED_MS, PLANNED_MS));
@@ -264,7 +264,7 @@ fn a_report_comes_even_where_the_evaluation_fails() {
 
 #[test]
 fn a_report_says_why_it_waits_until_it_leaves() {
-    let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+    let mut taking = Taking::part(200, &Ok(vec![40, 40, 0]));
     assert_eq!(taking.sends(OPENS_AT_MS + PLANNED_MS + 2_000), None);
     assert_eq!(taking.contribution().explained(), "", "connecting takes a moment");
     assert_eq!(taking.sends(OPENS_AT_MS + 20_000), None);
@@ -293,7 +293,7 @@ fn a_report_says_why_it_waits_until_it_leaves() {
 
 #[test]
 fn a_contribution_whose_leader_was_never_reached_says_so_at_its_end() {
-    let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+    let mut taking = Taking::part(200, &Ok(vec![40, 40, 0]));
     assert_eq!(taking.sends(CLOSES_AT_MS), None);
     let ended = taking.contribution();
     assert_eq!(ended.state, State::Failed);
@@ -306,7 +306,7 @@ fn a_contribution_whose_leader_was_never_reached_says_so_at_its_end() {
 
 #[test]
 fn a_charged_report_whose_data_is_lost_is_refunded_instead_of_sent_empty() {
-    let mut taking = Taking::part(2_000, &Ok(vec![40, 40]));
+    let mut taking = Taking::part(2_000, &Ok(vec![40, 40, 0]));
     taking.connect();
     assert_eq!(taking.sends(OPENS_AT_MS + 1_000), None);
     assert_eq!(taking.contribution().state, State::Reserved);
@@ -428,7 +428,7 @@ fn notes_of_old_are_read() {
 #[test]
 fn a_second_task_starts_at_the_planned_end_of_the_first() {
     let second_leaves = |first_takes_ms| {
-        let mut taking = Taking::part(first_takes_ms, &Ok(vec![40, 40]));
+        let mut taking = Taking::part(first_takes_ms, &Ok(vec![40, 40, 0]));
         let (task, challenge) = example_terms(&taking.node);
         let (task, name) = (task.with_name("dogs"), "dogs".to_owned());
         let challenge = Challenge { name, ..challenge };
@@ -485,19 +485,19 @@ fn scored(node: &Node, version: &str, values: &[u64]) -> Command {
 fn scored_sums_are_stored_with_their_charge_and_reported_once() {
     let mut node = joined();
     let charges = |node: &Node| crate::privacy::spending::budgets(node.store()).unwrap()[0].charges;
-    for (version, values, code) in [("2", [40, 40], "conflict"), ("1", [40, 41], "invalid")] {
+    for (version, values, code) in [("2", [40, 40, 0], "conflict"), ("1", [40, 41, 0], "invalid")] {
         let command = scored(&node, version, &values);
         assert_eq!(node.command(command).unwrap_err().code, code);
         assert!(charges(&node) == 0 && contributions(node.store()).unwrap().is_empty());
     }
-    let command = scored(&node, "1", &[40, 30]);
+    let command = scored(&node, "1", &[40, 30, 0]);
     assert_eq!(node.command(command), Ok(Reply::Joined));
     // Killed before the report is made, and joined again with other sums.
     node = node.restart();
-    let command = scored(&node, "1", &[40, 10]);
+    let command = scored(&node, "1", &[40, 10, 0]);
     assert!(node.command(command).unwrap().value::<Contribution>().is_some());
     let kept = contributions(node.store()).unwrap().swap_remove(0);
-    let values = vec![40, 30];
+    let values = vec![40, 30, 0];
     assert_eq!(
         (kept.state, kept.mode, charges(&node)),
         (State::Charged { values }, Mode::Trusted, 1)
@@ -507,7 +507,7 @@ fn scored_sums_are_stored_with_their_charge_and_reported_once() {
 #[test]
 fn leaving_refunds_a_report_only_until_it_is_sent() {
     for (end_ms, is_sent) in [(OPENS_AT_MS + 1_000, false), (CLOSES_AT_MS, true)] {
-        let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+        let mut taking = Taking::part(200, &Ok(vec![40, 40, 0]));
         taking.connect();
         assert_eq!(taking.sends(end_ms).is_some(), is_sent);
         let task = taking.contribution().task;
@@ -522,7 +522,7 @@ fn leaving_refunds_a_report_only_until_it_is_sent() {
         assert_eq!(budgets[0].rho_reserved > 0.0, is_sent);
         if !is_sent {
             assert_eq!(taking.sends(OPENS_AT_MS + 10_000), None);
-            let again = scored(&taking.node, "1", &[40, 30]);
+            let again = scored(&taking.node, "1", &[40, 30, 0]);
             assert_eq!(taking.node.command(again), Ok(Reply::Joined));
             assert!(crate::privacy::spending::budgets(taking.node.store()).unwrap()[0].rho_reserved > 0.0);
         }
@@ -537,7 +537,7 @@ fn a_report_is_in_the_audit_log_before_it_leaves_and_only_once() {
             .map(|read| read.unwrap().0);
         Vec::from_iter(log.filter(|entry| entry.action == "report"))
     };
-    let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+    let mut taking = Taking::part(200, &Ok(vec![40, 40, 0]));
     assert_eq!(taking.sends(OPENS_AT_MS + 10_000), None);
     assert_eq!(reports(&taking), [], "it has not left");
     taking.connect();
@@ -571,7 +571,7 @@ fn removing_the_trust_in_a_vendor_drops_the_scored_sums_that_rest_on_it() {
         let mut with = without.clone();
         with.models_by.insert(node.options.keys.identity.public());
         node.command(Command::Trust(with)).unwrap();
-        let mut command = scored(&node, "1", &[40, 30]);
+        let mut command = scored(&node, "1", &[40, 30, 0]);
         if let Command::Series(SeriesCommand::JoinScored { scored, .. }) = &mut command {
             scored.vendor_trust = vendor_trust;
         }

@@ -57,7 +57,7 @@ pub(crate) fn example_terms(node: &Node) -> (Task, Challenge) {
 }
 
 /// Makes a task's noise anew, after it changed.
-fn calibrate(task: &mut Task) {
+pub(in crate::series) fn calibrate(task: &mut Task) {
     let schema = Schema::new(&params::schema_params(task)).unwrap();
     task.privacy.l2_squared = params::sensitivity_squared(task, &schema);
     task.privacy.sigma_squared = task.privacy.l2_squared * 8;
@@ -237,6 +237,7 @@ fn only_feedback_windows_are_enrolled_in() {
     let mut node = Node::keeping(10, 1_000_000);
     let (mut task, challenge) = example_terms(&node);
     task.recurrence = None;
+    calibrate(&mut task);
     node.command(Command::Series(SeriesCommand::CreateChallenge {
         task,
         challenge,

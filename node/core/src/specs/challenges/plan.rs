@@ -628,6 +628,7 @@ name = "all"
             "confusion",
             "score-histogram",
             "group-confusion",
+            "failures",
         ];
         assert_eq!(names, expected);
         let shares: f64 = plan.statistics.iter().map(|row| row.share).sum();

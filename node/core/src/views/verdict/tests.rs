@@ -14,6 +14,7 @@ use fieldmark_protocol::{Kind, Record, RecordId};
 
 use super::*;
 use crate::aggregation::params::schema_params;
+use crate::series::campaigns::tests::chain::release_share;
 use crate::series::campaigns::{CampaignSummary, HeadWishes, Wishes, compose, summary};
 use crate::testing::{Signer, release};
 use crate::views::simulated::publish;
@@ -90,7 +91,7 @@ impl Ledger {
     fn trained() -> (Self, RecordId) {
         let mut ledger = Self::new(None);
         let task = ledger.campaign.task(&ledger.next);
-        let round = ledger.step(&task, Some(&[307_200, 0, -409_600, 0]));
+        let round = ledger.step(&task, Some(&[230_400, 0, -307_200, 0]));
         let result = ledger.result("1.1.0", round);
         (ledger, result)
     }
@@ -99,7 +100,11 @@ impl Ledger {
     fn step(&mut self, task: &Task, sum: Option<&[i128]>) -> RecordId {
         self.next.window += 1;
         let id = self.ada.say(&mut self.store, Kind::Task, task.encode());
-        if let Some(sum) = sum {
+        if let Some(sum) = sum.filter(|_| task.has_share_blobs()) {
+            let share = Vec::from_iter(sum.iter().map(|value| value / 2));
+            let blob = release_share(&mut self.store, &mut self.nodes, id, &share);
+            self.store.commit(&blob).unwrap();
+        } else if let Some(sum) = sum {
             publish(&mut self.store, &mut self.nodes, (id, task), 3, sum);
         }
         id
@@ -284,7 +289,7 @@ fn a_round_that_is_longer_than_its_reports_is_refused_and_not_built_on() {
     );
 
     let again = ledger.campaign.task(&ledger.next);
-    ledger.step(&again, Some(&[307_200, 0, -409_600, 0]));
+    ledger.step(&again, Some(&[230_400, 0, -307_200, 0]));
     assert_eq!(ledger.summary().released, 1);
 }
 
@@ -294,7 +299,7 @@ fn a_released_round_has_its_norm_and_its_cost() {
     let [step] = &summary.steps[..] else {
         panic!("{:?}", summary.steps)
     };
-    assert_eq!((step.kind, step.length), (StepKind::Gradients, Some(0.125)));
+    assert_eq!((step.kind, step.length), (StepKind::Gradients, Some(0.093_75)));
     assert!((summary.epsilon_released - 2.0).abs() < 0.02, "{summary:?}");
     assert!((summary.influence - 0.06).abs() < 1e-6, "{summary:?}");
     assert!(!summary.head && summary.schedule.is_empty() && summary.is_open());

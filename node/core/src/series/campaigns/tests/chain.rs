@@ -29,7 +29,7 @@ pub(super) fn release(
 }
 
 /// The same for any share.
-pub(super) fn release_share(
+pub(crate) fn release_share(
     store: &mut MemoryStore,
     committee: &mut [Signer],
     round: RecordId,

@@ -296,6 +296,7 @@ fn announce(node: &mut Node, kind: &str) -> (RecordId, RecordId) {
     let (mut terms, challenge) = feedback::tests::example_terms(node);
     terms.eligibility = Eligibility::Open;
     terms.recurrence = terms.recurrence.filter(|_| kind == "feedback");
+    feedback::tests::calibrate(&mut terms);
     let task = node.learn(&operator, Kind::Task, terms.encode());
     let challenge = Challenge { task, ..challenge };
     (node.learn(&operator, Kind::Challenge, challenge.encode()), task)

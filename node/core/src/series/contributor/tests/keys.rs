@@ -60,7 +60,7 @@ fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
         isolation: None,
         task,
         version: "1".into(),
-        values: vec![40, 40],
+        values: vec![40, 40, 0],
         counts: LocalCounts::default(),
         label_map: Default::default(),
     };
@@ -128,13 +128,13 @@ fn a_task_can_be_joined_once_its_certificate_has_arrived() {
 #[test]
 fn a_key_that_ends_before_the_upload_gets_no_report_and_nothing_is_charged() {
     for (after_ms, state) in [(50, "joined"), (200, "reserved"), (1_000, "outbox")] {
-        let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+        let mut taking = Taking::part(200, &Ok(vec![40, 40, 0]));
         assert_eq!(taking.sends(OPENS_AT_MS + after_ms), None);
         assert_eq!(taking.contribution().name(), state);
         taking.node.revoke_helper();
         assert_withheld(taking, "was revoked");
     }
-    let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+    let mut taking = Taking::part(200, &Ok(vec![40, 40, 0]));
     assert_eq!(taking.sends(OPENS_AT_MS + 1_000), None);
     certify(
         &mut taking.node,
@@ -160,7 +160,7 @@ fn assert_withheld(mut taking: Taking, cause: &str) {
 
 #[test]
 fn a_report_that_left_is_not_sent_again_after_a_revocation_and_stays_charged() {
-    let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+    let mut taking = Taking::part(200, &Ok(vec![40, 40, 0]));
     taking.connect();
     taking.sends(CLOSES_AT_MS).unwrap();
     taking.node = taking.node.restart();

@@ -113,7 +113,7 @@ fn nothing_is_spent_unless_the_task_the_plan_the_policy_and_the_budgets_allow_it
             *taking = Taking {
                 plan: SIZED_PLAN,
                 workload: taking.workload,
-                ..Taking::part(1_000, &Ok(vec![40, 40]))
+                ..Taking::part(1_000, &Ok(vec![40, 40, 0]))
             }
         },
         |taking| taking.plan.variable_ms = 30_000,

@@ -58,6 +58,7 @@ fn conditions(tests_columns: bool) -> Conditions {
         return Conditions::for_model(ConditionInputs::Other, &["cat".into(), "dog".into()], &columns);
     }
     let mut conditions = Conditions::for_inputs(ConditionInputs::Other, &["cat".into(), "dog".into()]);
+    conditions.loss = fieldmark_protocol::task::LossEncoding::Plain;
     let columns = ["a", "b", "c"].map(str::to_owned);
     conditions.families.push(ConditionFamily::Missing(columns.into()));
     conditions

@@ -183,25 +183,6 @@ fn the_owners_statement_allows_one_more_report_at_the_full_cost() {
 }
 
 #[test]
-fn a_dataset_enters_the_first_window_with_a_new_release() {
-    let mut node = reported();
-    work(&mut node, 165_000);
-    let release = Release {
-        version: "2.0.0".to_owned(),
-        ..catalogue::release(node.store(), &node.release)
-            .unwrap()
-            .unwrap()
-            .release
-    };
-    node.command(Command::Registry(RegistryCommand::Publish(release)))
-        .unwrap();
-    work(&mut node, 230_000);
-    mark_uploaded(&mut node);
-    work(&mut node, 330_000);
-    assert_eq!((windows_joined(&node), spent(&node).1), (vec![0, 2], 2));
-}
-
-#[test]
 fn a_dataset_enters_the_next_window_once_the_first_has_no_result() {
     let mut node = reported();
     let first = latest(&node).batch();

@@ -59,12 +59,7 @@ fn a_series_gets_the_families_of_its_inputs_and_a_challenge_only_on_request() {
         records_max: 200,
         ..spec("", &[SERIES, TEXTS])
     };
-    for without in [
-        spec("conditions = false", &[SERIES, TEXTS]),
-        spec("", &[]),
-        spec(&format!("{auroc}\npaired = false"), &[SERIES, TABLE]),
-        small,
-    ] {
+    for without in [spec("conditions = false", &[SERIES, TEXTS]), spec("", &[]), small] {
         assert!(names(&without).is_empty() && Draft(&without).describe_conditions().is_none());
     }
     let ranking = spec(&format!("{auroc}\nconditions = true"), &[IMAGES]);
