@@ -310,7 +310,7 @@ impl Client {
         let data = self.data.display().to_string();
         let message = format!(
             "the node for {data} runs version {version}, but this command is version {VERSION}; if the command is older, upgrade it, \
-             and otherwise stop the node and start it again with `fieldmark node run --home {}`",
+             and otherwise stop the node (Ctrl-C, SIGTERM or its service manager) and start it again with `fieldmark node run --home {}`",
             fieldmark_results::shell_quoted(&data)
         );
         Failure::new("node-version", message).into()

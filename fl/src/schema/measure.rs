@@ -300,7 +300,7 @@ impl Schema {
             || extra
                 .collected
                 .iter()
-                .any(|statistic| *statistic != Statistic::Failures)
+                .any(|statistic| statistic != Statistic::Failures)
             || extra.ranked.is_some()
             || extra.counts_classes
             || !extra.conditions.is_empty()

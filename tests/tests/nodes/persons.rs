@@ -319,7 +319,10 @@ fn a_person_column_that_nobody_states_closes_no_source() -> Result<()> {
             "customer_id,a,b,c,label",
             "the budget of source 'old' covers single rows",
         ),
-        ("customer_id,d,e,f,label", "source 'old' has the same records"),
+        (
+            "customer_id,d,e,f,label",
+            "source 'old' seems to have the same records",
+        ),
     ] {
         write("new.csv", header, &|at| format!("c{at},{}", cells(at + 10)))?;
         refused(

@@ -130,7 +130,7 @@ const RELEASES: [Release; 8] = [
             ("budget", "budget"),
             ("campaign show fraud-joint", "campaign"),
             ("consents", "consents"),
-            ("dataset list", "datasets"),
+            ("data list", "datasets"),
             ("feedback show", "feedback"),
             ("list", "held"),
             ("members list", "members"),
@@ -155,7 +155,7 @@ const RELEASES: [Release; 8] = [
             ("leaderboard polarity-in-use", "board-feedback"),
             ("budget", "budget"),
             ("consents", "consents"),
-            ("dataset list", "datasets"),
+            ("data list", "datasets"),
             ("feedback show", "feedback"),
             ("feedback windows", "windows"),
             ("list", "held"),
@@ -177,7 +177,7 @@ const RELEASES: [Release; 8] = [
             ("campaign show churn-improved", "campaign"),
             ("campaign verify churn-improved", "campaign-verify"),
             ("consents", "consents"),
-            ("dataset list", "datasets"),
+            ("data list", "datasets"),
             ("feedback windows", "windows"),
             ("list", "held"),
             ("show churn@1.0.0", "model"),
@@ -198,7 +198,7 @@ const RELEASES: [Release; 8] = [
             ("campaign show churn-improved", "campaign"),
             ("campaign verify churn-improved", "campaign-verify"),
             ("consents", "consents"),
-            ("dataset list", "datasets"),
+            ("data list", "datasets"),
             ("feedback windows", "windows"),
             ("list", "held"),
             ("show churn@1.0.0", "model"),
@@ -234,7 +234,7 @@ const REGRESSION: Release = Release {
 /// What the companies of the first four releases were asked, and how its file with the answer ends.
 const ASKED: [(&str, &str); 5] = [
     ("budget", "budget"),
-    ("dataset list", "datasets"),
+    ("data list", "datasets"),
     ("feedback show", "feedback"),
     ("issue list digits-cnn", "issues"),
     ("subscriptions", "subscriptions"),
@@ -280,7 +280,7 @@ impl Release {
         let root = folder.path().join(root);
         // Any folder's owner has the commands; whose data is opened is told by the folder.
         let programs = Programs::beside_this_test()?.with_env("LD_PRELOAD", clock_of(&root)?);
-        let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
+        let someone = Participant::init(&programs, folder.path(), "someone", &["company"])?;
         let names = names(&root.join(nodes), data)?;
         ensure!(names.iter().any(|name| name == self.company), "{names:?}");
         for name in names {
@@ -332,7 +332,7 @@ impl Release {
             .join(options.next().unwrap_or_default())
             .display()
             .to_string();
-        let mut add = vec!["dataset", "add", &table, "--name", "again"];
+        let mut add = vec!["data", "add", &table, "--name", "again"];
         add.extend(options);
         let added = company.ask(&add)?;
         ensure!(added.to_string().contains(said), "{added}");

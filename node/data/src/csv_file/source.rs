@@ -43,7 +43,7 @@ impl FileEncoding {
     /// Advises `--encoding`, unless a byte order mark would override it.
     pub(super) fn refusal(self, path: &Path, problem: EncodingError) -> DataError {
         let example = match problem {
-            EncodingError::Nul => "utf-16le",
+            EncodingError::Nul => "utf-16le or utf-16be",
             _ => "windows-1252",
         };
         DataError::Encoding {

@@ -24,7 +24,7 @@ pub(super) fn problem(
     let ((noun, arguments), name) = (creation(store, task)?, shell_quoted(name));
     let create = format!("`fieldmark {noun} create {arguments}`");
     Ok(Some(RETIRED.problem(match is_operator {
-        true => format!("{reason}; run `fieldmark {noun} stop {name}`, and create it again with {create}"),
+        true => format!("{reason}; run `fieldmark {noun} stop {name} --reason retired`, and create it again with {create}"),
         false => format!("{reason}; run `fieldmark {noun} leave {name}`, and ask its operator to create it again with {create}"),
     })))
 }

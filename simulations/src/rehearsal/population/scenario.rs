@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fieldmark_fl::schema::{Extra, Schema, SchemaParams, Statistics};
+use fieldmark_fl::schema::{Extra, Schema, SchemaParams, Statistic, Statistics};
 use fieldmark_node_core::specs::challenges::ChallengeSpec;
 use serde::Deserialize;
 use serde_json::json;
@@ -138,6 +138,7 @@ impl FieldScenario {
                 paired: !missing_views,
                 extra: Extra {
                     missing_views,
+                    collected: [Statistic::Failures].into_iter().collect(),
                     omitted: Some(fieldmark_fl::schema::Omitted::Labels),
                     ..Extra::default()
                 },

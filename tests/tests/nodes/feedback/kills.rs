@@ -23,11 +23,11 @@ const ROUNDS: usize = 14;
 const WINDOWS: usize = 3;
 /// How many later requests a late label waits for.
 const LAG: usize = 60;
-/// The windows overflow, so requests also displace each other.
+/// The windows overflow, so requests also displace each other. Without a label check, each has one list of members.
 const SERIES: Series<'static> = Series {
     opens_in_seconds: 15,
     period_seconds: 12,
-    feedback: "label_delay = 3",
+    feedback: "label_delay = 3\ncheck_labels = false",
     ..Series::DEFAULT
 };
 

@@ -51,7 +51,7 @@ impl Archive {
         let mut archive = Self {
             nodes: Vec::new(),
             options: NodeOptions::default(),
-            someone: Participant::init(&programs, folder.path(), "someone", &["contributor"])?,
+            someone: Participant::init(&programs, folder.path(), "someone", &["company"])?,
             passphrase,
             root: folder.path().join(release),
             folder,
@@ -74,7 +74,7 @@ impl Archive {
         let programs = Programs::beside_this_test()?
             .with_env("FIELDMARK_PASSPHRASE", self.passphrase)
             .with_env("LD_PRELOAD", clock_at(&own, time)?);
-        self.someone = Participant::init(&programs, &own, "someone", &["contributor"])?;
+        self.someone = Participant::init(&programs, &own, "someone", &["company"])?;
         Ok(())
     }
 
@@ -193,12 +193,23 @@ fn a_backup_of_0_5_0_keeps_its_charges_and_its_series_of_version_12_sends_nothin
     let spending = [("customers", 17, 0.487_370_321_377)];
     let printed = json!([{"epsilon": 6.0, "limit": 6.0, "source": "customers"}]);
     archive.restore_acme(RESEARCHER, &printed, &spending)?;
-    stays_retired(
-        &archive.start_a_week_later()?,
-        "churn-in-use",
-        "--dataset customers",
-    )?;
-    has_spent(&archive.party(RESTORED), &spending)
+    let parties = archive.start_a_week_later()?;
+    stays_retired(&parties, "churn-in-use", "--dataset customers")?;
+    has_spent(&archive.party(RESTORED), &spending)?;
+
+    // The commands that `status` prints replace the series.
+    let [operator, _] = &parties;
+    let advice = retirements(operator)?.concat();
+    for command in advice
+        .split('`')
+        .filter_map(|part| part.strip_prefix("fieldmark "))
+    {
+        operator.ask(&Vec::from_iter(command.split(' ')))?;
+    }
+    operator.ask(&["challenge", "show", "churn-in-use-2"])?;
+    until("the condition to end", LIMIT, || {
+        Ok(retirements(operator)?.is_empty().then_some(()))
+    })
 }
 
 #[test]

@@ -52,7 +52,7 @@ impl Network {
             UNIX_EPOCH + Duration::from_secs(seconds.context("no time")? + 2),
         )?;
         let programs = Programs::beside_this_test()?.with_env("LD_PRELOAD", clock);
-        let someone = Participant::init(&programs, &own, "someone", &["contributor"])?;
+        let someone = Participant::init(&programs, &own, "someone", &["company"])?;
         let party = |name: &str| {
             let mut party = someone.with_data(&self.root.join(name).join("node"));
             name.clone_into(&mut party.name);
@@ -150,7 +150,7 @@ fn an_unfinished_campaign_finishes_and_its_dataset_keeps_its_unit_and_budget() -
     );
     still_told(
         at(&before, "/dataset list")?,
-        &network.ask("acme", "dataset list")?,
+        &network.ask("acme", "data list")?,
         "datasets",
     )?;
     let (before, now) = (at(&before, "/budget/budgets/0")?, at(&budget, "/budgets/0")?);

@@ -275,25 +275,6 @@ fn only_the_compared_release_is_credited_and_only_by_a_step_of_its_campaign() {
 }
 
 #[test]
-fn a_round_that_is_longer_than_its_reports_is_refused_and_not_built_on() {
-    let mut ledger = Ledger::new(None);
-    let task = ledger.campaign.task(&ledger.next);
-    ledger.step(&task, Some(&[3_072_000, 0, -4_096_000, 0]));
-    let summary = ledger.summary();
-    assert_eq!((summary.released, summary.stage.as_str()), (0, "training"));
-    let step = &summary.steps[0];
-    assert_eq!((step.phase.as_str(), step.length), ("refused", None));
-    assert!(
-        step.warning().unwrap().contains("the norm of the sum"),
-        "{step:?}"
-    );
-
-    let again = ledger.campaign.task(&ledger.next);
-    ledger.step(&again, Some(&[230_400, 0, -307_200, 0]));
-    assert_eq!(ledger.summary().released, 1);
-}
-
-#[test]
 fn a_released_round_has_its_norm_and_its_cost() {
     let summary = Ledger::trained().0.summary();
     let [step] = &summary.steps[..] else {

@@ -209,7 +209,7 @@ fn the_encoding_option_is_advised_only_where_it_applies() {
         (
             "a.csv",
             utf16(CLEAN, u16::to_le_bytes),
-            "such as --encoding utf-16le",
+            "such as --encoding utf-16le or utf-16be",
         ),
         (
             "a.csv",

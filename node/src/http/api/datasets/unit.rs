@@ -55,7 +55,7 @@ pub(super) fn check_copies(
     for source in datasets::overlapping_sources(store, sketch)? {
         if covers_rows(store, &source)? {
             let doubt = format!(
-                "source '{source}' has the same records, and its budget covers single rows; {}",
+                "source '{source}' seems to have the same records, and its budget covers single rows; {}",
                 choice(add, &column)
             );
             return Err(refusal(&column, &doubt));
