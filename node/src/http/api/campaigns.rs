@@ -78,6 +78,7 @@ pub(crate) async fn show(
         let (sites, class_shares) = compared
             .map(|board| (board.sites, board.class_shares))
             .unwrap_or_default();
+        let record = fieldmark_ledger::log::record(store, &view.id)?;
         Ok(CampaignDetail {
             summary,
             sites,
@@ -86,7 +87,9 @@ pub(crate) async fn show(
             own: own(node, store, &view)?,
             progress: None,
             reports_received: None,
-            payload: hex::encode(view.campaign.encode()),
+            payload: record
+                .map(|record| hex::encode(record.payload()))
+                .unwrap_or_default(),
             table: crate::training::overview::joint(store, &view)?.map(Box::new),
         })
     })

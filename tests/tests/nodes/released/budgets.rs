@@ -271,3 +271,21 @@ fn an_archived_operator_opens_no_later_window_and_archived_consents_send_nothing
     }
     Ok(())
 }
+
+/// Otherwise it would use up the requests and the persons that its successor needs.
+#[test]
+#[ignore = "slow: released versions"]
+fn a_retired_series_takes_no_new_request() -> Result<()> {
+    let Some(mut archive) = Archive::unpack("765e1638", PASSPHRASE)? else {
+        return Ok(());
+    };
+    let (company, log) = (archive.start("acme/node")?, archive.root.join("log.csv"));
+    let seconds = archive.made()?.duration_since(UNIX_EPOCH)?.as_secs() + 3_600;
+    fs::write(&log, format!("id,time,class,text\nnew,{seconds},positive,good\n"))?;
+    let line = format!(
+        "feedback log polarity {} --id id --time time --prediction class",
+        log.display()
+    );
+    let logged = company.ask(&Vec::from_iter(line.split(' ')))?;
+    still_told(&json!({ "stored": 1, "in_windows": 0 }), &logged, "feedback log")
+}

@@ -95,7 +95,11 @@ impl Network {
     fn shows_the_same(&self, name: &str) -> Result<()> {
         let expected = self.read(&format!("expected/{name}.json"))?;
         let mut outputs = expected.as_object().context("no commands")?.iter();
-        outputs.try_for_each(|(line, before)| still_told(before, &self.ask(name, line)?, line))
+        outputs.try_for_each(|(line, before)| {
+            // The fixtures name this command as it was called then.
+            let now = self.ask(name, &line.replace("dataset list", "data list"))?;
+            still_told(before, &now, line)
+        })
     }
 
     /// Checks that no node regards a series as retired.
