@@ -133,7 +133,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         }
         Remedy::Unsubscribe => "remove one with `fieldmark unsubscribe`",
         Remedy::TrustAggregator => {
-            "if you believe that one of its aggregators is honest, name them all in `fieldmark trust add --together A B`"
+            "if you believe that one of its aggregators is honest, name them all in `fieldmark trust add A B`"
         }
         Remedy::TrustAuthor { author } => &format!(
             "if you trust its vendor, run `fieldmark trust add --vendor {author}`, or join a challenge or a head campaign \

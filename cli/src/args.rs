@@ -278,7 +278,7 @@ pub(crate) struct Init {
     /// Public display name [default: derived from the identity]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Identity to trust by itself as an aggregator (repeatable)
+    /// Aggregator to trust (repeatable); together they form one set, as in `trust add`
     #[arg(long, value_name = "IDENTITY")]
     pub(crate) trust: Vec<String>,
     /// Role of the node (repeatable) [default: company and vendor]
@@ -315,9 +315,12 @@ pub(crate) struct Trust {
 #[derive(Debug, Subcommand)]
 pub(crate) enum TrustAction {
     /// Add trusted identities
+    ///
+    /// The aggregators of one command form one set: you assume that at least one of them is honest, and your reports go only to
+    /// committees that include all of them.
     #[command(
-        after_help = "Examples:\n  fieldmark trust add --together field-lab university --challenge digits-on-tills\n  \
-                      fieldmark trust add 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29\n  \
+        after_help = "Examples:\n  fieldmark trust add field-lab university --challenge digits-on-tills\n  \
+                      fieldmark trust add --alone 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29\n  \
                       fieldmark trust add --vendor 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
     )]
     Add(TrustAdd),
@@ -336,12 +339,15 @@ pub(crate) struct TrustAdd {
     /// Names, fingerprints or keys
     #[arg(required = true, value_name = "IDENTITY")]
     pub(crate) identities: Vec<String>,
-    /// Assume only that at least one of these aggregators is honest
-    ///
-    /// Reports then go only to committees that include all of them. By default, each aggregator is trusted by itself: any committee
-    /// that includes it gets your reports, so it could read them together with a second identity of its own.
+    /// Trust these aggregators as one set (the default)
     #[arg(long, conflicts_with_all = ["author", "models_by", "endorser"])]
     pub(crate) together: bool,
+    /// Trust each of these aggregators by itself
+    ///
+    /// Any committee that includes one of them then gets your reports, so that aggregator could read them with a second identity of
+    /// its own.
+    #[arg(long, conflicts_with_all = ["together", "author", "models_by", "endorser"])]
+    pub(crate) alone: bool,
     /// Resolve names against this challenge's committee
     ///
     /// By default, a name is accepted only if no other known identity has a similar one, and you confirm its fingerprint.

@@ -92,7 +92,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: an aggregator is trusted by itself"
+          summary: "{{ $labels.instance }}: trusted aggregators are unconfirmed, and count as one set"
       - alert: FieldmarkRestrictedExposed
         expr: fieldmark_node_condition{condition="restricted-exposed"} == 1
         for: 1m

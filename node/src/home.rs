@@ -282,7 +282,7 @@ fn trust_text(trust: &TrustPolicy) -> String {
     if !trust.only_in_sets.is_empty() || !trust.sets.is_empty() {
         let sets = trust.sets.iter().map(|set| format!("  [\n{}  ],\n", list(set)));
         text = format!(
-            "# Aggregators that protect a report only in a whole set. Each of the others does so by itself.\nonly_in_sets = [\n{}]\n\
+            "# Aggregators that protect a report only in a whole set. The others count as one further set.\nonly_in_sets = [\n{}]\n\
              # Each set is assumed to have an honest member. Reports go only to a committee that contains a set.\nsets = [\n{}]\n",
             list(&trust.only_in_sets),
             String::from_iter(sets)

@@ -25,7 +25,7 @@ pub struct TrustPolicy {
     /// Sets of those aggregators, each assumed to have at least one honest member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sets: Vec<BTreeSet<PublicKey>>,
-    /// The aggregators that protect a report only as `sets` states. Each of the others is assumed to be honest by itself.
+    /// The aggregators that protect a report only as `sets` states. The others are unconfirmed, and count as one further set.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub only_in_sets: BTreeSet<PublicKey>,
     /// Vendors whose Python models may run on private records, although nobody can check what state such a model keeps. It does
@@ -84,9 +84,9 @@ impl TrustPolicy {
     #[must_use]
     pub fn assumptions(&self) -> Vec<BTreeSet<PublicKey>> {
         let is_valid = |set: &&BTreeSet<PublicKey>| !set.is_empty() && set.is_subset(&self.aggregators);
-        let singles = self.unconfirmed().into_iter().map(|key| BTreeSet::from([key]));
-        let all = BTreeSet::from_iter(self.sets.iter().filter(is_valid).cloned().chain(singles));
-        all.into_iter().collect()
+        let unconfirmed = self.unconfirmed();
+        let all = self.sets.iter().chain([&unconfirmed]).filter(is_valid);
+        BTreeSet::from_iter(all.cloned()).into_iter().collect()
     }
 
     /// The aggregators that are assumed to be honest by themselves.
@@ -96,7 +96,8 @@ impl TrustPolicy {
         sets.filter(|set| set.len() == 1).flatten().collect()
     }
 
-    /// Those of them that an earlier version or an editor listed. Their owner may have meant only that one of them is honest.
+    /// The aggregators that an earlier version or an editor listed without a set. Their owner may have meant only that one of them is
+    /// honest, so they count as one set.
     #[must_use]
     pub fn unconfirmed(&self) -> BTreeSet<PublicKey> {
         &self.aggregators - &self.only_in_sets
@@ -106,25 +107,42 @@ impl TrustPolicy {
     pub fn add_set(&mut self, members: BTreeSet<PublicKey>) {
         // A set that has lost a member must not return with that member.
         self.sets.retain(|set| set.is_subset(&self.aggregators));
-        for key in &members {
-            if self.aggregators.insert(*key) || members.len() == 1 {
-                self.only_in_sets.insert(*key);
-            }
-        }
+        self.only_in_sets.extend(&members - &self.aggregators);
+        self.aggregators.extend(&members);
         if !members.is_empty() && !self.sets.contains(&members) {
             self.sets.push(members);
         }
     }
 
-    /// Replaces the trust in each of these aggregators by itself with the assumption that one of them is honest.
+    /// Adds a set that the owner names. Its members are no longer unconfirmed, nor trusted by themselves unless it has only one.
     pub fn regroup(&mut self, members: BTreeSet<PublicKey>) {
-        self.sets.retain(|set| set.len() > 1 || !set.is_subset(&members));
+        if !members.is_disjoint(&self.unconfirmed()) {
+            self.confirm();
+        }
+        self.sets
+            .retain(|set| set.len() > 1 || *set == members || !set.is_subset(&members));
+        self.add_set(members);
+    }
+
+    /// Whether a set is one aggregator that is trusted, but not by itself. Adding it would only undo the protection of its sets.
+    #[must_use]
+    pub fn singles_out(&self, members: &BTreeSet<PublicKey>) -> bool {
+        members.len() == 1 && members.is_subset(&(&self.aggregators - &self.singles()))
+    }
+
+    /// Stores the unconfirmed aggregators as the set that they count as. Taking one out instead would leave a smaller set, which
+    /// covers more committees.
+    fn confirm(&mut self) {
+        let members = self.unconfirmed();
         self.only_in_sets.extend(&members);
         self.add_set(members);
     }
 
     /// Stops trusting an aggregator, and withdraws every set that it is in. Returns whether it was trusted.
     pub fn remove(&mut self, aggregator: &PublicKey) -> bool {
+        if self.unconfirmed().contains(aggregator) {
+            self.confirm();
+        }
         self.sets.retain(|set| !set.contains(aggregator));
         self.only_in_sets.remove(aggregator);
         self.aggregators.remove(aggregator)
@@ -228,23 +246,74 @@ mod tests {
         assert_eq!(policy.assumptions(), [keys(&[2, 3])]);
     }
 
-    #[test]
-    fn stored_single_keys_stay_until_they_are_regrouped() {
-        let mut policy = TrustPolicy {
-            aggregators: keys(&[1, 2]),
+    /// A policy as versions before 0.6.0 stored it.
+    fn stored(digits: &[u8]) -> TrustPolicy {
+        TrustPolicy {
+            aggregators: keys(digits),
             ..TrustPolicy::default()
-        };
-        policy.add_set(keys(&[1, 3]));
-        assert_eq!(
-            (policy.singles(), policy.unconfirmed()),
-            (keys(&[1, 2]), keys(&[1, 2]))
-        );
-        policy.add_set(keys(&[1]));
-        assert_eq!(
-            (policy.singles(), policy.unconfirmed()),
-            (keys(&[1, 2]), keys(&[2]))
-        );
+        }
+    }
+
+    #[test]
+    fn unconfirmed_keys_count_as_one_set_until_the_owner_regroups_them() {
+        let mut policy = stored(&[1, 2, 3]);
+        assert_eq!(policy.assumptions(), [keys(&[1, 2, 3])]);
+        policy.add_set(keys(&[1, 4]));
+        assert_eq!(policy.unconfirmed(), keys(&[1, 2, 3]));
         policy.regroup(keys(&[1, 2]));
-        assert_eq!(policy.assumptions(), [keys(&[1, 2]), keys(&[1, 3])]);
+        assert_eq!(policy.unconfirmed(), keys(&[]));
+        assert_eq!(
+            policy.assumptions(),
+            [keys(&[1, 2]), keys(&[1, 2, 3]), keys(&[1, 4])]
+        );
+    }
+
+    /// Starts from every choice of unconfirmed keys and one set over four identities.
+    #[test]
+    fn a_change_covers_no_further_committee_except_with_the_set_that_it_names() {
+        let subset = |bits: u8| Vec::from_iter((0..4_u8).filter(|at| (bits >> at) & 1 == 1));
+        let subsets = Vec::from_iter((0..16).map(subset));
+        for (listed, set) in subsets
+            .iter()
+            .flat_map(|one| subsets.iter().map(move |other| (one, other)))
+        {
+            let mut before = stored(listed);
+            before.add_set(keys(set));
+            let is_implied = |set: &BTreeSet<PublicKey>| !before.covering(set).is_empty();
+            for named in subsets.iter().map(|digits| keys(digits)) {
+                let mut regrouped = before.clone();
+                regrouped.regroup(named.clone());
+                let sets = regrouped.assumptions();
+                assert!(
+                    sets.iter().all(|set| *set == named || is_implied(set)),
+                    "{before:?} {named:?}"
+                );
+                let mut removed = before.clone();
+                for key in &named {
+                    removed.remove(key);
+                }
+                assert!(
+                    removed.assumptions().iter().all(is_implied),
+                    "{before:?} {named:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_named_set_ends_the_trust_in_its_members_by_themselves() {
+        let mut policy = stored(&[1]);
+        policy.regroup(keys(&[2]));
+        policy.regroup(keys(&[3]));
+        policy.regroup(keys(&[1, 2]));
+        assert_eq!(policy.assumptions(), [keys(&[1, 2]), keys(&[3])]);
+        let before = policy.clone();
+        policy.regroup(keys(&[3]));
+        policy.regroup(keys(&[1, 2]));
+        assert_eq!(policy, before);
+        assert!(policy.singles_out(&keys(&[1])) && stored(&[1, 2]).singles_out(&keys(&[1])));
+        for harmless in [keys(&[3]), keys(&[4]), keys(&[1, 2])] {
+            assert!(!policy.singles_out(&harmless));
+        }
     }
 }

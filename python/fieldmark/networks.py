@@ -45,9 +45,12 @@ class Networks(Connection):
         rows = self._ask("network", "aggregators")["aggregators"]
         return selected(rows, "name", "trusted", "completed", "aborted", "too_few_reports", "withheld", "identity")
 
-    def trust(self, aggregators: Names) -> None:
-        """Trusts aggregators, given by fingerprint or key. A report is private if one aggregator of its committee is honest."""
-        self._ask("trust", "add", "--", *several(aggregators))
+    def trust(self, aggregators: Names, *, alone: bool = False) -> None:
+        """Trusts aggregators, given by fingerprint or key, as one set: reports go only to committees that include all of them.
+
+        With `alone`, each is trusted by itself, and so could read your reports with a second identity of its own.
+        """
+        self._ask("trust", "add", *options(alone=alone), "--", *several(aggregators))
 
     def request_admission(self, domain: str, *, endorser: str | None = None, wait: float | None = None) -> Row:
         """Asks an endorser, by default the network's, to admit the company that controls `domain`.

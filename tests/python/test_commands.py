@@ -45,6 +45,10 @@ class Commands(unittest.TestCase):
         self.assertEqual(self.words(fieldmark.sign_defaults, "a,b")[2:], ["--committee=a,b"])
         self.assertEqual(self.words(fieldmark.sign_defaults, "a,b", endorsers=[])[2:], ["--committee=a,b", "--no-endorsers"])
 
+    def test_aggregators_are_trusted_alone_only_on_request(self) -> None:
+        self.assertEqual(self.words(fieldmark.trust, ["a", "b"]), ["trust", "add", "--", "a", "b"])
+        self.assertEqual(self.words(fieldmark.trust, ["a", "b"], alone=True), ["trust", "add", "--alone", "--", "a", "b"])
+
     def test_joining_by_url_consents_only_if_told_to(self):
         self.assertEqual(self.words(fieldmark.join, "URL"), ["join", "--", "URL"])
         self.assertEqual(self.words(fieldmark.join, "URL", yes=True), ["join", "--yes", "--", "URL"])

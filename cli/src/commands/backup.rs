@@ -34,13 +34,13 @@ pub(crate) fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow
     let mut join = known.through;
     join.extend(home.config.bootstrap.iter().cloned());
     join.extend(home.joined()?);
-    // This part has no sets, so it lists only the aggregators that the owner trusts by themselves.
+    // This part has no sets, so it lists the members of the owner's own sets. Restored, they count as one set, which each of those implies.
     let adopted = home.defaults()?;
     let mut trust = adopted.map_or_else(
         || home.trust.clone(),
         |adopted| adopted.withdraw(&home.trust, &[].into()),
     );
-    trust.aggregators = trust.singles();
+    trust.aggregators = trust.assumptions().into_iter().flatten().collect();
     trust.sets.clear();
     trust.only_in_sets.clear();
     let state = StateKey::generate()?;
@@ -156,8 +156,9 @@ pub(crate) fn restore(global: &Global, args: &Restore, out: &Output) -> anyhow::
     report_settings(&home, has_settings, out);
     if home.defaults()?.is_none() && !home.trust.unconfirmed().is_empty() {
         out.note(
-            "Each aggregator in `fieldmark trust list` is now trusted by itself. A backup of version 0.4.0 or earlier also lists a \
-             public network's defaults there: remove those, and run `fieldmark join URL` again.",
+            "The aggregators in `fieldmark trust list` count as one set until you confirm each committee with `fieldmark trust add A B`. \
+             A backup of version 0.4.0 or earlier also lists a public network's defaults there: remove those, and run \
+             `fieldmark join URL` again.",
         );
     }
     if home.approvers().is_ok_and(|names| !names.is_empty()) {

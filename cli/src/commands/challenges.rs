@@ -109,7 +109,7 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
 fn trusting(challenge: &ChallengeDetail, data: &str) -> String {
     if let Some(gap) = &challenge.uncovered {
         return format!(
-            "\n\nThis node will not contribute: {}. If you believe that, name them all in:\n  fieldmark trust add --together A B{data}",
+            "\n\nThis node will not contribute: {}. If you believe that, name them all in:\n  fieldmark trust add A B{data}",
             text::plain(gap)
         );
     }

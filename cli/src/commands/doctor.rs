@@ -144,7 +144,7 @@ fn data_folder(dir: &Path, checks: &mut Vec<Check>) -> Option<Home> {
             );
             checks.push(Check::good("data folder", detail));
             if home.trust.aggregators.is_empty() {
-                let fix = "trust a committee with `fieldmark trust add --together A B`";
+                let fix = "trust a committee with `fieldmark trust add A B`";
                 let detail = "no trusted aggregators, so this node will not contribute to any challenge";
                 checks.push(Check::bad("trust policy", detail, Some(fix)).optional());
             }

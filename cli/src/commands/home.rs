@@ -1,11 +1,11 @@
 //! `init` and `trust`: the data folder. Both work without a node, except for names and fingerprints.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSeat, Mode};
 use fieldmark_api::consents::{StoppedReport, TrustBasis};
-use fieldmark_api::marketplace::trust_command;
 use fieldmark_api::series::Consents;
 use fieldmark_fl::seal;
 use fieldmark_ledger::identity;
@@ -15,7 +15,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use serde_json::json;
 
 use super::audit::events;
-use super::invite::{data_option, needed_data_option};
+use super::invite::data_option;
 use super::publishers::resolve;
 use crate::args::{Global, Init, RoleArg, Trust, TrustAction, TrustAdd};
 use crate::client::{Client, data_dir, encoded};
@@ -31,8 +31,8 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
         RoleArg::Contributor => Role::Contributor,
         RoleArg::Provider | RoleArg::Researcher => Role::Provider,
     };
-    let (singles, mut trust) = (BTreeSet::from_iter(keys(&args.trust)?), TrustPolicy::default());
-    singles.iter().for_each(|key| trust.add_set([*key].into()));
+    let mut trust = TrustPolicy::default();
+    trust.regroup(keys(&args.trust)?.into_iter().collect());
     let options = InitOptions {
         name: args.name.clone(),
         network: Some(args.network.clone()),
@@ -43,7 +43,7 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
     let mut home = Home::create(&dir, options)?;
     if !args.trust.is_empty() {
         events::save_trust(&mut home, trust, out)?;
-        out.note(&each_by_itself(&singles, global));
+        out.note(meaning(&home.trust.aggregators, false));
     }
     let (_, hpke) = seal::keypair(&home.hpke_seed);
     let (identity, node_key) = (home.identity.public(), home.node_key.public());
@@ -105,20 +105,12 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
             after_removal(List::of(args.author, args.models_by, args.endorser))
         ));
     }
-    // A node that is not running checks its reports when it starts.
-    if let (TrustAction::Remove(removal), Ok(endpoint)) = (&args.action, Endpoint::find(&dir)) {
-        let client = Client::with_timeout(endpoint, &dir, events::WAIT_MAX);
-        match client.post::<Vec<StoppedReport>>("trust/reload", &()) {
-            Ok(stopped) => stopped
-                .iter()
-                .for_each(|report| out.note(&text::plain(&report.to_string()))),
-            Err(error) => out.warning(&format!("cannot list the reports that this stopped: {error}")),
-        }
-        if removal.models_by
-            && let Err(error) = name_series(&client, out)
-        {
-            out.warning(&format!("cannot list the series that this affects: {error}"));
-        }
+    if let TrustAction::Remove(removal) = &args.action
+        && let Some(client) = reload(&dir, out)
+        && removal.models_by
+        && let Err(error) = name_series(&client, out)
+    {
+        out.warning(&format!("cannot list the series that this affects: {error}"));
     }
     if matches!(args.action, TrustAction::Remove(_)) && !policy.aggregators.is_empty() {
         out.note("Still trusted:");
@@ -126,62 +118,70 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
     list(&home.trust, out)
 }
 
+/// Applies the saved policy to a running node, and prints the reports that this stopped. A stopped node checks them when it starts.
+fn reload(dir: &Path, out: &Output) -> Option<Client> {
+    let client = Client::with_timeout(Endpoint::find(dir).ok()?, dir, events::WAIT_MAX);
+    match client.post::<Vec<StoppedReport>>("trust/reload", &()) {
+        Ok(stopped) => stopped
+            .iter()
+            .for_each(|report| out.note(&text::plain(&report.to_string()))),
+        Err(error) => out.warning(&format!("cannot list the reports that this stopped: {error}")),
+    }
+    Some(client)
+}
+
 /// `trust add`
 fn add(global: &Global, home: &mut Home, args: &TrustAdd, out: &Output) -> anyhow::Result<()> {
     let keys = BTreeSet::from_iter(to_add(global, args, out)?);
-    let (kind, mut policy) = (
-        List::of(args.author, args.models_by, args.endorser),
-        home.trust.clone(),
-    );
+    let kind = List::of(args.author, args.models_by, args.endorser);
+    let mut policy = home.trust.clone();
+    match kind {
+        List::Aggregators if args.alone => keys.iter().for_each(|key| policy.regroup([*key].into())),
+        List::Aggregators if policy.singles_out(&keys) => return Err(needs_alone(&keys).into()),
+        List::Aggregators => policy.regroup(keys.clone()),
+        other => chosen(&mut policy, other).extend(&keys),
+    }
+    let regrouped = &home.trust.singles() - &policy.singles();
+    events::save_trust(home, policy, out)?;
     let mut added = TrustPolicy::default();
     chosen(&mut added, kind).extend(&keys);
-    let mut note = None;
-    match kind {
-        List::Aggregators if !args.together || keys.len() == 1 => {
-            keys.iter().for_each(|key| policy.add_set([*key].into()));
-            note = Some(each_by_itself(&keys, global));
-        }
-        List::Aggregators if keys.is_subset(&policy.singles()) => {
-            policy.regroup(keys);
-            note = Some("These aggregators are no longer trusted by themselves, only together.".to_owned());
-        }
-        List::Aggregators => {
-            // An earlier version stored these from an invite or from advice, so the owner never chose one by itself.
-            let earlier = Vec::from_iter((&keys & &policy.unconfirmed()).iter().map(PublicKey::fingerprint));
-            if !earlier.is_empty() {
-                out.note(&format!(
-                    "No longer trusted by itself, only in this set: {}.",
-                    earlier.join(", ")
-                ));
-            }
-            policy.only_in_sets.extend(&keys);
-            let alone =
-                Vec::from_iter((&keys & &policy.singles()).iter().map(PublicKey::fingerprint)).join(", ");
-            note = (!alone.is_empty()).then(|| {
-                format!("Still trusted by itself: {alone}. To end that, run `fieldmark trust remove IDENTITY`, and repeat this command.")
-            });
-            policy.add_set(keys);
-        }
-        other => chosen(&mut policy, other).extend(keys),
-    }
-    events::save_trust(home, policy, out)?;
     home.keep_trusted(&added)?;
     list(&home.trust, out)?;
-    note.iter().for_each(|note| out.note(note));
+    if matches!(kind, List::Aggregators) {
+        out.note(meaning(&keys, args.alone));
+    }
+    if !regrouped.is_empty() {
+        out.note(&format!(
+            "No longer trusted by itself, only in this set: {}. To undo that, use `fieldmark trust add --alone IDENTITY`.",
+            fingerprints(&regrouped, ", ")
+        ));
+        reload(home.path(), out);
+    }
     Ok(())
 }
 
-/// What trusting single aggregators means.
-fn each_by_itself(keys: &BTreeSet<PublicKey>, global: &Global) -> String {
-    let meaning = "any committee that includes it gets your reports, so it could read them with a second identity of its own";
-    match keys.len() {
-        1 => format!("This aggregator is trusted by itself: {meaning}."),
-        _ => format!(
-            "Each of these aggregators is trusted by itself: {meaning}. To assume only that one of them is honest, run:\n  {}{}",
-            trust_command(keys.iter().copied()),
-            needed_data_option(global)
-        ),
+/// What the owner assumes by trusting these aggregators.
+fn meaning(keys: &BTreeSet<PublicKey>, is_alone: bool) -> &'static str {
+    if is_alone || keys.len() == 1 {
+        "Any committee that includes an aggregator that is trusted by itself gets your reports, so that aggregator could read them \
+         with a second identity of its own. To assume only that one member of a committee is honest, name them all in \
+         `fieldmark trust add A B`."
+    } else {
+        "These aggregators form one set: you assume that at least one of them is honest, and a committee must include all of them."
     }
+}
+
+/// The refusal to trust an aggregator by itself without `--alone`, if it is already trusted in a set.
+fn needs_alone(keys: &BTreeSet<PublicKey>) -> Failure {
+    Failure::usage(format!(
+        "{} is already trusted, but not by itself; on its own, it could read your reports with a second identity. Name all \
+         aggregators of the committee in one command, or add --alone to trust this one in any committee",
+        fingerprints(keys, ", ")
+    ))
+}
+
+fn fingerprints(keys: &BTreeSet<PublicKey>, separator: &str) -> String {
+    Vec::from_iter(keys.iter().map(PublicKey::fingerprint)).join(separator)
 }
 
 /// Names the series whose trusted mode has ended, and those that keep it whoever is trusted.
@@ -252,7 +252,7 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
             lines.join("\n")
         };
         let mut text = if policy.aggregators.is_empty() {
-            "no trusted aggregators; trust a committee with `fieldmark trust add --together A B`".to_owned()
+            "no trusted aggregators; trust a committee with `fieldmark trust add A B`".to_owned()
         } else {
             lines(&policy.aggregators)
         };
@@ -261,9 +261,10 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
             text.push_str("\n\nreports go only to a committee that contains one of these sets, each assumed to have an honest member:");
         }
         for set in sets {
-            let members = Vec::from_iter(set.iter().map(PublicKey::fingerprint)).join(" + ");
+            let members = fingerprints(&set, " + ");
             let alone = if set.len() == 1 { " by itself" } else { "" };
-            text.push_str(&format!("\n  {members}{alone}"));
+            let state = if set == policy.unconfirmed() { " (unconfirmed)" } else { "" };
+            text.push_str(&format!("\n  {members}{alone}{state}"));
         }
         if !policy.authors.is_empty() {
             text.push_str("\n\nauthors of Python models:\n");
@@ -287,6 +288,7 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
 /// The identities that `trust add` means. Without `--challenge`, names need confirmation: the node may know only an impostor.
 fn to_add(global: &Global, args: &TrustAdd, out: &Output) -> anyhow::Result<Vec<PublicKey>> {
     let role = match List::of(args.author, args.models_by, args.endorser) {
+        List::Aggregators if args.alone => " --alone",
         List::Aggregators if args.together => " --together",
         List::Aggregators => "",
         List::Authors => " --vendor",

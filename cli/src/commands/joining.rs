@@ -214,7 +214,7 @@ impl<'a> Session<'a> {
         }
         if !preview::is_protected(&terms.found) {
             let message = "your trust policy does not cover this committee, which --dry-run shows. If you believe that one of its \
-                           aggregators is honest, name them all in `fieldmark trust add --together A B`";
+                           aggregators is honest, name them all in `fieldmark trust add A B`";
             return Err(Failure::new("refused", message).into());
         }
         preview::own_totals(terms.found.per_site)

@@ -129,7 +129,7 @@ pub struct UntrustedLeaderboards {
 #[must_use]
 pub fn trust_command(committee: impl IntoIterator<Item = PublicKey>) -> String {
     let keys: Vec<String> = committee.into_iter().map(|key| key.to_string()).collect();
-    format!("fieldmark trust add --together {}", keys.join(" "))
+    format!("fieldmark trust add {}", keys.join(" "))
 }
 
 impl UntrustedLeaderboards {

@@ -93,7 +93,7 @@ pub fn stopped(home: &Home, store: &dyn Read) -> Vec<HealthProblem> {
     found.note(counted);
     found.problems.extend(or_failure(checks::accounts(store, now)));
     found.problems.extend(or_failure(checks::populations(store, now)));
-    found.problems.extend(checks::single_keys(home));
+    found.problems.extend(checks::unconfirmed_keys(home));
     found.problems
 }
 
@@ -176,7 +176,7 @@ fn check_current(node: &NodeHandle) {
     let ahead_ms = *lock(&node.counters.clock_ahead_ms);
     let doubt = lock(&node.counters.clock_doubt).clone();
     found.problems.extend(checks::clock(ahead_ms, doubt.as_deref()));
-    found.problems.extend(checks::single_keys(&node.home));
+    found.problems.extend(checks::unconfirmed_keys(&node.home));
     match free_bytes(node.home.path()) {
         Ok(free) => found.problems.extend(disk(free)),
         Err(error) => found

@@ -33,4 +33,5 @@ mod server;
 mod side_by_side;
 mod simulate;
 mod snapshots;
+mod trust;
 mod version;

@@ -75,12 +75,14 @@ fn prepare(network: &Consortium) -> Result<()> {
 
 /// The form of a waiting request follows the trust policy.
 fn shows_current_trust(network: &Consortium, page: &mut Page<'_>, request: &str) -> Result<()> {
+    let leader = &network.people.named(OPERATOR)?.identity;
     let aggregator = &network.people.named("two")?.identity;
+    network.ask("acme", &format!("trust add --alone {leader}"))?;
     network.ask("acme", &format!("trust remove {aggregator}"))?;
     page.goto("about:blank")?;
     page.goto(request)?;
     page.wait_for_text("main", "1 trusted by you")?;
-    network.ask("acme", &format!("trust add {aggregator}"))?;
+    network.ask("acme", &format!("trust add {leader} {aggregator}"))?;
     Ok(())
 }
 

@@ -236,10 +236,7 @@ fn looking_before_joining(acme: &Participant, id: &str) -> Result<()> {
 /// A name works if it is unique on the node and confirmed, or unique in a challenge's committee.
 fn naming_whom_to_trust(oak: &Participant, north: &Participant) -> Result<()> {
     let shown = said(oak, &["challenge", "show", CHALLENGE])?;
-    let line = format!(
-        "fieldmark trust add --together {} {}",
-        north.identity, oak.identity
-    );
+    let line = format!("fieldmark trust add {} {}", north.identity, oak.identity);
     ensure!(shown.contains(&line), "no `{line}` in\n{shown}");
     let command = format!("fieldmark trust add {}", north.identity);
     for (line, code, expected) in [

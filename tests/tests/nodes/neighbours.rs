@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
-    COMPANIES, CommandOutput, Consortium, OPERATOR, Participant, People, Programs, answer, together,
+    COMPANIES, CommandOutput, Consortium, OPERATOR, Participant, People, Programs, answer,
 };
 use serde_json::Value;
 
@@ -72,13 +72,7 @@ impl Harness {
             |_| programs.clone(),
             companies,
             |people| {
-                let committee = people.identities(&COMMITTEE)?;
-                let words = Vec::from_iter(
-                    ["trust", "add", "--together"]
-                        .into_iter()
-                        .chain(committee.iter().map(String::as_str)),
-                );
-                together(people.all(), |one| one.ask(&words))?;
+                people.trust(&COMMITTEE)?;
                 for company in companies {
                     fs::write(people.named(company)?.data.join("secret.key"), "5a".repeat(32))?;
                 }

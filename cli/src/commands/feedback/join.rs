@@ -467,13 +467,13 @@ fn untrusted(series: &str, committee: &[ChallengeSeat], uncovered: Option<&str>)
     if let Some(uncovered) = uncovered {
         // The fix is the operator's, and a command that trusts them all would undo the protection.
         return format!(
-            "{}. If you believe that, name them all in `fieldmark trust add --together A B`",
+            "{}. If you believe that, name them all in `fieldmark trust add A B`",
             text::plain(uncovered)
         );
     }
     format!(
         "your trust policy includes none of this series' aggregators, and a report is private only if one of them is honest. \
-         If you believe that, trust them as one set, and join again:\n  fieldmark trust add --together {} --challenge {series}",
+         If you believe that, trust them as one set, and join again:\n  fieldmark trust add {} --challenge {series}",
         Vec::from_iter(committee.iter().map(word)).join(" ")
     )
 }
@@ -502,10 +502,7 @@ mod tests {
             }
         };
         let committee = [seat("lab"), seat("a; b")];
-        let command = format!(
-            "fieldmark trust add --together lab {} --challenge s",
-            committee[1].identity
-        );
+        let command = format!("fieldmark trust add lab {} --challenge s", committee[1].identity);
         assert!(untrusted("s", &committee, None).ends_with(&command));
     }
 }

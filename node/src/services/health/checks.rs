@@ -23,8 +23,8 @@ use fieldmark_protocol::task::Task;
 use fieldmark_results::shell_quoted;
 
 use super::conditions::{
-    AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, ROWS_AS_UNITS, SINGLE_KEYS,
-    SKIPPED, UNCHECKED, UNRECONCILED,
+    AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, ROWS_AS_UNITS, SKIPPED,
+    UNCHECKED, UNCONFIRMED_KEYS, UNRECONCILED,
 };
 use super::retired;
 use super::tally::Tally;
@@ -74,18 +74,17 @@ pub(super) fn backup(last_ms: Option<u64>, now: u64) -> Option<HealthProblem> {
         .then(|| BACKUP.problem(format!("the last backup is {} days old", age_ms / DAY_MS)))
 }
 
-/// The problem of a contributor whose trust policy may assume more than its owner meant. An unreadable policy is reported elsewhere.
-pub(super) fn single_keys(home: &Home) -> Option<HealthProblem> {
+/// The problem of a contributor whose trust policy may differ from what its owner meant. An unreadable policy is reported elsewhere.
+pub(super) fn unconfirmed_keys(home: &Home) -> Option<HealthProblem> {
     let trust = home.trust_now().ok()?;
     let keys = trust.unconfirmed();
     let first = keys
         .first()
         .filter(|_| trust.aggregators.len() > 1 && home.config.roles.contains(&Role::Contributor))?;
-    let risk = "could read your reports, in a committee with a second identity of its own";
-    Some(SINGLE_KEYS.problem(match keys.len() {
-        1 => format!("aggregator {first} {risk}"),
+    Some(UNCONFIRMED_KEYS.problem(match keys.len() {
+        1 => format!("aggregator {first} could read your reports, in a committee with a second identity of its own"),
         count => format!(
-            "any one of {count} aggregators {risk}; if they are one committee, run `{}`",
+            "{count} unconfirmed aggregators count as one set, so a committee needs all of them; if they are one committee, run `{}`",
             trust_command(keys.iter().copied())
         ),
     }))

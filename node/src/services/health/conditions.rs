@@ -25,7 +25,7 @@ pub(crate) const ALL: [Condition; 17] = [
     EMPTY,
     STALE,
     AGGREGATOR,
-    SINGLE_KEYS,
+    UNCONFIRMED_KEYS,
     EXPOSED,
     ROWS_AS_UNITS,
     RETIRED,
@@ -101,11 +101,11 @@ pub(super) const AGGREGATOR: Condition = Condition {
              and runs `fieldmark feedback next NAME --committee FIRST,SECOND` (or `challenge next`); a sent \
              report is then refunded with `fieldmark budget refund CHALLENGE --trust-abort`",
 };
-pub(super) const SINGLE_KEYS: Condition = Condition {
+pub(super) const UNCONFIRMED_KEYS: Condition = Condition {
     name: "trusted-alone",
-    summary: "an aggregator is trusted by itself, as an earlier version or an editor stored it",
-    remedy: "for each committee, run `fieldmark trust add --together FIRST SECOND`; to keep trusting one by itself, confirm it with \
-             `fieldmark trust add IDENTITY`",
+    summary: "aggregators that an earlier version or an editor stored without a set count as one set",
+    remedy: "for each committee, run `fieldmark trust add FIRST SECOND`; to trust an aggregator by itself, run \
+             `fieldmark trust add --alone IDENTITY`",
 };
 pub(super) const EXPOSED: Condition = Condition {
     name: "restricted-exposed",

@@ -39,6 +39,23 @@ fn a_new_node_is_healthy_and_a_restored_one_is_not() {
 }
 
 #[test]
+fn unconfirmed_aggregators_are_reported_until_their_set_is_confirmed() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut options = InitOptions::default();
+    options
+        .trust
+        .aggregators
+        .extend([1, 2].map(|digit| PublicKey::new([digit; 32])));
+    let mut home = Home::create(&directory.path().join("home"), options).unwrap();
+    let store = MemoryStore::new();
+    assert_eq!(names(stopped(&home, &store)), "trusted-alone");
+    let mut trust = home.trust.clone();
+    trust.regroup(trust.unconfirmed());
+    home.save_trust(trust).unwrap();
+    assert_eq!(names(stopped(&home, &store)), "");
+}
+
+#[test]
 fn a_clock_is_wrong_beyond_a_minute_or_when_the_core_doubts_it() {
     assert_eq!(checks::clock(Some(-59_000), None), None);
     let detail = |ms, doubt| checks::clock(Some(ms), doubt).unwrap().detail;

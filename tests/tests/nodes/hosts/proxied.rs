@@ -45,8 +45,7 @@ fn run_pilot(policy: Policy) -> Result<()> {
     let (globex, _globex_node) = pilot.company(c, "globex", "company")?;
     let (leader, companies) = ((a, &vendor), [(b, &acme), (c, &globex)]);
     for (_, company) in companies {
-        company.ask(&["trust", "add", &vendor.identity])?;
-        company.ask(&["trust", "add", &pilot.lab.identity])?;
+        company.ask(&["trust", "add", &vendor.identity, &pilot.lab.identity])?;
     }
     interrupted_challenge(&mut pilot, leader, companies)?;
     interrupted_pull(&mut pilot, leader, (b, &acme))?;

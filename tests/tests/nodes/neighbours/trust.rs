@@ -104,7 +104,7 @@ fn a_committee_is_trusted_only_as_a_whole() -> Result<()> {
     harness.has_covered("trust")
 }
 
-/// The released forms trust each aggregator by itself, and the advice that they print undoes that.
+/// The aggregators of one command form one set, unless an option trusts each by itself.
 fn by_hand(harness: &Harness, committees: &Committees, keys: &[String]) -> Result<()> {
     let after = |name: &str, line: &str, expected| {
         committees.after(harness, &harness.newcomer(name)?, line, expected)
@@ -112,6 +112,11 @@ fn by_hand(harness: &Harness, committees: &Committees, keys: &[String]) -> Resul
     after(
         "by-hand",
         &format!("init --trust {}", keys.join(" --trust ")),
+        WHOLE,
+    )?;
+    after(
+        "by-hand",
+        &format!("trust add --alone {}", keys.join(" ")),
         [true; 2],
     )?;
     after(
@@ -131,7 +136,7 @@ fn by_hand(harness: &Harness, committees: &Committees, keys: &[String]) -> Resul
         &format!("trust remove {}", harness.person("two")?.identity),
         [false; 2],
     )?;
-    after("by-hand", &format!("trust add {}", keys.join(" ")), [true; 2])?;
+    after("by-hand", &format!("trust add {}", keys.join(" ")), WHOLE)?;
     Ok(())
 }
 

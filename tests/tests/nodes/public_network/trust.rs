@@ -67,7 +67,7 @@ fn one_default_aggregator_and_a_namesake_of_the_other_get_no_report() -> Result<
     let create = format!("feedback create sides --open --name whole --committee {whole}");
     ensure!(!eventually(&north, &create)?.contains("will refuse to join"));
     eventually(&acme, "feedback join whole --trust-models")?;
-    ask(&acme, &format!("trust add {north_key}"))?;
+    ask(&acme, &format!("trust add --alone {north_key}"))?;
     eventually(&acme, join).map(drop)
 }
 

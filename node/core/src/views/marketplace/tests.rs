@@ -82,7 +82,7 @@ fn a_committee_counts_only_if_every_aggregator_is_trusted() {
     let left_out = evidence.untrusted(&mut directory, &[other, a]).unwrap();
     assert_eq!((left_out.count, left_out.aggregators[0].identity), (1, stranger));
     let note = left_out.note().unwrap();
-    let command = note.split_once("`fieldmark trust add --together ").unwrap().1;
+    let command = note.split_once("`fieldmark trust add ").unwrap().1;
     assert!(
         field
             .policy()
