@@ -153,9 +153,9 @@ pub fn of_task(
             None => missing.push(*id),
         }
     }
-    let selects = task.task.training.as_ref().filter(|_| task.task.is_selection());
+    let selects = task.task.campaign_id().filter(|_| task.task.is_selection());
     let campaign = selects
-        .map(|step| campaigns::campaign(store, &step.campaign))
+        .map(|id| campaigns::campaign(store, &id))
         .transpose()?
         .flatten();
     if let Some(view) = &campaign {

@@ -50,6 +50,14 @@ pub fn campaign(store: &dyn Read, id: &RecordId) -> Result<Option<CampaignView>,
     view(&Effects::new(store), id)
 }
 
+/// The campaign that a task claims to be a step of, if its record is here.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn of_step(store: &dyn Read, task: &Task) -> Result<Option<CampaignView>, StoreError> {
+    task.campaign_id().map_or(Ok(None), |id| campaign(store, &id))
+}
+
 /// Every campaign, newest first by its author's clock.
 ///
 /// # Errors

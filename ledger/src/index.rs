@@ -354,8 +354,8 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
                 put(Index::WindowsByNumber, &[&schedule, &window, id], &[]);
                 put(Index::WindowsBySeq, &[&schedule, &last_first, id], &[]);
             }
-            if let Some(training) = &task.training {
-                put(Index::Steps, &[training.campaign.as_bytes(), id], &[]);
+            if let Some(campaign) = task.campaign_id() {
+                put(Index::Steps, &[campaign.as_bytes(), id], &[]);
             }
         }
         Body::Challenge(challenge) => put(Index::ChallengesByTask, &[challenge.task.as_bytes(), id], &[]),

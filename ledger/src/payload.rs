@@ -277,7 +277,7 @@ impl Body {
             Self::Task(task) => {
                 let mut cited = task.statistics.releases.clone();
                 cited.retain(|id| *id != fieldmark_protocol::campaign::NO_RELEASE);
-                cited.extend(task.training.iter().map(|training| training.campaign));
+                cited.extend(task.campaign_id());
                 cited.extend(task.round().and_then(|round| round.previous));
                 cited
             }

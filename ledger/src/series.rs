@@ -76,7 +76,7 @@ pub fn latest(store: &dyn Read, challenge: &RecordId) -> Result<Option<Window>, 
             let first = first.transpose()?.flatten();
             first.map_or(Ok(None), |first| Ok(last_signed(store, &first.task, 1)?.pop()))
         }
-        Some(own) if own.task.task.recurrence.is_some() => Ok(last_signed(store, &own.task, 1)?.pop()),
+        Some(own) if own.task.task.is_scheduled_window() => Ok(last_signed(store, &own.task, 1)?.pop()),
         _ => Ok(windows(store, challenge)?.pop()),
     }
 }

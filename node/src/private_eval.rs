@@ -173,10 +173,10 @@ fn task_of(node: &NodeHandle, batch: BatchId) -> Result<Task, CommandError> {
 
 /// The campaign of which a task is a step, if any.
 fn campaign_of(node: &NodeHandle, task: &Task) -> Result<Option<CampaignView>, CommandError> {
-    let Some(training) = &task.training else {
+    let Some(id) = task.campaign_id() else {
         return Ok(None);
     };
-    let view = campaigns::campaign(&node.store, &training.campaign).map_err(storage)?;
+    let view = campaigns::campaign(&node.store, &id).map_err(storage)?;
     view.map(Some)
         .ok_or_else(|| storage("the campaign is not in the store"))
 }

@@ -22,6 +22,7 @@ mod recurrence;
 mod scoring;
 mod statistics;
 mod structure;
+mod task_kind;
 mod training;
 
 pub use crate::archive::TaskVersion;
@@ -39,6 +40,7 @@ pub use statistics::{
     TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE, TargetRange,
 };
 pub use structure::{COUNT_MAX, PASSAGES_MAX, SECONDS_MAX, Structure};
+pub use task_kind::TaskKind;
 pub use training::{GRID_STEPS, ROUNDS_MAX, Round, SelectionUnits, Step, Training, held_out_max};
 
 /// Version of the reports, proofs and seals that this package describes.
@@ -279,13 +281,13 @@ pub struct Task {
     pub window: u64,
     /// How long the committee may take after the close, in milliseconds; 0: [`PATIENCE_MS`].
     pub patience_ms: u64,
-    /// How it comes again; `None` for a task of its own.
+    /// How it comes again; `None` for a task of its own. Read it through [`Task::kind`].
     pub recurrence: Option<Recurrence>,
     /// Replicate groups: disjoint batches that the accepted reports are divided into, each with at least
     /// the minimum batch and with full noise, 1 to [`REPLICATE_GROUPS_MAX`]. 1: no groups. The variance of
     /// the noise in the total is multiplied by them.
     pub replicate_groups: u32,
-    /// What it is to a campaign; `None` where it belongs to none.
+    /// What it is to a campaign; `None` where it belongs to none. Read it through [`Task::kind`].
     pub training: Option<Training>,
 }
 
@@ -312,6 +314,14 @@ impl Task {
                 ..
             }) => Some(round),
             _ => None,
+        }
+    }
+
+    /// The same round, to change it.
+    pub fn round_mut(&mut self) -> Option<&mut Round> {
+        match &mut self.training.as_mut()?.step {
+            Step::Round(round) => Some(round),
+            Step::Comparison => None,
         }
     }
 
@@ -451,8 +461,7 @@ impl Task {
                 needs: "a feedback series",
             });
         }
-        let is_comparison = self.training.is_some() && self.round().is_none();
-        if !is_comparison && extra.ranking.as_ref().is_some_and(|one| one.has_constant_base) {
+        if !self.is_comparison() && extra.ranking.as_ref().is_some_and(|one| one.has_constant_base) {
             return Err(TaskError::Missing("campaign for its constant base"));
         }
         if extra.person_rows().is_some() && (self.recurrence.is_some() || self.training.is_some()) {

@@ -17,7 +17,7 @@ use fieldmark_api::challenges::{
 use fieldmark_api::per_person;
 use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::task::{Eligibility, Task};
+use fieldmark_protocol::task::{Eligibility, Task, TaskKind};
 
 use super::invite::data_option;
 use super::leaderboard::trend::trend_text;
@@ -149,9 +149,12 @@ fn summary(challenge: &ChallengeDetail) -> String {
     let own = challenge.contribution.as_ref().map(own_text).unwrap_or_default();
     let operator = row.operator_name.as_deref().unwrap_or_default();
     let persons = per_person::later_windows(row.per_person.as_ref(), series.is_some());
-    let is_feedback = task_of(challenge).is_some_and(|task| task.recurrence.is_some());
+    let noun = match task_of(challenge).as_ref().map(Task::kind) {
+        Some(TaskKind::Feedback(_)) => "series",
+        Some(TaskKind::Challenge | TaskKind::Campaign(_)) | None => "challenge",
+    };
     text::fields(&[
-        (if is_feedback { "series" } else { "challenge" }, row.name.clone()),
+        (noun, row.name.clone()),
         ("id", row.id.to_string()),
         ("task", row.task.to_string()),
         ("operator", format!("{} {operator}", row.operator)),
@@ -286,7 +289,7 @@ fn scored_requests(challenge: &ChallengeDetail) -> Option<String> {
         Some(label) => format!("count a request without a label as '{}'", text::plain(label)),
         None => "hold for the labelled or rated records".to_owned(),
     };
-    task.recurrence.map(|_| format!("{requests}{logs}"))
+    task.scores_requests().then(|| format!("{requests}{logs}"))
 }
 
 fn label_delay(series: &Recurring) -> Option<String> {

@@ -16,7 +16,7 @@ use fieldmark_node_data::{ReadOptions, Report, TargetKind, alike, boolean, colum
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_pipeline::models::Models;
 use fieldmark_prediction::{Signature, class_of_column};
-use fieldmark_protocol::task::{ColumnKind, Task};
+use fieldmark_protocol::task::{ColumnKind, Task, TaskKind};
 use fieldmark_results::traffic::ServedModel;
 
 use super::challenges::run_time;
@@ -115,10 +115,12 @@ pub(super) fn table_models(global: &Global, task: &Task, out: &Output) -> Vec<Si
         .iter()
         .flat_map(|contract| &contract.columns);
     let has_numbers = columns.any(|column| matches!(column.kind, ColumnKind::Number | ColumnKind::Integer));
-    if !has_numbers || task.training.is_some() {
-        return Vec::new();
+    match task.kind() {
+        TaskKind::Challenge | TaskKind::Feedback(_) if has_numbers => {
+            Check::new(task, Mode::Isolated).with_models(global, out).models
+        }
+        TaskKind::Challenge | TaskKind::Feedback(_) | TaskKind::Campaign(_) => Vec::new(),
     }
-    Check::new(task, Mode::Isolated).with_models(global, out).models
 }
 
 /// A warning if a served model has the classes 0 and 1, but gets named labels. No positive class is known when labels are stored.
@@ -204,8 +206,11 @@ impl<'a> Check<'a> {
                 Err(error) => {
                     let mut message =
                         format!("the data was not compared with the models: {}", causes(&error));
-                    let is_challenge = self.task.recurrence.is_none() && self.task.training.is_none();
-                    if is_challenge && classify(&error).1 == NO_ACCESS {
+                    let grants_access = match self.task.kind() {
+                        TaskKind::Challenge => true,
+                        TaskKind::Feedback(_) | TaskKind::Campaign(_) => false,
+                    };
+                    if grants_access && classify(&error).1 == NO_ACCESS {
                         message += ". `challenge join` with --accept-license requests access, but a dry run does not";
                     }
                     self.skipped = Some(message);

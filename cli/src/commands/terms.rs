@@ -9,7 +9,7 @@ use fieldmark_api::consents::JoinChoice;
 use fieldmark_api::feedback::SeriesRequest;
 use fieldmark_api::series::JoinKind;
 use fieldmark_protocol::PublicKey;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::datasets::joining::{DataChoice, Named};
 use super::invite::quoted;
@@ -140,12 +140,16 @@ impl Terms<'_> {
     fn data(&self) -> String {
         let (most, source) = (self.task.statistics.records_max, &self.source);
         let has_dataset = self.choice.as_ref().is_none_or(|choice| choice.dataset.is_some());
+        let reads_several_rows = match self.task.kind() {
+            TaskKind::Campaign(_) => true,
+            TaskKind::Challenge | TaskKind::Feedback(_) => self.task.statistics.extra.person_rows().is_some(),
+        };
         match self.unit {
             _ if !has_dataset => format!("up to {most} requests to {source} for each window"),
             "record" => {
                 format!("up to {most} records of {source}; if a person has several, pass --person COLUMN")
             }
-            _ if self.task.training.is_some() || self.task.statistics.extra.person_rows().is_some() => {
+            _ if reads_several_rows => {
                 format!("the records of up to {most} persons of {source}")
             }
             _ => format!("one record each of up to {most} persons of {source}"),

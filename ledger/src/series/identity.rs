@@ -1,6 +1,7 @@
 //! The identity of a series: its first record.
 
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::TaskKind;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::campaigns;
@@ -91,17 +92,17 @@ impl Series {
         task: &TaskView,
         challenge: Option<ChallengeView>,
     ) -> Result<Option<Self>, StoreError> {
-        if let Some(training) = &task.task.training {
-            let series = Self::of_campaign(store, &training.campaign)?;
-            return Ok(series.filter(|series| series.operator == task.author));
-        }
-        let (kind, start) = match task.task.recurrence {
-            Some(_) if task.task.is_unscheduled() => (SeriesKind::Feedback, challenge),
-            Some(_) => (
+        let (kind, start) = match task.task.kind() {
+            TaskKind::Campaign(training) => {
+                let series = Self::of_campaign(store, &training.campaign)?;
+                return Ok(series.filter(|series| series.operator == task.author));
+            }
+            TaskKind::Feedback(_) if task.task.is_unscheduled() => (SeriesKind::Feedback, challenge),
+            TaskKind::Feedback(_) => (
                 SeriesKind::Feedback,
                 first_of_schedule(store, task)?.or(challenge),
             ),
-            None => (SeriesKind::Challenge, challenge),
+            TaskKind::Challenge => (SeriesKind::Challenge, challenge),
         };
         let Some(mut first) = start else {
             return Ok(None);

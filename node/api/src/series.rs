@@ -1,6 +1,7 @@
 //! What challenges, feedback series and campaigns share: lists, leaving and stopping.
 
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::{Task, TaskKind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -23,6 +24,16 @@ pub enum JoinKind {
 }
 
 impl JoinKind {
+    /// The kind of series that a task belongs to.
+    #[must_use]
+    pub const fn of(task: &Task) -> Self {
+        match task.kind() {
+            TaskKind::Challenge => Self::Challenge,
+            TaskKind::Feedback(_) => Self::Feedback,
+            TaskKind::Campaign(_) => Self::Campaign,
+        }
+    }
+
     /// Its name in JSON and in commands.
     #[must_use]
     pub const fn name(self) -> &'static str {

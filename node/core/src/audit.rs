@@ -10,7 +10,7 @@ use fieldmark_ledger::{campaigns, catalogue, tasks};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, Record, RecordId, wire};
 
@@ -38,13 +38,15 @@ fn release_name(store: &dyn Read, id: &RecordId) -> Result<String, StoreError> {
 }
 
 fn task_name(task: &Task) -> String {
-    match (task.round(), task.recurrence) {
-        _ if task.is_selection() => format!("the selection round of '{}'", task.name),
-        (Some(_), _) => format!("a training round of '{}'", task.name),
-        _ if task.is_version_window() => format!("version window '{}'", task.window_name()),
-        _ if task.is_early_window() => format!("early window '{}'", task.window_name()),
-        (_, Some(_)) => format!("window {} of '{}'", task.window, task.name),
-        _ => format!("'{}'", task.name),
+    match task.kind() {
+        TaskKind::Campaign(_) if task.is_selection() => format!("the selection round of '{}'", task.name),
+        TaskKind::Campaign(_) if !task.is_comparison() => format!("a training round of '{}'", task.name),
+        TaskKind::Feedback(_) if task.is_version_window() => {
+            format!("version window '{}'", task.window_name())
+        }
+        TaskKind::Feedback(_) if task.is_early_window() => format!("early window '{}'", task.window_name()),
+        TaskKind::Feedback(_) => format!("window {} of '{}'", task.window, task.name),
+        TaskKind::Challenge | TaskKind::Campaign(_) => format!("'{}'", task.name),
     }
 }
 
@@ -162,8 +164,8 @@ fn origin(contribution: &Contribution, task: Option<&Task>) -> Cause {
 /// What the report to a round of a campaign holds.
 fn round_content(store: &dyn Read, task: &Task) -> Result<&'static str, StoreError> {
     let is_first = task.round().is_some_and(|round| round.number == 0);
-    let view = match task.training.as_ref().filter(|_| is_first) {
-        Some(training) => readable(campaigns::campaign(store, &training.campaign))?,
+    let view = match task.campaign_id().filter(|_| is_first) {
+        Some(id) => readable(campaigns::campaign(store, &id))?,
         None => None,
     };
     Ok(match view.map(|view| view.campaign.kind()) {
@@ -183,12 +185,12 @@ fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, St
         (view, contribution) = (tasks::task(store, &batch.task)?, contributor::kept(store, batch)?);
     }
     let task = view.as_ref().map(|view| &view.task);
-    let (action, content) = match task {
-        Some(task) if task.round().is_some() && !task.is_selection() => {
+    let (action, content) = match task.map(|task| (task, task.kind())) {
+        Some((task, TaskKind::Campaign(_))) if !task.reads_held_out() => {
             (Action::Gradient, round_content(store, task)?)
         }
-        Some(task) if task.recurrence.is_some() => (Action::Feedback, "report"),
-        _ => (Action::Report, "report"),
+        Some((_, TaskKind::Feedback(_))) => (Action::Feedback, "report"),
+        Some((_, TaskKind::Challenge | TaskKind::Campaign(_))) | None => (Action::Report, "report"),
     };
     let name = task.map_or_else(|| "an unknown task".to_owned(), task_name);
     let committee = task

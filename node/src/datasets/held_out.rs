@@ -115,12 +115,7 @@ impl Split {
     /// The store fails.
     pub fn of_task(store: &dyn Read, task: &Task, source: &str) -> Result<Vec<Self>, CommandError> {
         let mut splits = Vec::new();
-        for id in task
-            .statistics
-            .releases
-            .iter()
-            .filter(|_| task.training.is_none())
-        {
+        for id in task.statistics.releases.iter().filter(|_| !task.splits_dataset()) {
             if let Some(split) = Self::of(store, id)?
                 && split.applies_to(store, source)?
             {

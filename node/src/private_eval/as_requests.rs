@@ -27,7 +27,7 @@ pub(super) fn scored_as<'t>(task: &'t Task, data: Option<&Dataset>) -> Cow<'t, T
 
 /// The same for any dataset.
 pub(super) fn on_dataset(task: &Task) -> Cow<'_, Task> {
-    if task.recurrence.is_none() {
+    if !task.scores_requests() {
         return Cow::Borrowed(task);
     }
     let mut task = task.clone();

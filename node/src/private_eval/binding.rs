@@ -14,7 +14,7 @@ use fieldmark_pipeline::binding::{
     Classes, Facts, Purpose, Records, bind, complete_map, inherited_map, listed,
 };
 use fieldmark_prediction::{ClassGroups, Decoder, LabelRules, Signature};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::conformance::{Findings, question};
 use super::{invalid, storage};
@@ -57,7 +57,10 @@ impl Terms<'_> {
     fn purpose(&self) -> Purpose<'_> {
         Purpose::Task {
             extra: &self.task.statistics.extra,
-            is_campaign: self.task.training.is_some(),
+            is_campaign: match self.task.kind() {
+                TaskKind::Campaign(_) => true,
+                TaskKind::Challenge | TaskKind::Feedback(_) => false,
+            },
             trains_network: self.trains_network,
         }
     }
@@ -77,9 +80,9 @@ impl Terms<'_> {
     /// from the map, the task and the models.
     pub(super) fn overlap_refusal(&self, data: &Dataset) -> Option<String> {
         let question = question(self.task);
-        let needed = match self.task.training {
-            Some(_) => "a campaign's loss",
-            None => question.needs_distinct_groups()?,
+        let needed = match self.task.kind() {
+            TaskKind::Campaign(_) => "a campaign's loss",
+            TaskKind::Challenge | TaskKind::Feedback(_) => question.needs_distinct_groups()?,
         };
         let reading = crate::datasets::reading(data);
         let rules = LabelRules::of(&reading);

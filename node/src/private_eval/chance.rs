@@ -18,7 +18,7 @@ use fieldmark_pipeline::{Candidate, Fit, Predicted};
 use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Signature};
 use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{RecordId, Runtime};
 use fieldmark_results::{BindingWarning, Warning};
@@ -167,7 +167,10 @@ impl ChanceCheck {
         };
         Ok(Self {
             classes: fits.iter().map(classes).collect(),
-            is_campaign: task.training.is_some(),
+            is_campaign: match task.kind() {
+                TaskKind::Campaign(_) => true,
+                TaskKind::Challenge | TaskKind::Feedback(_) => false,
+            },
             fits,
             slice,
             records,

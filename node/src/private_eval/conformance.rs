@@ -131,15 +131,14 @@ impl Findings {
         data: &Dataset,
     ) {
         let (question, declared) = (question(task), data.declaration());
-        // Such a series takes only served requests, of which a file is a sample.
-        let takes_no_dataset = task.recurrence.is_some()
-            && (task.reports_ratings() || !task.statistics.extra.external.is_empty());
+        // For a series that takes only served requests, a file is a sample of them.
+        let accepts_datasets = task.accepts_datasets();
         let unfit =
             contributor::fitting(task, &declared, mode).and_then(|()| super::check_corpus(task, data));
         let mut errors = Vec::from_iter(
             unfit
                 .err()
-                .filter(|_| !takes_no_dataset)
+                .filter(|_| accepts_datasets)
                 .map(|error| error.message),
         );
         let stated = DataContract::of(task).map(|contract| contract.columns);
@@ -175,7 +174,7 @@ impl Findings {
         open: impl Fn() -> Result<DatasetFile, CommandError> + Copy,
     ) -> Result<(), CommandError> {
         // The caller reports a file that cannot be read.
-        if let Some(Ok(file)) = task.recurrence.map(|_| open()) {
+        if let Some(Ok(file)) = task.scores_requests().then(open) {
             self.check_left_out(task, &file);
         }
         if let Some(contract) = DataContract::of(task) {

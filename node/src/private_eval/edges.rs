@@ -10,7 +10,7 @@ use fieldmark_node_core::specs::challenges::edges;
 use fieldmark_node_data::{ColumnHeader, DatasetFile, ReadOptions, Target, TargetKind};
 use fieldmark_pipeline::{Candidate, Entrant, Predicted, Reading, Selection, data};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::task::{Extra, Task};
+use fieldmark_protocol::task::{Extra, Task, TaskKind};
 
 use super::judge::Question;
 use super::{answers, blocking, invalid};
@@ -82,11 +82,12 @@ fn is_for_levels_only(task: &Task, path: &str) -> bool {
 
 /// Moves a window that has opened while its task was prepared, so that it keeps its length.
 pub(crate) fn postpone(task: &mut Task) {
-    if task.training.is_none() {
-        let late_ms = now_ms().saturating_sub(task.opens_at_ms);
-        task.opens_at_ms += late_ms;
-        task.closes_at_ms = task.closes_at_ms.saturating_add(late_ms);
-    }
+    let late_ms = match task.kind() {
+        TaskKind::Campaign(_) => 0,
+        TaskKind::Challenge | TaskKind::Feedback(_) => now_ms().saturating_sub(task.opens_at_ms),
+    };
+    task.opens_at_ms += late_ms;
+    task.closes_at_ms = task.closes_at_ms.saturating_add(late_ms);
 }
 
 /// How alike a task's models are on public rows.
@@ -137,10 +138,9 @@ async fn scored(
         open_checked(&owner, &path, &models, allow_private_data)
     };
     // Training moves the scores, so half of a campaign's edges stay the default ones.
-    let fixed = if task.training.is_some() {
-        (bins - 1) / 2
-    } else {
-        0
+    let fixed = match task.kind() {
+        TaskKind::Campaign(_) => (bins - 1) / 2,
+        TaskKind::Challenge | TaskKind::Feedback(_) => 0,
     };
     let scores = public_scores(&entrants, blocking(open).await?, extra, bins - fixed).await?;
     Ok((scores, fixed))

@@ -12,7 +12,7 @@ use fieldmark_node_core::aggregation::params::schema_params;
 use fieldmark_node_core::io::Declaration;
 use fieldmark_node_core::series::feedback;
 use fieldmark_node_data::{Corpus, DataKind, PERSON_RECORDS_MAX, thread_time};
-use fieldmark_protocol::task::{Statistics, Task};
+use fieldmark_protocol::task::{Statistics, Task, TaskKind};
 
 use super::plan::{Prepared, input_numbers};
 use crate::datasets::{held_out, timing};
@@ -88,8 +88,10 @@ pub(super) fn room(task: &Task, steps: usize) -> Duration {
 
 /// When the work on a report is scheduled to start. Traffic waits for its labels.
 pub(super) fn starts_at_ms(task: &Task) -> u64 {
-    task.recurrence
-        .map_or(task.opens_at_ms, |_| feedback::reports_at_ms(task))
+    match task.kind() {
+        TaskKind::Feedback(_) => feedback::reports_at_ms(task),
+        TaskKind::Challenge | TaskKind::Campaign(_) => task.opens_at_ms,
+    }
 }
 
 pub(super) fn millis(time: Duration) -> u64 {
@@ -165,8 +167,10 @@ pub(super) fn reading(kind: DataKind, is_encoded: bool, statistics: &Statistics)
 
 /// Milliseconds for the members of a feedback window, including those that no model gets; 0 for any other task.
 pub(super) fn members(task: &Task) -> u64 {
-    task.recurrence
-        .map_or(0, |_| millis(MEMBER * task.statistics.scored_max()))
+    match task.kind() {
+        TaskKind::Feedback(_) => millis(MEMBER * task.statistics.scored_max()),
+        TaskKind::Challenge | TaskKind::Campaign(_) => 0,
+    }
 }
 
 /// Milliseconds for finding and admitting the persons of a dataset, and for passing over the rows that are not drawn. They follow

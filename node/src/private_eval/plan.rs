@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fieldmark_node_core::io::{WorkPlan, Workload};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_serving::Model;
 use fieldmark_tensors::size_class::BySize;
 
@@ -157,7 +157,10 @@ impl Prepared {
 
 /// The views of a record. A served request has one input, whatever its slices.
 pub(super) fn view_count(task: &Task) -> u32 {
-    let views = task.recurrence.map_or(task.statistics.slices.len(), |_| 1);
+    let views = match task.kind() {
+        TaskKind::Feedback(_) => 1,
+        TaskKind::Challenge | TaskKind::Campaign(_) => task.statistics.slices.len(),
+    };
     u32::try_from(views.max(1)).unwrap_or(u32::MAX)
 }
 

@@ -308,7 +308,7 @@ pub(super) async fn add_dataset(
     let scored = scored_as(task, Some(data));
     let question = Question::new(&scored.statistics.slices, &statistics.extra).reading(&options);
     let models = fitted(node, (task, prepared), (&data.name, &given), &question)?;
-    let requests = task.recurrence.map(|_| Requests {
+    let requests = task.scores_requests().then(|| Requests {
         question: reported.clone(),
         reading: &options,
         classes: models
@@ -335,7 +335,7 @@ pub(super) async fn add_dataset(
         let (mut sources, mut described) = (Vec::with_capacity(chunk.len()), Vec::new());
         for mut source in chunk {
             let has_trained = rules.iter().any(|rule| !rule.holds_out(&source));
-            if has_trained || task.training.is_some() && !never_trains(&source) {
+            if has_trained || task.splits_dataset() && !never_trains(&source) {
                 advance();
                 continue;
             }

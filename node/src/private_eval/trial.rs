@@ -15,7 +15,7 @@ use fieldmark_pipeline::Fit;
 use fieldmark_prediction::{Decoder, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::as_requests::{on_dataset, scored_as};
 use super::declared::Declared;
@@ -75,13 +75,16 @@ pub(super) async fn trial(
 /// The time planned for drawing `size` records. A feedback series always plans it, so that no record count decides the send time.
 pub(super) fn drawing_ms(task: &Task, data: &Dataset, size: u32) -> u64 {
     // Admitting persons or thinning can leave out any number of rows.
-    let fills_sample = data.persons.is_none() && task.training.is_none();
+    let fills_sample = data.persons.is_none() && !task.splits_dataset();
     let drawn = if fills_sample && task.statistics.extra.plans_by_size {
         size
     } else {
         0
     };
-    let size = task.recurrence.map_or(size, |_| 0);
+    let size = match task.kind() {
+        TaskKind::Feedback(_) => 0,
+        TaskKind::Challenge | TaskKind::Campaign(_) => size,
+    };
     let data = data.declaration();
     pace::drawing_beyond(&data, size, drawn).saturating_add(pace::matching(&data, &task.statistics))
 }
@@ -114,7 +117,7 @@ async fn prepare_report(
     let (scored, declared) = (scored_as(task, data), data.map(Declared::of));
     let mut prepared = prepare_scored(node, (task, &scored), declared.as_ref()).await?;
     prepared.add_fixed(data.map_or(0, |data| drawing_ms(task, data, size)));
-    if let Some(data) = data.filter(|_| scored.recurrence.is_none()) {
+    if let Some(data) = data.filter(|_| !scored.scores_requests()) {
         prepared.splits = Split::of_task(&node.store, task, &data.source)?;
         prepared
             .add_fixed(pace::held_out(&data.declaration(), &task.statistics) * prepared.splits.len() as u64);
@@ -185,9 +188,10 @@ pub(crate) async fn run_time(
         Records::Typical => prepare_typical(node, task).await?,
     };
     // Every window of a series leaves the same time.
-    let starts_at_ms = task
-        .recurrence
-        .map_or_else(now_ms, |_| pace::starts_at_ms(&scored));
+    let starts_at_ms = match task.kind() {
+        TaskKind::Feedback(_) => pace::starts_at_ms(&scored),
+        TaskKind::Challenge | TaskKind::Campaign(_) => now_ms(),
+    };
     let available = available_ms(task, starts_at_ms);
     let allowance = |timed: &Timed| {
         let (device, device_note) = match &timed.isolation {
@@ -228,7 +232,7 @@ pub(super) async fn prepare(
     let statistics = &task.statistics;
     let question = Question::new(&statistics.slices, &statistics.extra);
     // A feedback window has served predictions in place of a file.
-    let data = data.filter(|_| task.recurrence.is_none());
+    let data = data.filter(|_| !task.scores_requests());
     let given = data.and_then(|data| data.schema.as_ref());
     if let Some(data) = data {
         data.passages.check(&data.name, &statistics.extra)?;
@@ -440,7 +444,7 @@ fn largest(task: &Task, images: Option<(&Images, &Fit)>) -> (Largest, usize) {
 
 /// The time planned for scoring one prediction.
 fn scoring(task: &Task, data: Option<&Declared>, is_free_text: bool) -> Duration {
-    let has_long_targets = task.recurrence.is_some() || data.is_some_and(|data| data.has_text_targets);
+    let has_long_targets = task.scores_requests() || data.is_some_and(|data| data.has_text_targets);
     match (is_free_text, has_long_targets) {
         (false, _) => Duration::ZERO,
         (true, false) => SCORING_SHORT,

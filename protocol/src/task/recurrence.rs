@@ -70,10 +70,7 @@ impl Task {
     /// Whether its series opens version windows. A series keeps its task version, so an earlier one opens none.
     #[must_use]
     pub fn has_version_windows(&self) -> bool {
-        self.version.has_version_windows()
-            && self.recurrence.is_some_and(|series| series.follows_releases)
-            && self.statistics.extra.external.is_empty()
-            && !self.reports_ratings()
+        self.version.has_version_windows() && self.follows_releases() && self.accepts_datasets()
     }
 
     /// Its number among the early windows of its series, from 1; 0 for any other task.
@@ -82,6 +79,13 @@ impl Task {
         match self.recurrence {
             Some(series) => series.early_window,
             None => 0,
+        }
+    }
+
+    /// Sets [`Self::early_window`]. Only a feedback window changes.
+    pub fn set_early_window(&mut self, number: u32) {
+        if let Some(series) = &mut self.recurrence {
+            series.early_window = number;
         }
     }
 
@@ -95,10 +99,7 @@ impl Task {
     /// Whether the operator of its series can open early windows. A series keeps its task version, so an earlier one has none.
     #[must_use]
     pub fn has_early_windows(&self) -> bool {
-        self.version.has_early_windows()
-            && self.recurrence.is_some()
-            && self.statistics.extra.external.is_empty()
-            && !self.reports_ratings()
+        self.version.has_early_windows() && self.recurrence.is_some() && self.accepts_datasets()
     }
 
     /// Whether it is a version window or an early window. Neither takes traffic, or moves a scheduled window.

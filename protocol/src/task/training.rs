@@ -157,8 +157,7 @@ impl Task {
     /// train.
     #[must_use]
     pub fn counted(&self, records: u32) -> u32 {
-        let step = self.training.as_ref().map(|training| &training.step);
-        if step == Some(&Step::Comparison) {
+        if self.is_comparison() {
             held_out_max(records)
         } else {
             records
@@ -176,6 +175,7 @@ pub fn held_out_max(records: u32) -> u32 {
 impl Training {
     /// Checks every bound against the task it stands in. What gradients can be like is for the package `fl` to say.
     pub(super) fn check(&self, task: &Task) -> Result<(), TaskError> {
+        // A step cannot recur either, so a task has one kind.
         let once = u64::from(task.replicate_groups) + u64::from(task.recurrence.is_some());
         range("the number of replicate groups in a campaign", 1, 1, once)?;
         let Step::Round(round) = &self.step else {

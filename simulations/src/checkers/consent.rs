@@ -42,7 +42,7 @@ impl Consents {
         }
         let task = &view.task;
         let first = |id: &RecordId| series(id).map_or(*id, |series| series.id);
-        let own = first(task.training.as_ref().map_or(&view.id, |step| &step.campaign));
+        let own = first(&task.campaign_id().unwrap_or(view.id));
         // Whether a command gives or withdraws the consent to this task; `None` if it does neither.
         let gives = |command: &Command| match command {
             Command::Series(SeriesCommand::Join { task, .. }) if *task == view.id => Some(true),

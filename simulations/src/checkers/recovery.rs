@@ -6,7 +6,7 @@ use fieldmark_node_core::aggregation::params;
 use fieldmark_node_core::privacy::{budgets, datasets};
 use fieldmark_node_core::series::contributor::charge_id;
 use fieldmark_protocol::machine::StoreError;
-use fieldmark_protocol::task::SKEW_MS;
+use fieldmark_protocol::task::{SKEW_MS, TaskKind};
 
 use super::{Evidence, Violations, Witness, ledgers};
 use crate::host::EPOCH_MS;
@@ -66,15 +66,16 @@ fn spending_is_counted(evidence: &Evidence, company: &Witness) -> Result<Violati
             continue;
         };
         let cost = params::check(&view.task).unwrap_or_default();
-        let paid = if view.task.recurrence.is_some() {
+        let paid = match view.task.kind() {
             // The windows of a series compose in parallel.
-            Some(filter.spent())
-        } else {
-            challenges_cost += cost.units();
-            let charge = filter.charge(&charge_id(view.batch()));
-            charge
-                .filter(|charge| charge.state != ChargeState::Refunded)
-                .map(|charge| charge.rho)
+            TaskKind::Feedback(_) => Some(filter.spent()),
+            TaskKind::Challenge | TaskKind::Campaign(_) => {
+                challenges_cost += cost.units();
+                let charge = filter.charge(&charge_id(view.batch()));
+                charge
+                    .filter(|charge| charge.state != ChargeState::Refunded)
+                    .map(|charge| charge.rho)
+            }
         };
         if paid < Some(cost) {
             violations.push(format!(

@@ -217,8 +217,7 @@ impl World {
             .filter(|host| host.participant.role == Role::Operator)
         {
             for view in tasks::tasks(host.disk())? {
-                if view.task.recurrence.is_some() && view.task.opens_at_ms > EPOCH_MS + self.recovery.ended_ms
-                {
+                if view.task.scores_requests() && view.task.opens_at_ms > EPOCH_MS + self.recovery.ended_ms {
                     let batch = batch::batch(host.disk(), view.batch())?;
                     if batch.phase == Phase::Released
                         && batch

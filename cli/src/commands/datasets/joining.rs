@@ -13,7 +13,7 @@ use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_core::privacy::generations;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::contradictions::{add_command, refuse_contradictions};
 use super::{roles, waiting};
@@ -198,9 +198,9 @@ impl Named {
         }
     }
 
-    /// Only a campaign gives a registered dataset new bounds.
+    /// Whether the join gives a registered dataset new bounds.
     fn takes_bounds(&self, args: &DataChoice<'_>) -> bool {
-        args.task.training.is_some() && !matches!(self, Self::File(..)) && self.is_pending(args)
+        sets_bounds(args.task) && !matches!(self, Self::File(..)) && self.is_pending(args)
     }
 
     /// Whether its records are images or recordings. None is read for that.
@@ -302,7 +302,7 @@ pub(in crate::commands) fn find(
         let is_by_path = path.as_deref() == Some(dataset.path.as_ref());
         // Other options would register the changed file on the old budget.
         let may_change = args.may_remap && is_idle && !(is_stale && renews);
-        let takes_bounds = may_change && args.task.training.is_some() && has_new_bounds(dataset, args);
+        let takes_bounds = may_change && sets_bounds(args.task) && has_new_bounds(dataset, args);
         return reuse(dataset, args, may_change && is_by_path, takes_bounds);
     }
     let Some(path) = path else {
@@ -450,6 +450,14 @@ fn state_bounds(
         dataset.name
     ));
     Ok(added.dataset)
+}
+
+/// Only a campaign gives a registered dataset new bounds.
+fn sets_bounds(task: &Task) -> bool {
+    match task.kind() {
+        TaskKind::Campaign(_) => true,
+        TaskKind::Challenge | TaskKind::Feedback(_) => false,
+    }
 }
 
 fn has_new_bounds(dataset: &Dataset, args: &DataChoice<'_>) -> bool {
@@ -600,7 +608,12 @@ fn read_for<T>(
     stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
     stated.keeps_named_id = true;
     let options = contract::reading(task, path, stated.clone())?;
-    if task.recurrence.is_some() || task.training.is_some() && !args.models.is_empty() {
+    let reads_model_inputs = match task.kind() {
+        TaskKind::Challenge => false,
+        TaskKind::Feedback(_) => true,
+        TaskKind::Campaign(_) => !args.models.is_empty(),
+    };
+    if reads_model_inputs {
         return read(&model_inputs::reading(args.models, path, options));
     }
     let needs_labels = task.statistics.extra.contract.is_some() || !args.has_scores;
@@ -693,7 +706,7 @@ fn register(
     ));
     out.note(&super::storage_text(&added.dataset));
     let data = &added.dataset;
-    if task.recurrence.is_some()
+    if task.scores_requests()
         && data.snapshot.is_some()
         && data.persons.is_none()
         && generations::id_column(data).is_none()

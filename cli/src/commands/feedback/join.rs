@@ -114,7 +114,7 @@ impl Route for Joining<'_> {
     }
 
     fn download(&self, has_data: bool) -> anyhow::Result<Check<'_>> {
-        if self.task.recurrence.is_some() && !self.task.reports_ratings() {
+        if self.task.replays_requests() {
             for release in &self.task.statistics.releases {
                 pull::downloaded(&self.session.client, &release.to_string(), Files::ToRun, self.out)?;
             }
@@ -146,7 +146,7 @@ impl<'a> Joining<'a> {
         let client = Client::connect(global)?;
         let (challenge, task) = series::to_join(&client, &args.reference)?;
         challenge.notices.iter().for_each(|notice| out.warning(notice));
-        if task.recurrence.is_some() && !challenge.protected {
+        if JoinKind::of(&task) == JoinKind::Feedback && !challenge.protected {
             return Err(Failure::new(
                 "refused",
                 untrusted(&task.name, &challenge.committee, challenge.uncovered.as_deref()),

@@ -115,7 +115,7 @@ fn versions(task: &Task, found: &JoinPreview, choice: &JoinChoice) -> Vec<Row> {
 
 fn cost(task: &Task, (found, choice): (&JoinPreview, &JoinChoice), unit: &str) -> String {
     let each = format!("ε = {} per {unit}", format_epsilon(found.reveals.epsilon));
-    let follows = task.recurrence.is_some_and(|series| series.follows_releases);
+    let follows = task.follows_releases();
     match choice.budget {
         Some(limit) => format!(
             "{each}, and again {}if a window fails without a refund, up to ε = {limit} in total",

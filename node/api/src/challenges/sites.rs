@@ -1,6 +1,6 @@
 //! What a task with `per_site` means for a company: what it publishes, and which row is the company's own.
 
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -18,9 +18,9 @@ impl PerSite {
     /// Of a challenge, or of any step of a campaign; `None` if only sums over companies are released.
     #[must_use]
     pub fn of(task: &Task) -> Option<Self> {
-        task.statistics.extra.per_site.then_some(match task.training {
-            Some(_) => Self::Comparison,
-            None => Self::Report,
+        task.statistics.extra.per_site.then_some(match task.kind() {
+            TaskKind::Campaign(_) => Self::Comparison,
+            TaskKind::Challenge | TaskKind::Feedback(_) => Self::Report,
         })
     }
 

@@ -14,7 +14,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::campaign::{CampaignKind, Loss, NO_RELEASE, TaskPosition};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Round, Task, Training};
+use fieldmark_protocol::task::{Round, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::aggregation::jobs::gradient_shape;
@@ -190,10 +190,10 @@ pub(crate) fn sums(
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn lesson(store: &dyn Read, task: &Task) -> Result<Option<Lesson>, StoreError> {
-    let (Some(Training { campaign, .. }), Some(round)) = (&task.training, task.round()) else {
+    let (Some(campaign), Some(round)) = (task.campaign_id(), task.round()) else {
         return Ok(None);
     };
-    let Some(campaign) = ledger::campaign(store, campaign)? else {
+    let Some(campaign) = ledger::campaign(store, &campaign)? else {
         return Ok(None);
     };
     let before = sums(store, &campaign, round.previous, round.number)?;
@@ -265,12 +265,14 @@ pub fn finished(
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn outcome(store: &dyn Read, comparison: &Task) -> Result<Option<Finished>, StoreError> {
-    let (Some(training), [_, result]) = (&comparison.training, comparison.statistics.releases.as_slice())
-    else {
+    let (Some(campaign), [_, result]) = (
+        comparison.campaign_id(),
+        comparison.statistics.releases.as_slice(),
+    ) else {
         return Ok(None);
     };
     let last = catalogue::release(store, result)?.and_then(|view| view.release.trained);
-    match (ledger::campaign(store, &training.campaign)?, last) {
+    match (ledger::campaign(store, &campaign)?, last) {
         (Some(campaign), Some(last)) => finished(store, &campaign, last),
         _ => Ok(None),
     }
@@ -279,10 +281,10 @@ pub fn outcome(store: &dyn Read, comparison: &Task) -> Result<Option<Finished>, 
 /// Whether a task is the comparison of a head campaign whose result cannot be recomputed here yet. A company checks the result
 /// before it scores it on its cached features.
 pub(crate) fn awaits_outcome(store: &dyn Read, task: &Task) -> Result<bool, StoreError> {
-    let Some(training) = task.training.as_ref().filter(|_| task.round().is_none()) else {
+    let Some(id) = task.campaign_id().filter(|_| task.is_comparison()) else {
         return Ok(false);
     };
-    let campaign = ledger::campaign(store, &training.campaign)?;
+    let campaign = ledger::campaign(store, &id)?;
     Ok(campaign.is_some_and(|view| view.campaign.kind().splits_once()) && outcome(store, task)?.is_none())
 }
 

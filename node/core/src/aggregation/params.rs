@@ -6,7 +6,7 @@ use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Relation, Rho};
 use fieldmark_fl::registry::{R2, Ranked};
 use fieldmark_fl::schema::{self, Schema, SchemaError, SchemaParams, Statistics};
 use fieldmark_ledger::tasks::TaskView;
-use fieldmark_protocol::task::{self, Privacy, Task};
+use fieldmark_protocol::task::{self, Privacy, Task, TaskKind};
 
 use crate::aggregation::jobs::{Form, Shape, gradient_shape};
 use crate::kernel::context::Context;
@@ -272,7 +272,7 @@ pub(crate) fn total_epsilon(promised: &Privacy, l2_squared: u64, time: Rho) -> R
 #[must_use]
 pub fn sensitivity_squared(task: &Task, schema: &Schema) -> u64 {
     // Equal records are held out together, so a comparison can exceed its cap. One record then displaces another.
-    let is_capped = task.training.is_some() && task.version.has_planned_rounds();
+    let is_capped = task.splits_dataset() && task.version.has_planned_rounds();
     if task.covers_exchange() || is_capped {
         schema.l2_exchange_squared()
     } else {
@@ -313,9 +313,9 @@ fn sensitivities(task: &Task) -> Result<(u64, u64), ParamsError> {
         });
     }
     let stated = sensitivity_squared(task, &schema);
-    let changed = match task.recurrence {
-        Some(_) => schema.l2_exchange_squared(),
-        None => stated,
+    let changed = match task.kind() {
+        TaskKind::Feedback(_) => schema.l2_exchange_squared(),
+        TaskKind::Challenge | TaskKind::Campaign(_) => stated,
     };
     Ok((stated, changed))
 }

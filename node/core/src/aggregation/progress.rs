@@ -35,9 +35,7 @@ pub(super) fn takes_part(
     reported: &[PublicKey],
     node: &PublicKey,
 ) -> Result<bool, StoreError> {
-    let Some(view) = tasks::task(store, &batch.task)?
-        .filter(|view| view.task.recurrence.is_some() || view.task.training.is_some())
-    else {
+    let Some(view) = tasks::task(store, &batch.task)?.filter(|view| view.task.shares_report_count()) else {
         return Ok(false);
     };
     let party = identity::certificate(store, node)?.map(|certified| certified.identity);

@@ -211,12 +211,12 @@ impl Shares {
             }
             absent = blobs::absent(&ctx.view, &task.task, &view)?;
             // Anyone can name an aggregator, and it needs no basis.
-            if let Some(training) = &task.task.training
+            if let Some(campaign) = task.task.campaign_id()
                 && (self.pinned.contains(&task.id)
                     || task.author == ctx.identity()
-                    || ledger::participants(&ctx.view, &training.campaign)?.contains(&ctx.identity()))
+                    || ledger::participants(&ctx.view, &campaign)?.contains(&ctx.identity()))
             {
-                self.bases.want(&ctx.view, training.campaign)?;
+                self.bases.want(&ctx.view, campaign)?;
             }
         }
         for seat in 0..task.task.committee.len() {
@@ -374,11 +374,11 @@ fn takes_part(ctx: &Context<'_>, task: &TaskView) -> Result<bool, StoreError> {
     if task.author == ctx.identity() || task.task.seat(&ctx.node_key()).is_some() {
         return Ok(true);
     }
-    let Some(training) = &task.task.training else {
+    let Some(campaign) = task.task.campaign_id() else {
         return Ok(false);
     };
     Ok(
-        ledger::participants(&ctx.view, &training.campaign)?.contains(&ctx.identity())
+        ledger::participants(&ctx.view, &campaign)?.contains(&ctx.identity())
             && course::is_step(&ctx.view, task)?,
     )
 }
@@ -388,10 +388,7 @@ fn is_abandoned(store: &dyn Read, task: &RecordId) -> Result<bool, StoreError> {
     let Some(task) = tasks::task(store, task)?.map(|view| view.task) else {
         return Ok(true);
     };
-    let campaign = match &task.training {
-        Some(training) => ledger::campaign(store, &training.campaign)?,
-        None => None,
-    };
+    let campaign = ledger::of_step(store, &task)?;
     let Some(campaign) = campaign.filter(|campaign| campaign.stopped.is_none()) else {
         return Ok(true);
     };

@@ -17,7 +17,7 @@ mod verify;
 
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_protocol::{Record, wire};
 
@@ -126,10 +126,9 @@ pub(crate) fn campaign_consent(campaign: &RecordId) -> String {
 
 /// The standing consent under which a node creates or joins a task by itself.
 pub(crate) fn consent_of(task: &Task) -> Option<Cause> {
-    let series = task.recurrence.map(|_| series_consent(&task.name));
-    let campaign = task
-        .training
-        .as_ref()
-        .map(|training| campaign_consent(&training.campaign));
-    campaign.or(series).map(Cause::Consent)
+    match task.kind() {
+        TaskKind::Challenge => None,
+        TaskKind::Feedback(_) => Some(Cause::Consent(series_consent(&task.name))),
+        TaskKind::Campaign(training) => Some(Cause::Consent(campaign_consent(&training.campaign))),
+    }
 }

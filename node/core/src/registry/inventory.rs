@@ -17,6 +17,7 @@ use fieldmark_ledger::payload::{Body, Withdrawal};
 use fieldmark_ledger::{log, names, tasks};
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::TaskKind;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 use fieldmark_results::Remedy;
 
@@ -112,11 +113,11 @@ pub fn uses(store: &dyn Read, release: &RecordId, now: u64) -> Result<Vec<Use>, 
             continue;
         }
         let challenge = tasks::challenges_of(store, &id)?.into_iter().next();
-        let name = challenge.map_or(view.task.name, |view| view.challenge.name);
-        let what = match view.task.recurrence {
-            Some(_) => "feedback window",
-            None => "challenge",
+        let what = match view.task.kind() {
+            TaskKind::Feedback(_) => "feedback window",
+            TaskKind::Challenge | TaskKind::Campaign(_) => "challenge",
         };
+        let name = challenge.map_or(view.task.name, |view| view.challenge.name);
         uses.push(Use {
             by: format!("{what} '{name}'"),
             task: id,

@@ -15,7 +15,7 @@ use fieldmark_ledger::series::{self, Series, SeriesKind};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
-use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 
@@ -511,7 +511,11 @@ impl Consent {
     /// their own limits.
     pub(super) fn is_duplicate(&self, TaskView { id, task, .. }: &TaskView) -> bool {
         let is_twin = |other: &Tracked| other.is_joined && other.window == task.window && other.task != *id;
-        let is_numbered = task.recurrence.is_some() && !task.is_unscheduled() || task.training.is_some();
+        let is_numbered = match task.kind() {
+            TaskKind::Challenge => false,
+            TaskKind::Feedback(_) => !task.is_unscheduled(),
+            TaskKind::Campaign(_) => true,
+        };
         is_numbered
             && self
                 .windows

@@ -34,7 +34,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::report::{Metadata, Report};
-use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, RecordId, ReportId, wire};
@@ -496,8 +496,11 @@ impl Contributor {
             source: data.source,
             version: data.version,
             label_map: data.label_map,
-            epsilon_max: view.task.training.as_ref().and(consent.choice.epsilon_max),
-            campaign: view.task.training.as_ref().map(|training| training.campaign),
+            epsilon_max: match view.task.kind() {
+                TaskKind::Campaign(_) => consent.choice.epsilon_max,
+                TaskKind::Challenge | TaskKind::Feedback(_) => None,
+            },
+            campaign: view.task.campaign_id(),
             state: State::Joined,
             schedule: Schedule::default(),
             detail: String::new(),

@@ -22,7 +22,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 pub use fieldmark_protocol::task::FIELD_SLICE;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::Remedy;
 
@@ -80,16 +80,16 @@ pub fn enrolments(store: &dyn Read) -> Result<Vec<Enrolment>, StoreError> {
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn enrolment(store: &dyn Read, view: &TaskView) -> Result<Option<Enrolment>, StoreError> {
-    if view.task.recurrence.is_none() {
-        return Ok(None);
-    }
-    Ok(consent::of_task(store, &view.id)?.and_then(|one| one.enrolment().cloned()))
+    Ok(match view.task.kind() {
+        TaskKind::Feedback(_) => consent::of_task(store, &view.id)?.and_then(|one| one.enrolment().cloned()),
+        TaskKind::Challenge | TaskKind::Campaign(_) => None,
+    })
 }
 
 /// Whether a report to a task with this dataset is one of served requests.
 #[must_use]
 pub fn is_served(task: &Task, dataset: &str) -> bool {
-    task.recurrence.is_some() && is_stand_in(dataset)
+    task.scores_requests() && is_stand_in(dataset)
 }
 
 pub(super) fn is_stand_in(dataset: &str) -> bool {

@@ -135,7 +135,7 @@ fn terms(task: &Task) -> Terms {
         delta_pico: task.privacy.delta_pico,
         per_person: task.statistics.extra.per_person,
         closes_at_ms: task.series_closes_at_ms(),
-        is_feedback: task.recurrence.is_some(),
+        is_feedback: JoinKind::of(task) == JoinKind::Feedback,
     }
 }
 

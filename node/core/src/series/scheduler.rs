@@ -129,9 +129,10 @@ impl Scheduler {
     /// Notes progress of a batch, which a campaign may be waiting for.
     pub(crate) fn moved(&mut self, ctx: &Context<'_>, batch: BatchId) -> Result<(), StoreError> {
         if !self.due.is_empty()
-            && let Some(training) = tasks::task(&ctx.view, &batch.task)?.and_then(|view| view.task.training)
+            && let Some(campaign) =
+                tasks::task(&ctx.view, &batch.task)?.and_then(|view| view.task.campaign_id())
         {
-            self.wake(training.campaign, ctx.now);
+            self.wake(campaign, ctx.now);
         }
         Ok(())
     }

@@ -19,7 +19,6 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_results::Conclusion;
 
@@ -120,10 +119,10 @@ pub fn campaign_of(store: &dyn Read, release: &ReleaseView) -> Result<Option<Cam
     let Some(last) = &release.release.trained else {
         return Ok(None);
     };
-    let Some(training) = tasks::task(store, last)?.and_then(|last| last.task.training) else {
+    let Some(last) = tasks::task(store, last)? else {
         return Ok(None);
     };
-    let campaign = ledger::campaign(store, &training.campaign)?;
+    let campaign = ledger::of_step(store, &last.task)?;
     Ok(campaign.filter(|campaign| campaign.author == release.author))
 }
 
@@ -137,7 +136,7 @@ fn without_campaign(
     let mut found = Vec::new();
     for id in tasks::tasks_of(store, &release.id)? {
         let step = tasks::task(store, &id)?;
-        if let Some(step) = step.filter(|step| step.author == release.author && is_comparison(&step.task)) {
+        if let Some(step) = step.filter(|step| step.author == release.author && step.task.is_comparison()) {
             found.extend(of_comparison(store, &step, trust)?);
         }
     }
@@ -156,14 +155,10 @@ fn least_favourable(verdicts: Vec<Verdict>) -> Option<Verdict> {
     verdicts.into_iter().min_by_key(order)
 }
 
-fn is_comparison(task: &Task) -> bool {
-    task.training.is_some() && task.round().is_none()
-}
-
 /// The verdicts of the released comparisons that follow from their campaign.
 fn of_steps(store: &dyn Read, steps: &[TaskView], trust: &TrustPolicy) -> Result<Vec<Verdict>, StoreError> {
     let mut found = Vec::new();
-    for step in steps.iter().filter(|step| is_comparison(&step.task)) {
+    for step in steps.iter().filter(|step| step.task.is_comparison()) {
         if course::is_step(store, step)? {
             found.extend(of_comparison(store, step, trust)?);
         }

@@ -22,7 +22,7 @@ use fieldmark_node_core::views::board;
 use fieldmark_node_core::views::listing::is_listed;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
+use fieldmark_protocol::task::{Eligibility, ExternalModel, Task, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::committee;
@@ -249,7 +249,10 @@ pub(crate) async fn create(
         private_eval::postpone(&mut task);
     }
     notes.extend(committee::for_operator(&handle, &task).await?);
-    notes.extend(plan.gap_warning().filter(|_| task.recurrence.is_none()));
+    notes.extend(match task.kind() {
+        TaskKind::Feedback(_) => None,
+        TaskKind::Challenge | TaskKind::Campaign(_) => plan.gap_warning(),
+    });
     notes.extend(crate::home::Config::beyond_defaults(&task));
     notes.extend(edges::has_default(&task.statistics).then(|| DEFAULT_EDGES.to_owned()));
     if board::is_open_early_close(&task) && !is_risk_accepted {
@@ -504,13 +507,7 @@ pub(crate) fn detail(
         mode,
         paired: task.statistics.paired || task.statistics.extra.pairing().is_some(),
         calibration: task.statistics.calibration,
-        recurrence: task.recurrence.map(|recurrence| Recurring {
-            period_seconds: recurrence.period_ms as f64 / 1e3,
-            windows: recurrence.windows,
-            rate: f64::from(recurrence.rate_ppm) / 1e6,
-            label_delay_seconds: recurrence.label_delay_ms as f64 / 1e3,
-            follows_releases: recurrence.follows_releases,
-        }),
+        recurrence: recurring(task),
         protected: trust.protects(task),
         uncovered: coverage::gap(store, trust, task)?,
         aborts: aborts(&found.batch),
@@ -522,4 +519,18 @@ pub(crate) fn detail(
         consent: None,
         approvals: Vec::new(),
     })
+}
+
+/// The schedule of a feedback series, as the API states it.
+fn recurring(task: &Task) -> Option<Recurring> {
+    match task.kind() {
+        TaskKind::Feedback(series) => Some(Recurring {
+            period_seconds: series.period_ms as f64 / 1e3,
+            windows: series.windows,
+            rate: f64::from(series.rate_ppm) / 1e6,
+            label_delay_seconds: series.label_delay_ms as f64 / 1e3,
+            follows_releases: series.follows_releases,
+        }),
+        TaskKind::Challenge | TaskKind::Campaign(_) => None,
+    }
 }

@@ -8,7 +8,7 @@ use fieldmark_node_core::series::campaigns::{Improvable, ModelSeries, Request};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, Method};
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, Task};
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, Task, TaskKind};
 
 use super::campaigns;
 use super::extract::{Json, JsonResult, Path, Query};
@@ -92,11 +92,10 @@ pub(super) async fn refusal(handle: &NodeHandle, task: RecordId) -> Result<Optio
 }
 
 fn refusal_of(node: &NodeHandle, task: &Task) -> Option<String> {
-    let base = task
-        .statistics
-        .releases
-        .first()
-        .filter(|_| task.recurrence.is_some())?;
+    let base = match task.kind() {
+        TaskKind::Feedback(_) => task.statistics.releases.first()?,
+        TaskKind::Challenge | TaskKind::Campaign(_) => return None,
+    };
     let facts = node.runners.table_facts(&node.runners.release(*base).ok()?)?;
     let families = task.statistics.extra.conditions.families.iter();
     let tested = families.filter_map(|family| match family {

@@ -24,9 +24,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn reports_so_far(handle: &NodeHandle, task: RecordId) -> Result<Option<u64>, Failure> {
     let own = handle.home.identity.public();
     let found = read(handle, move |store| {
-        let Some(view) = tasks::task(store, &task)?
-            .filter(|view| view.task.recurrence.is_some() || view.task.training.is_some())
-        else {
+        let Some(view) = tasks::task(store, &task)?.filter(|view| view.task.shares_report_count()) else {
             return Ok(None);
         };
         let takes_part =
@@ -81,8 +79,8 @@ pub(crate) async fn of(handle: &NodeHandle, task: RecordId) -> Result<Option<Win
             }
         }
         if let Some(Received { count, contributors }) = received {
-            let mut expected = match (&view.task.training, &view.task.eligibility) {
-                (Some(training), _) => campaigns::participants(store, &training.campaign)?,
+            let mut expected = match (view.task.campaign_id(), &view.task.eligibility) {
+                (Some(campaign), _) => campaigns::participants(store, &campaign)?,
                 (None, Eligibility::List(list)) => list.iter().copied().collect(),
                 (None, Eligibility::Invited(list)) => {
                     let mut invites = super::invites::of_series(store, &view.id)?;

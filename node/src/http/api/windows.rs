@@ -20,7 +20,7 @@ use fieldmark_node_core::series::feedback::{self, Joining, offers::Statement};
 use fieldmark_node_core::served;
 use fieldmark_node_core::{registry::blobs, series::consent, series::contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 
 use self::stored::{Outlook, Stored};
 use super::approvals::filing::Outcome;
@@ -359,8 +359,9 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Windows> {
         for view in tasks::tasks(store)? {
             // The windows of a series that this node has left stay listed.
             let enrolment = feedback::enrolment(store, &view)?;
-            if view.task.recurrence.is_some() {
-                windows.extend(window(store, &view, enrolment.as_ref())?);
+            match view.task.kind() {
+                TaskKind::Feedback(_) => windows.extend(window(store, &view, enrolment.as_ref())?),
+                TaskKind::Challenge | TaskKind::Campaign(_) => {}
             }
         }
         windows.sort_by_key(|one| {

@@ -14,7 +14,7 @@ use fieldmark_package::VectorModel;
 use fieldmark_pipeline::Fit;
 use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Record, Signature};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_serving::Model;
 use fieldmark_supervisor::STATELESS_STRING_BYTES_MAX;
 use fieldmark_tensors::size_class::BySize;
@@ -217,12 +217,11 @@ impl Trial<'_> {
     /// The model with its allowance for a record, given that for one `view`.
     fn timed(&self, model: Model, view: &BySize<Duration>, isolation: Isolation) -> Timed {
         let numbers = input_numbers(self.signature).saturating_mul(STORED_NUMBER_NANOS);
-        let stored = self
-            .task
-            .recurrence
-            .map(|_| STORED_REQUEST + Duration::from_nanos(numbers));
-        let record =
-            |view: &Duration| view.saturating_mul(view_count(self.task)) + stored.unwrap_or_default();
+        let stored = match self.task.kind() {
+            TaskKind::Feedback(_) => STORED_REQUEST + Duration::from_nanos(numbers),
+            TaskKind::Challenge | TaskKind::Campaign(_) => Duration::ZERO,
+        };
+        let record = |view: &Duration| view.saturating_mul(view_count(self.task)) + stored;
         Timed {
             model,
             signature: Arc::clone(self.signature),
@@ -249,9 +248,10 @@ impl Trial<'_> {
         let generated = self.generated(slice);
         let classes = question.label_classes(self.decoder.classes());
         let unknown = unknown_label(classes);
-        let sums = Sums::new(statistics, &[])
-            .ok()
-            .filter(|_| self.task.training.is_none());
+        let sums = match self.task.kind() {
+            TaskKind::Campaign(_) => None,
+            TaskKind::Challenge | TaskKind::Feedback(_) => Sums::new(statistics, &[]).ok(),
+        };
         let clock = pace::CpuClock::start();
         let decoded = self
             .decoder

@@ -19,7 +19,7 @@ use fieldmark_node_core::series::{approval, restore};
 use fieldmark_node_data::named_person;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_results::shell_quoted;
 
 use super::conditions::{
@@ -242,12 +242,20 @@ impl<'a> Findings<'a> {
             self.problems.extend(backup(backup_ms, self.now));
         }
         for view in tally.operated() {
-            let is_active = match view.task.recurrence {
-                Some(_) => Series::of(self.store, &view.id)?.is_some_and(|one| one.stopped.is_none()),
+            let is_active = match view.task.kind() {
+                TaskKind::Feedback(_) => {
+                    Series::of(self.store, &view.id)?.is_some_and(|one| one.stopped.is_none())
+                }
                 // A window whose whole committee has gone never ends.
-                None => self.now.saturating_sub(view.task.closes_at_ms) <= DAY_MS,
+                TaskKind::Challenge | TaskKind::Campaign(_) => {
+                    self.now.saturating_sub(view.task.closes_at_ms) <= DAY_MS
+                }
             };
-            if is_active && view.task.recurrence.is_some() && view.task.is_retired() {
+            let is_retired_series = match view.task.kind() {
+                TaskKind::Feedback(_) => view.task.is_retired(),
+                TaskKind::Challenge | TaskKind::Campaign(_) => false,
+            };
+            if is_active && is_retired_series {
                 self.problems
                     .extend(retired::problem(self.store, &view.task.name, &view.task, true)?);
             } else if is_active {

@@ -6,7 +6,7 @@ use fieldmark_ledger::{campaigns as ledger, catalogue};
 use fieldmark_node_core::series::campaigns::{self, Stage};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{ExternalModel, Task};
+use fieldmark_protocol::task::{ExternalModel, Task, TaskKind};
 use fieldmark_results::{advised, shell_quoted};
 
 use super::conditions::RETIRED;
@@ -54,15 +54,15 @@ fn creation(store: &dyn Read, task: &Task) -> Result<(&'static str, String), Sto
     }
     models.extend(task.statistics.extra.external.iter().map(ExternalModel::title));
     let models = Vec::from_iter(models.iter().map(|name| shell_quoted(name).to_string())).join(" ");
-    Ok(match (&task.training, task.recurrence) {
-        (Some(training), _) => match ledger::campaign(store, &training.campaign)? {
+    Ok(match task.kind() {
+        TaskKind::Campaign(training) => match ledger::campaign(store, &training.campaign)? {
             Some(view) if view.campaign.kind().is_improvement() => {
                 ("campaign", format!("--improve {models}"))
             }
             _ => ("campaign", "FILE".to_owned()),
         },
-        (None, None) => ("challenge", "FILE".to_owned()),
-        (None, Some(series)) => {
+        TaskKind::Challenge => ("challenge", "FILE".to_owned()),
+        TaskKind::Feedback(series) => {
             let (extra, seconds) = (&task.statistics.extra, series.period_ms / 1_000);
             let positive = extra.positive.and_then(|at| extra.classes.get(usize::from(at)));
             let options = [

@@ -12,6 +12,7 @@ use fieldmark_node_core::series::contributor::{self, Contribution};
 use fieldmark_node_core::series::monitor;
 use fieldmark_protocol::aggregation::{Abort, Aggregate, AggregateShare, ShareCommitment, Transcript};
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::TaskKind;
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use crate::home::Home;
@@ -171,13 +172,12 @@ impl Tally {
     /// The tasks of this identity whose committee is still needed.
     pub(super) fn operated(&self) -> impl Iterator<Item = &TaskView> {
         let open = self.open.values().map(|open| &open.view);
-        let single = open.filter(|view| view.author == self.identity && view.task.recurrence.is_none());
+        let single = open.filter(|view| match view.task.kind() {
+            TaskKind::Feedback(_) => false,
+            TaskKind::Challenge | TaskKind::Campaign(_) => view.author == self.identity,
+        });
         single.chain(self.newest.values().filter(|view| {
-            let windows = view
-                .task
-                .recurrence
-                .as_ref()
-                .map_or(0, |every| u64::from(every.windows));
+            let windows = view.task.scheduled_windows().map_or(0, u64::from);
             view.task.window.saturating_add(1) < windows || self.open.contains_key(&view.id)
         }))
     }
@@ -207,8 +207,11 @@ impl Tally {
                 one.task.window,
             )
         };
-        if view.author == self.identity
-            && view.task.recurrence.is_some()
+        let is_own_series = match view.task.kind() {
+            TaskKind::Feedback(_) => view.author == self.identity,
+            TaskKind::Challenge | TaskKind::Campaign(_) => false,
+        };
+        if is_own_series
             && self
                 .newest
                 .get(&view.task.name)

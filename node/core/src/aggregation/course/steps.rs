@@ -4,17 +4,17 @@ use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::campaign::TaskPosition;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Step;
+use fieldmark_protocol::task::{Step, TaskKind};
 
 /// Whether a task that says it belongs to a campaign follows from it; so do all that belong to none.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn is_step(store: &dyn Read, task: &TaskView) -> Result<bool, StoreError> {
-    let Some(training) = &task.task.training else {
+    let Some(id) = task.task.campaign_id() else {
         return Ok(true);
     };
-    let campaign = ledger::campaign(store, &training.campaign)?;
+    let campaign = ledger::campaign(store, &id)?;
     Ok(campaign.is_some_and(|campaign| follows(&campaign, task)))
 }
 
@@ -23,18 +23,19 @@ pub fn is_step(store: &dyn Read, task: &TaskView) -> Result<bool, StoreError> {
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn is_table(store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
-    let Some(training) = &view.task.training else {
+    let Some(id) = view.task.campaign_id() else {
         return Ok(false);
     };
-    let is_terms = training.campaign == TaskPosition::default().campaign;
-    let campaign = ledger::campaign(store, if is_terms { &view.id } else { &training.campaign })?;
+    let is_terms = id == TaskPosition::default().campaign;
+    let campaign = ledger::campaign(store, if is_terms { &view.id } else { &id })?;
     Ok(campaign.is_some_and(|view| !view.campaign.runs_model()))
 }
 
 pub(crate) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
     let task = &view.task;
-    let Some(training) = task.training.as_ref().filter(|_| view.author == campaign.author) else {
-        return false;
+    let training = match task.kind() {
+        TaskKind::Campaign(training) if view.author == campaign.author => training,
+        TaskKind::Challenge | TaskKind::Feedback(_) | TaskKind::Campaign(_) => return false,
     };
     let mut position = TaskPosition {
         campaign: campaign.id,

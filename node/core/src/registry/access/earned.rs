@@ -12,7 +12,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Access;
 use fieldmark_protocol::report::Receipt;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::{Basis, Case, Claim, ReportProof, Verdict};
 use crate::kernel::audit;
@@ -53,7 +53,10 @@ fn takes_feedback(releases: &[ReleaseView]) -> bool {
 fn measured<'r>(view: &TaskView, releases: &'r [ReleaseView]) -> Option<&'r ReleaseView> {
     let is_measured = |release: &&ReleaseView| view.task.statistics.releases.contains(&release.id);
     let release = releases.iter().find(is_measured)?;
-    (view.task.recurrence.is_some() && view.author == release.author).then_some(release)
+    match view.task.kind() {
+        TaskKind::Feedback(_) => (view.author == release.author).then_some(release),
+        TaskKind::Challenge | TaskKind::Campaign(_) => None,
+    }
 }
 
 fn first_grant(
@@ -82,7 +85,10 @@ fn first_grant(
 
 /// One period after the close of the window that takes the requests served now; `None` if the series has no such window.
 fn first_until_ms(task: &Task, now_ms: u64) -> Option<u64> {
-    let series = task.recurrence?;
+    let series = match task.kind() {
+        TaskKind::Feedback(series) => series,
+        TaskKind::Challenge | TaskKind::Campaign(_) => return None,
+    };
     let passed = now_ms
         .saturating_add(series.label_delay_ms)
         .checked_sub(task.opens_at_ms);
@@ -94,7 +100,10 @@ fn first_until_ms(task: &Task, now_ms: u64) -> Option<u64> {
 
 /// The end of the grant that a report to this window earns.
 fn renewed_until_ms(task: &Task) -> u64 {
-    let period_ms = task.recurrence.map_or(0, |series| series.period_ms);
+    let period_ms = match task.kind() {
+        TaskKind::Feedback(series) => series.period_ms,
+        TaskKind::Challenge | TaskKind::Campaign(_) => 0,
+    };
     task.closes_at_ms
         .saturating_add(RENEWAL_PERIODS.saturating_mul(period_ms))
 }
@@ -162,7 +171,11 @@ fn renewal(
 /// the publisher that this identity reported, so it is sent only where it extends a grant.
 pub(crate) fn counted(ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
     let until_ms = renewed_until_ms(&view.task);
-    if view.task.recurrence.is_none() || until_ms <= ctx.now {
+    let renews = match view.task.kind() {
+        TaskKind::Feedback(_) => until_ms > ctx.now,
+        TaskKind::Challenge | TaskKind::Campaign(_) => false,
+    };
+    if !renews {
         return Ok(());
     }
     for release in challenges::restricted(&ctx.view, &view.task)? {

@@ -200,7 +200,7 @@ fn deadline(ctx: &Context<'_>, Application { terms, form, .. }: &Application) ->
         return Ok(Ok(None));
     };
     let (task, dataset) = (&view.task, terms.data.name.as_str());
-    if task.recurrence.is_some() && terms.kind == JoinKind::Feedback {
+    if terms.kind == JoinKind::Feedback && JoinKind::of(task) == terms.kind {
         return Ok(Ok(Some(task.series_closes_at_ms())));
     }
     if let Some(limit) = terms.epsilon_max {

@@ -216,10 +216,9 @@ pub(crate) fn announce(ctx: &mut Context<'_>, campaign: RecordId, leaves: bool) 
 
 /// This node takes part in a step. If it missed the one before, the author has stopped waiting for it, so it signs that it is back.
 pub(crate) fn returned(ctx: &mut Context<'_>, step: &Task) -> Result<(), StoreError> {
-    let Some(training) = step.training.as_ref().filter(|_| step.window > 0) else {
+    let Some(campaign) = step.campaign_id().filter(|_| step.window > 0) else {
         return Ok(());
     };
-    let campaign = training.campaign;
     // A report enters the outbox when scoring ends, which depends on the records. Only its upload is public.
     let has_reported = |one: &Contribution| {
         (one.campaign, one.window.saturating_add(1)) == (Some(campaign), step.window)
@@ -250,10 +249,10 @@ fn terms(store: &dyn Read, view: &CampaignView, is_sampled: bool) -> Checked<Cos
 
 /// The cost of the comparison or selection that follows this step, or why nobody may report to it. Zero outside campaigns.
 pub(crate) fn reserve(store: &dyn Read, step: &TaskView, is_sampled: bool) -> Checked<Rho> {
-    let Some(training) = &step.task.training else {
+    let Some(id) = step.task.campaign_id() else {
         return Ok(Ok(Rho::ZERO));
     };
-    let view = ledger::campaign(store, &training.campaign)?;
+    let view = ledger::campaign(store, &id)?;
     let why = match view.filter(|view| course::follows(view, step)) {
         Some(_) if is_over(store, &step.task)? => "the campaign is finished",
         Some(view) => {
@@ -271,11 +270,7 @@ pub(crate) fn reserve(store: &dyn Read, step: &TaskView, is_sampled: bool) -> Ch
 
 /// Whether the campaign of a step is stopped or finished.
 pub(crate) fn is_over(store: &dyn Read, step: &Task) -> Result<bool, StoreError> {
-    let view = step
-        .training
-        .as_ref()
-        .map(|of| ledger::campaign(store, &of.campaign));
-    let Some(view) = view.transpose()?.flatten() else {
+    let Some(view) = ledger::of_step(store, step)? else {
         return Ok(false);
     };
     Ok(view.stopped.is_some() || course::final_step(store, &view, &ledger::steps(store, &view)?)?.is_some())

@@ -2,7 +2,7 @@
 
 use fieldmark_fl::{gradient, improvement};
 use fieldmark_protocol::campaign::{Campaign, Improvement, Method};
-use fieldmark_protocol::task::{Step, held_out_max};
+use fieldmark_protocol::task::held_out_max;
 
 use super::ComposeError;
 use crate::aggregation::jobs::gradient_shape;
@@ -15,7 +15,7 @@ use crate::aggregation::params;
 /// [`ComposeError`] if the selection fits no report, or no noise keeps its promise.
 pub fn with_selection(mut campaign: Campaign, mut terms: Improvement) -> Result<Campaign, ComposeError> {
     let task = &mut campaign.round;
-    if let Some(Step::Round(round)) = task.training.as_mut().map(|training| &mut training.step) {
+    if let Some(round) = task.round_mut() {
         round.rounds = round.rounds.saturating_add(1);
     }
     let steps = task.round().map_or(0, |round| round.steps);

@@ -13,7 +13,7 @@ use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 use fieldmark_results::Remedy;
 
 use super::machine::stage;
@@ -157,12 +157,12 @@ pub(in crate::series) fn join_with_dataset(
 /// The consent that a join asks for. Leaving and joining again does not make a dataset new.
 fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Consent> {
     let (task, name) = (&view.task, &view.task.name);
-    if task.recurrence.is_none() || task.is_unscheduled() {
+    if !task.is_scheduled_window() {
         let series = "challenge".into();
         let message = format!("'{name}' is not a feedback series");
         return refuse_with("invalid", message, Remedy::Join { series });
     }
-    if task.reports_ratings() || !task.statistics.extra.external.is_empty() {
+    if !task.accepts_datasets() {
         let message = format!(
             "'{name}' measures ratings or a model that is not a release, so it takes served or logged requests, and no dataset"
         );
@@ -243,11 +243,14 @@ fn plan(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<Datase
         let opens_at_ms = task.opens_at_ms;
         return Ok(Ok(DatasetPlan::NextWindow { opens_at_ms }));
     }
-    let next = task.recurrence.and_then(|series| {
-        let periods = ctx.now.saturating_sub(task.opens_at_ms) / series.period_ms.max(1) + 1;
-        let opens_at_ms = (task.opens_at_ms).saturating_add(periods.saturating_mul(series.period_ms));
-        (task.window.saturating_add(periods) < u64::from(series.windows)).then_some(opens_at_ms)
-    });
+    let next = match task.kind() {
+        TaskKind::Feedback(series) => {
+            let periods = ctx.now.saturating_sub(task.opens_at_ms) / series.period_ms.max(1) + 1;
+            let opens_at_ms = (task.opens_at_ms).saturating_add(periods.saturating_mul(series.period_ms));
+            (task.window.saturating_add(periods) < u64::from(series.windows)).then_some(opens_at_ms)
+        }
+        TaskKind::Challenge | TaskKind::Campaign(_) => None,
+    };
     match next {
         Some(opens_at_ms) => Ok(Ok(DatasetPlan::NextWindow { opens_at_ms })),
         None => refuse(
@@ -377,7 +380,11 @@ impl Consent {
 
     /// Refuses a dataset report to a feedback window whose releases have had one.
     pub(in crate::series) fn check_first_report(&self, store: &dyn Read, view: &TaskView) -> Checked<()> {
-        if view.task.recurrence.is_none() || self.earlier(store, view)? == Earlier::Absent {
+        let is_repeated = match view.task.kind() {
+            TaskKind::Feedback(_) => self.earlier(store, view)? != Earlier::Absent,
+            TaskKind::Challenge | TaskKind::Campaign(_) => false,
+        };
+        if !is_repeated {
             return Ok(Ok(()));
         }
         let message = format!(

@@ -54,9 +54,9 @@ impl Consent {
         let is_decided = |one: &&Tracked| one.due_at_ms.is_none();
         let has_ended = latest
             .as_ref()
-            .and_then(|view| view.task.recurrence)
-            .is_some_and(|series| {
-                let is_last = |one: &Tracked| one.window.saturating_add(1) >= u64::from(series.windows);
+            .and_then(|view| view.task.scheduled_windows())
+            .is_some_and(|windows| {
+                let is_last = |one: &Tracked| one.window.saturating_add(1) >= u64::from(windows);
                 self.windows.iter().filter(is_decided).any(is_last)
             });
         let follows = self.follows() && !has_ended && !self.is_over(store)?;

@@ -8,7 +8,7 @@ use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::series::{Series, WINDOWS_READ_MAX};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::machine::StoreError;
-use fieldmark_protocol::task::SKEW_MS;
+use fieldmark_protocol::task::{SKEW_MS, TaskKind};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use super::dataset::Earlier;
@@ -297,10 +297,13 @@ pub(in crate::series) fn following(
     let Some(view) = found.transpose()?.flatten() else {
         return not_found("challenge", challenge.short());
     };
-    if view.task.recurrence.is_some() || view.task.training.is_some() {
-        let message =
-            "only challenges can be followed; join a feedback series or a campaign with its own command";
-        return refuse("refused", message);
+    match view.task.kind() {
+        TaskKind::Challenge => {}
+        TaskKind::Feedback(_) | TaskKind::Campaign(_) => {
+            let message =
+                "only challenges can be followed; join a feedback series or a campaign with its own command";
+            return refuse("refused", message);
+        }
     }
     let choice = Choice {
         scope: Scope::Challenge(challenge),

@@ -8,6 +8,7 @@ use fieldmark_ledger::campaigns as ledger;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::task::TaskKind;
 use serde::{Deserialize, Serialize};
 
 use super::{CONSENTS, Choice, Consent, Scope, Tracked, of_series};
@@ -77,11 +78,9 @@ pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
         for own in contributor::contributions(&ctx.view)? {
             let is_single = own.epsilon_max.is_none() && !matches!(own.cause, Some(Cause::Consent(_)));
             // The finished windows of a challenge count towards what it has cost.
-            let counts = |tasks::TaskView { task, .. }: &tasks::TaskView| {
-                !own.state.ended()
-                    || own.state != contributor::State::Failed
-                        && task.recurrence.is_none()
-                        && task.training.is_none()
+            let counts = |tasks::TaskView { task, .. }: &tasks::TaskView| match task.kind() {
+                TaskKind::Challenge => !own.state.ended() || own.state != contributor::State::Failed,
+                TaskKind::Feedback(_) | TaskKind::Campaign(_) => !own.state.ended(),
             };
             if let Some(view) = tasks::task(&ctx.view, &own.task)?.filter(|view| is_single && counts(view)) {
                 match of_series(&ctx.view, &view.id)?.pop() {
@@ -175,8 +174,9 @@ fn agreed_window(store: &dyn Read, old: &feedback::Enrolment) -> Result<Option<t
         return tasks::task(store, &task);
     }
     let (own, mut windows) = (contributor::contributions(store)?, tasks::tasks(store)?);
-    windows.retain(|view| {
-        view.task.recurrence.is_some() && (view.author, &view.task.name) == (old.operator, &old.name)
+    windows.retain(|view| match view.task.kind() {
+        TaskKind::Feedback(_) => (view.author, &view.task.name) == (old.operator, &old.name),
+        TaskKind::Challenge | TaskKind::Campaign(_) => false,
     });
     Ok(windows.into_iter().min_by_key(|view| {
         let is_reported = own.iter().any(|one| one.task == view.id);

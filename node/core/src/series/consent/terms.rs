@@ -3,7 +3,7 @@
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::{Consent, Scope};
 
@@ -64,17 +64,19 @@ pub(super) fn difference(agreed: &Task, now: &Task) -> Option<&'static str> {
         closes_at_ms: agreed.closes_at_ms,
         ..now.clone()
     };
-    if let Some(series) = &mut now.recurrence {
-        series.early_window = agreed.early_window();
-    }
+    now.set_early_window(agreed.early_window());
     let (old, new) = (&agreed.statistics, &mut now.statistics);
     crate::specs::challenges::edges::disregard(&mut new.extra, &old.extra);
     new.extra.version_window = old.extra.version_window;
-    if agreed.recurrence.is_none() {
-        now.version = agreed.version;
-        new.extra.external.clone_from(&old.extra.external);
-    }
-    if agreed.recurrence.is_none_or(|series| series.follows_releases) {
+    let may_change_releases = match agreed.kind() {
+        TaskKind::Feedback(series) => series.follows_releases,
+        TaskKind::Challenge | TaskKind::Campaign(_) => {
+            now.version = agreed.version;
+            new.extra.external.clone_from(&old.extra.external);
+            true
+        }
+    };
+    if may_change_releases {
         new.releases.clone_from(&old.releases);
         now.privacy.sigma_squared = agreed.privacy.sigma_squared;
         now.privacy.l2_squared = agreed.privacy.l2_squared;

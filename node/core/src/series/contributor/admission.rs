@@ -9,7 +9,7 @@ use fieldmark_ledger::tasks::{ChallengeView, TaskView};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::membership::Rejection;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Eligibility, SKEW_MS, ScoreKind, Task};
+use fieldmark_protocol::task::{Eligibility, SKEW_MS, ScoreKind, Task, TaskKind};
 use fieldmark_results::Remedy;
 
 use super::{Payer, State, available_ms, charge, free_at, kept, under_way};
@@ -97,7 +97,11 @@ pub(in crate::series) fn may_report(
     let reserve = or_refuse!(campaigns::reserve(store, view, payer.is_sampled)?);
     let (cost, reserve) = super::parallel::with_reserve(ctx, view, (payer, mode), (cost, reserve))?;
     // A challenge window counts from its join, and the owner may join one beyond the limit.
-    if task.training.is_some() || !consent.is_joined(&view.id) {
+    let is_limited = match task.kind() {
+        TaskKind::Campaign(_) => true,
+        TaskKind::Challenge | TaskKind::Feedback(_) => !consent.is_joined(&view.id),
+    };
+    if is_limited {
         or_refuse!(consent.affords(store, (&view.id, cost), reserve)?);
     }
     Ok(charge::reserved(ctx, view, (payer, mode))?.map(|_| committee))
@@ -256,7 +260,10 @@ fn in_time(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Checked<()> {
             .iter()
             .filter(|own| own.time_charge.is_none()),
     );
-    let is_scheduled = mode == Mode::Isolated || view.task.training.is_some();
+    let is_scheduled = match view.task.kind() {
+        TaskKind::Campaign(_) => true,
+        TaskKind::Challenge | TaskKind::Feedback(_) => mode == Mode::Isolated,
+    };
     if is_scheduled && free_at > ctx.now && available_ms(&view.task, free_at) == 0 {
         let message = format!(
             "this node evaluates one isolated task at a time, and is busy for another {} s, until this window has closed",
@@ -292,7 +299,7 @@ fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
         .external
         .iter()
         .any(|model| !model.digest.is_empty() || !model.quantization.is_empty());
-    let follows = task.recurrence.is_some_and(|series| series.follows_releases);
+    let follows = task.follows_releases();
     let why = match (task.reports_ratings(), releases.len(), extra.external.len()) {
         (true, ..) if is_pinned || follows => {
             "ratings belong to the model that was served, so their series can neither pin weights nor follow releases; its \
@@ -326,11 +333,16 @@ pub fn supports(task: &Task, mode: Mode) -> Result<(), CommandError> {
     let join = |series: &str| Remedy::Join {
         series: series.into(),
     };
-    match mode {
-        Mode::Trusted if task.recurrence.is_some() => no_with("this is a feedback series", join("feedback")),
-        Mode::Trusted if task.training.is_some() => {
-            no_with("this task is a step of a campaign", join("campaign"))
+    match (mode, task.kind()) {
+        (Mode::Trusted, TaskKind::Feedback(_)) => {
+            return no_with("this is a feedback series", join("feedback"));
         }
+        (Mode::Trusted, TaskKind::Campaign(_)) => {
+            return no_with("this task is a step of a campaign", join("campaign"));
+        }
+        (Mode::Trusted, TaskKind::Challenge) | (Mode::Isolated, _) => {}
+    }
+    match mode {
         Mode::Isolated if extra.supplied.is_some() => no_with(
             "contributors compute this challenge's scores themselves",
             Remedy::SupplyScores,

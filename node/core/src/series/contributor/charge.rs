@@ -106,7 +106,7 @@ pub(in crate::series) fn due(
                 && feedback::is_stand_in(&other.dataset)
                 // A backup has no members.
                 && (feedback::members(store, other.batch())?.is_some()
-                    || tasks::task(store, &other.task)?.is_some_and(|other| other.task.recurrence.is_some()))
+                    || tasks::task(store, &other.task)?.is_some_and(|other| other.task.scores_requests()))
             {
                 due = due.saturating_sub(charge.rho);
                 covering.push(*id);

@@ -10,7 +10,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::release::Files;
-use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 use fieldmark_results::Remedy;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng as _;
@@ -125,8 +125,12 @@ impl Contributor {
         if let Err(error) = recheck(ctx, &view, &contribution)? {
             return self.refuse(ctx, &contribution, error);
         }
-        let may_be_trusted =
-            result.as_ref().is_ok_and(|plan| plan.worst_ms > 0) && view.task.training.is_none();
+        let may_be_trusted = match view.task.kind() {
+            TaskKind::Campaign(_) => false,
+            TaskKind::Challenge | TaskKind::Feedback(_) => {
+                result.as_ref().is_ok_and(|plan| plan.worst_ms > 0)
+            }
+        };
         let planned = result.and_then(|plan| Ok((plan, Schedule::new(ctx.now, plan.worst_ms, &view.task)?)));
         let reserved = match planned {
             Ok((plan, schedule)) => self
@@ -322,8 +326,7 @@ impl Contributor {
 
 /// Whether the node itself runs a task's models. In trusted mode the command does, in its own sandbox, except for feedback windows.
 pub(super) fn runs_models(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<bool, StoreError> {
-    let is_replayed = view.task.recurrence.is_some() && !view.task.reports_ratings();
-    Ok((mode == Mode::Isolated || is_replayed) && !campaigns::is_table(&ctx.view, view)?)
+    Ok((mode == Mode::Isolated || view.task.replays_requests()) && !campaigns::is_table(&ctx.view, view)?)
 }
 
 /// An uncharged contribution to a followed challenge with the new version of its dataset, if there is one that costs no more.
@@ -435,7 +438,7 @@ pub(super) fn evaluate(
             slices: task.statistics.slices.clone(),
             schema: params::schema_params(task),
             extra: Box::new(task.statistics.extra.clone()),
-            is_held_out: task.training.is_some(),
+            is_held_out: task.splits_dataset(),
         },
     };
     ctx.compute(job, Work::Evaluate(batch));

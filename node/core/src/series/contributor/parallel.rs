@@ -25,9 +25,7 @@ pub(super) fn split(
     data: &Declaration,
     mode: Mode,
 ) -> Result<Option<ContentHash>, StoreError> {
-    let training = view.task.training.as_ref();
-    let found = training.map(|of| ledger::campaign(store, &of.campaign));
-    let found = found.transpose()?.flatten();
+    let found = ledger::of_step(store, &view.task)?;
     let is_parallel = found.is_some_and(|found| campaigns::is_parallel(&found.campaign, data, mode));
     Ok(is_parallel.then(|| datasets::split_key(data)))
 }
@@ -40,7 +38,7 @@ pub(super) fn due(
     cost: Rho,
 ) -> Result<(Rho, Vec<ChargeId>), StoreError> {
     let store = &ctx.view;
-    let (Some(training), Some(_)) = (&view.task.training, payer.split) else {
+    let (Some(campaign), Some(_)) = (view.task.campaign_id(), payer.split) else {
         return Ok((cost, Vec::new()));
     };
     let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &payer.source))? else {
@@ -66,7 +64,7 @@ pub(super) fn due(
             .charge(&id)
             .filter(|charge| charge.state != ChargeState::Refunded);
         // One that was unreadable has no source, and may be of this campaign.
-        let is_related = other.campaign == Some(training.campaign) || other.source.is_empty();
+        let is_related = other.campaign == Some(campaign) || other.source.is_empty();
         let Some(charge) = charge.filter(|_| is_related && other.task != view.id) else {
             continue;
         };
@@ -74,11 +72,7 @@ pub(super) fn due(
             Some(task) if task.round().is_some() && !task.is_selection() => {
                 rounds.extend(is_credit(&other).then_some((other.window, id, charge)));
             }
-            Some(task)
-                if task
-                    .training
-                    .as_ref()
-                    .is_none_or(|of| of.campaign != training.campaign) => {}
+            Some(task) if task.campaign_id() != Some(campaign) => {}
             // Another comparison has used this much of the credit. A revoked task may have been one.
             _ => {
                 let used = other.covered.unwrap_or_else(|| cost.saturating_sub(charge.rho));

@@ -15,7 +15,7 @@ use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_protocol::{PersonId, RecordId};
 
 use super::admission::admissible;
@@ -60,18 +60,17 @@ impl Sample {
     /// # Errors
     /// [`StoreError`] when the store fails or is damaged.
     pub fn of(store: &dyn Read, id: RecordId, task: &Task) -> Result<Self, StoreError> {
-        let campaign = task
-            .training
-            .as_ref()
-            .map(|of| ledger::campaign(store, &of.campaign));
-        let campaign = campaign.transpose()?.flatten();
+        let campaign = ledger::of_step(store, task)?;
         let (scope, task) = campaign
             .as_ref()
             .map_or((id, task), |view| (view.id, &view.campaign.round));
         Ok(Self {
             scope,
             size: task.statistics.records_max,
-            is_campaign: task.training.is_some(),
+            is_campaign: match task.kind() {
+                TaskKind::Campaign(_) => true,
+                TaskKind::Challenge | TaskKind::Feedback(_) => false,
+            },
         })
     }
 
@@ -124,8 +123,8 @@ pub fn terms(
     now: u64,
 ) -> Checked<Terms> {
     let view = tasks::task(store, &id)?;
-    let training = view.as_ref().and_then(|view| view.task.training.as_ref());
-    let campaign = ledger::campaign(store, &training.map_or(id, |training| training.campaign))?;
+    let campaign_id = view.as_ref().and_then(|view| view.task.campaign_id());
+    let campaign = ledger::campaign(store, &campaign_id.unwrap_or(id))?;
     let (sample, series, hold, until_ms) = match (&campaign, &view) {
         (Some(campaign), step) => {
             let sample = Sample::of(store, campaign.id, &campaign.campaign.round)?;
@@ -171,10 +170,10 @@ pub fn terms(
 
 /// The key of the windows that `windows_per_person` limits together. A dataset enters a feedback series anew for each set of releases.
 fn limited_together(series: RecordId, task: &Task) -> ContentHash {
-    if task.recurrence.is_none() {
-        return ContentHash::new(*series.as_bytes());
-    }
-    let releases = BTreeSet::from_iter(&task.statistics.releases);
+    let releases = match task.kind() {
+        TaskKind::Feedback(_) => BTreeSet::from_iter(&task.statistics.releases),
+        TaskKind::Challenge | TaskKind::Campaign(_) => return ContentHash::new(*series.as_bytes()),
+    };
     let ids = std::iter::once(&series).chain(releases);
     ContentHash::of(&Vec::from_iter(ids.flat_map(|id| *id.as_bytes())))
 }
@@ -231,7 +230,11 @@ pub(super) fn pay(
             "the hold on the budgets of this window's persons has lapsed",
         );
     }
-    let (number, is_step) = (or_refuse!(population.hold(&terms)), view.task.training.is_some());
+    let number = or_refuse!(population.hold(&terms));
+    let is_step = match view.task.kind() {
+        TaskKind::Campaign(_) => true,
+        TaskKind::Challenge | TaskKind::Feedback(_) => false,
+    };
     if let Some(id) = time_charge {
         population.add_time_charge(number, id);
     }

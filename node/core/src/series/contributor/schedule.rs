@@ -2,7 +2,7 @@
 //! take whatever the records hold: neither whether nor when a report comes tells anything of them. A noisy time that is
 //! paid for can replace it once the work is done.
 
-use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 use serde::{Deserialize, Serialize};
 
 use super::Contribution;
@@ -30,10 +30,11 @@ impl Schedule {
     pub(super) fn new(now: u64, work_ms: u64, task: &Task) -> Result<Self, String> {
         let leaves_at_ms = now.saturating_add(work_ms);
         if leaves_at_ms > latest(task) {
-            let other_mode = if task.training.is_some() {
-                ". If the campaign trains a head and you trust its model, you can also leave it and join again in trusted mode"
-            } else {
-                ""
+            let other_mode = match task.kind() {
+                TaskKind::Campaign(_) => {
+                    ". If the campaign trains a head and you trust its model, you can also leave it and join again in trusted mode"
+                }
+                TaskKind::Challenge | TaskKind::Feedback(_) => "",
             };
             return Err(match work_ms {
                 0 => "the window is closed; nothing was charged".to_owned(),

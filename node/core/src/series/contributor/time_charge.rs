@@ -9,6 +9,7 @@ use fieldmark_fl::privacy::{Delta, Rho};
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::TaskKind;
 
 use super::send_time::{NoisyTime, WorkPlan};
 use super::{Contribution, Payer, charge_id, cost};
@@ -31,11 +32,11 @@ impl TimeCharge {
     pub(in crate::series) fn of(view: &TaskView, payer: &Payer) -> Option<Self> {
         let rho = Some(params::time_cost(&view.task)).filter(|rho| *rho > Rho::ZERO)?;
         let is_shared = feedback::is_served(&view.task, &payer.dataset) && !payer.is_per_person;
-        let scope = match &view.task.training {
-            Some(_) if view.task.reads_held_out() => return None,
-            Some(training) => format!("campaign {} {}", training.campaign, payer.source),
-            None if is_shared => format!("traffic {} {}", rho.units(), payer.dataset),
-            None => format!("task {}", view.id),
+        let scope = match view.task.kind() {
+            TaskKind::Campaign(_) if view.task.reads_held_out() => return None,
+            TaskKind::Campaign(training) => format!("campaign {} {}", training.campaign, payer.source),
+            TaskKind::Feedback(_) if is_shared => format!("traffic {} {}", rho.units(), payer.dataset),
+            TaskKind::Challenge | TaskKind::Feedback(_) => format!("task {}", view.id),
         };
         let id = ContentHash::of(format!("fieldmark/v1/time-charge\0{scope}").as_bytes());
         Some(Self { id, rho, is_shared })

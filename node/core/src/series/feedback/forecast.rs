@@ -8,7 +8,7 @@ use fieldmark_api::releases::TensorRow;
 use fieldmark_fl::cast::to_u32;
 use fieldmark_fl::privacy::{self, Delta};
 use fieldmark_fl::rehearsal::{Assumed, Expected, least};
-use fieldmark_protocol::task::{Eligibility, FIELD_SLICE, Task};
+use fieldmark_protocol::task::{Eligibility, FIELD_SLICE, Task, TaskKind};
 
 use crate::served::entry;
 use crate::specs::challenges::{Draft, per_person, ranking, recurrence};
@@ -54,7 +54,11 @@ impl Traffic {
     /// The forecast if every company has this traffic. `None` for an invalid task.
     #[must_use]
     pub fn forecast(&self, task: &Task, now_ms: u64) -> Option<Forecast> {
-        let (recurrence, records_max) = (task.recurrence?, task.statistics.records_max);
+        let recurrence = match task.kind() {
+            TaskKind::Feedback(recurrence) => recurrence,
+            TaskKind::Challenge | TaskKind::Campaign(_) => return None,
+        };
+        let records_max = task.statistics.records_max;
         let input_bytes_max = super::series::input_bytes_max(&recurrence, records_max);
         let candidates_max = entry::places(records_max, input_bytes_max, self.input_bytes.unwrap_or(0));
         let sampled = |requests: u64| {
@@ -116,7 +120,11 @@ pub fn records_allowed(spec: &ChallengeSpec, time: &RunTime, inputs: &[TensorRow
 /// The forecast for reports with this many labelled requests, spread evenly over the slices. `None` for an invalid task.
 #[must_use]
 pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
-    let (recurrence, extra) = (task.recurrence?, &task.statistics.extra);
+    let recurrence = match task.kind() {
+        TaskKind::Feedback(recurrence) => recurrence,
+        TaskKind::Challenge | TaskKind::Campaign(_) => return None,
+    };
+    let extra = &task.statistics.extra;
     let listed = match &task.eligibility {
         Eligibility::List(list) => u32::try_from(list.len()).ok(),
         _ => None,

@@ -99,7 +99,7 @@ pub fn open_series(
     let mut latest: BTreeMap<(PublicKey, String), TaskView> = BTreeMap::new();
     for view in tasks::tasks(store)?
         .into_iter()
-        .filter(|view| view.task.recurrence.is_some() && !view.task.is_unscheduled())
+        .filter(|view| view.task.is_scheduled_window())
     {
         let key = (view.author, view.task.name.clone());
         if latest

@@ -5,7 +5,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Recurrence, SKEW_MS, Task};
+use fieldmark_protocol::task::{Recurrence, SKEW_MS, Task, TaskKind};
 
 use super::{Enrolment, history};
 use crate::aggregation::params;
@@ -24,7 +24,11 @@ const LABELLING_PERCENT: u64 = 75;
 impl Series {
     /// `None` for a task that is not on a schedule.
     pub(super) fn of(task: &Task, enrolment: &Enrolment, persons: Option<PersonWindows>) -> Option<Self> {
-        let (recurrence, first_opens_at_ms) = task.recurrence.zip(task.schedule_starts_at_ms())?;
+        let recurrence = match task.kind() {
+            TaskKind::Feedback(recurrence) => recurrence,
+            TaskKind::Challenge | TaskKind::Campaign(_) => return None,
+        };
+        let first_opens_at_ms = task.schedule_starts_at_ms()?;
         Some(Self {
             dataset: enrolment.dataset.clone(),
             traffic: enrolment.traffic.clone(),
@@ -115,7 +119,7 @@ fn in_population(agreed: &TaskView, population: String) -> PersonWindows {
         .ok()
         .zip(Delta::new(task.privacy.delta()).ok());
     // New releases change the noise, but not the ε that it gives.
-    let may_change = task.recurrence.is_some_and(|series| series.follows_releases);
+    let may_change = task.follows_releases();
     let promised = promise
         .filter(|_| may_change)
         .map(|(epsilon, delta)| rho_limit(epsilon, delta));
@@ -149,8 +153,10 @@ pub fn covers_until_ms(task: &Task) -> u64 {
     if task.takes_history() {
         return task.opens_at_ms.saturating_add(history::span_ms(task));
     }
-    let delay = task.recurrence.map_or(0, |recurrence| recurrence.label_delay_ms);
-    task.opens_at_ms.saturating_sub(delay)
+    match task.kind() {
+        TaskKind::Feedback(series) => task.opens_at_ms.saturating_sub(series.label_delay_ms),
+        TaskKind::Challenge | TaskKind::Campaign(_) => task.opens_at_ms,
+    }
 }
 
 /// When a company makes its report: once the labels have had their time.

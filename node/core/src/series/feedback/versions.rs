@@ -69,9 +69,7 @@ pub fn version_obstacles(
     if catalogue::current(store, &new.model())?.is_some_and(|current| current.id == new.id) {
         for first in own_series(store, &new)? {
             let task = &first.task.task;
-            if task.recurrence.is_some_and(|series| series.follows_releases)
-                && now_ms < task.series_closes_at_ms()
-            {
+            if task.follows_releases() && now_ms < task.series_closes_at_ms() {
                 found.extend(obstacle(store, &first, &new)?);
             }
         }

@@ -121,7 +121,7 @@ pub(super) fn assume(
         dataset: data.name,
         source: data.source,
         version: data.version,
-        campaign: view.task.training.as_ref().map(|training| training.campaign),
+        campaign: view.task.campaign_id(),
         is_per_person: payer.is_per_person,
         is_sampled: payer.is_sampled,
         ..Contribution::lost(view.batch(), ASSUMED)

@@ -7,7 +7,7 @@ use fieldmark_ledger::tasks::ChallengeView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::Step;
 use crate::registry::lifecycle;
@@ -70,9 +70,9 @@ pub(super) fn early(
         return Err(NextError::NoEarlyWindows(series.name));
     };
     let mut task = last.task.task;
-    let Some(mut recurrence) = task.recurrence.filter(|_| now_ms < task.series_closes_at_ms()) else {
+    if now_ms >= task.series_closes_at_ms() {
         return Err(NextError::Ended(series.name));
-    };
+    }
     let windows = series::windows(store, &series.id)?;
     for other in windows.iter().map(|window| &window.task) {
         let stage = lifecycle::stage(&other.task, batch::batch(store, other.batch())?.phase, now_ms);
@@ -81,8 +81,7 @@ pub(super) fn early(
         }
     }
     let numbers = windows.iter().map(|window| window.task.task.early_window());
-    recurrence.early_window = numbers.max().unwrap_or(0).saturating_add(1);
-    task.recurrence = Some(recurrence);
+    task.set_early_window(numbers.max().unwrap_or(0).saturating_add(1));
     task.closes_at_ms = now_ms.saturating_add(task.closes_at_ms.saturating_sub(task.opens_at_ms));
     task.opens_at_ms = now_ms;
     task.reports_expected = changes.reports_expected.unwrap_or(0);
@@ -121,8 +120,9 @@ fn upcoming(
         return Ok(None);
     };
     let mut task = task.task.clone();
-    let Some(recurrence) = task.recurrence else {
-        return Ok(None);
+    let recurrence = match task.kind() {
+        TaskKind::Feedback(recurrence) => recurrence,
+        TaskKind::Challenge | TaskKind::Campaign(_) => return Ok(None),
     };
     if task.takes_history() {
         // Closing early would shut out the companies that join later.
@@ -151,7 +151,7 @@ fn updated(
     previous: &ChallengeView,
     windows: &[Window],
 ) -> Result<(Task, Challenge), StoreError> {
-    if task.recurrence.is_some_and(|series| series.follows_releases) {
+    if task.follows_releases() {
         task = with_new_releases(store, task)?;
     }
     edges::refine(store, windows, &mut task.statistics)?;

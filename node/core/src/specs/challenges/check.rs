@@ -11,8 +11,8 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::submission::Admission;
 use fieldmark_protocol::task::{
     Aggregator, BATCH_MIN, CLASSES_MAX, ELIGIBLE_MAX, Eligibility, ExternalModel, FIELD_SLICE, RECORDS_MAX,
-    RELEASES_MAX, REPLICATE_GROUPS_MAX, REPORTS_MAX, SKEW_MS, SLICES_MAX, Task, TaskError, WINDOW_MS_MAX,
-    WINDOWS_MAX,
+    RELEASES_MAX, REPLICATE_GROUPS_MAX, REPORTS_MAX, SKEW_MS, SLICES_MAX, Task, TaskError, TaskKind,
+    WINDOW_MS_MAX, WINDOWS_MAX,
 };
 use fieldmark_protocol::text;
 use fieldmark_protocol::{PublicKey, RecordId, SecretKey};
@@ -337,7 +337,11 @@ impl Draft<'_> {
                 continue;
             };
             // Companies join a feedback series by its name.
-            if task.task.recurrence.is_some() && self.feedback.is_some() {
+            let is_taken = match task.task.kind() {
+                TaskKind::Feedback(_) => self.feedback.is_some(),
+                TaskKind::Challenge | TaskKind::Campaign(_) => false,
+            };
+            if is_taken {
                 let message = format!(
                     "you already created a feedback series '{}', and its name cannot be reused; choose a different \
                      name, and stop the earlier series if it is still running",

@@ -9,7 +9,7 @@ use fieldmark_ledger::tasks;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{
-    Eligibility, ExternalModel, Extra, RELEASES_MAX, Statistics, Task, TaskVersion,
+    Eligibility, ExternalModel, Extra, RELEASES_MAX, Statistics, Task, TaskKind, TaskVersion,
 };
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -123,8 +123,9 @@ pub fn next(
         });
     }
     let (name, before) = (&first.challenge.challenge.name, &last.task.task);
-    if before.recurrence.is_some() {
-        return Err(NextError::Recurs(name.to_owned()));
+    match before.kind() {
+        TaskKind::Feedback(_) => return Err(NextError::Recurs(name.to_owned())),
+        TaskKind::Challenge | TaskKind::Campaign(_) => {}
     }
     let (external, ask, left_external) = external(&before.statistics.extra, ask)?;
     let (releases, mut left) = models(store, before, &ask)?;

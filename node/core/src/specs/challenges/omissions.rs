@@ -70,7 +70,7 @@ pub(crate) fn covering_slices(task: &Task) -> Vec<u16> {
     let slices = || task.statistics.slices.iter().zip(0_u16..);
     // Every request is in `field`. Without that slice, each is in one of the others.
     match slices().find(|(name, _)| *name == FIELD_SLICE) {
-        _ if task.recurrence.is_none() => Vec::new(),
+        _ if !task.scores_requests() => Vec::new(),
         Some((_, at)) => vec![at],
         None => slices().map(|(_, at)| at).collect(),
     }

@@ -9,7 +9,7 @@ use super::Draft;
 /// The terms of a task, if it requires persons.
 #[must_use]
 pub fn per_person(task: &Task) -> Option<PerPerson> {
-    let last = task.recurrence.map_or(u32::MAX, |series| series.windows);
+    let last = task.scheduled_windows().unwrap_or(u32::MAX);
     let windows = task.windows_per_person().map(|windows| windows.min(last));
     let promise = (task.privacy.epsilon(), task.privacy.delta());
     task.statistics.extra.per_person.then(|| terms(windows, promise))

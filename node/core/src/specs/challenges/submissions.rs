@@ -9,6 +9,7 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::submissions::{self, SubmissionView};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::submission::{Admission, Decision, Rule, Submission};
+use fieldmark_protocol::task::TaskKind;
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 use fieldmark_results::Remedy;
 
@@ -61,7 +62,10 @@ pub fn list(store: &dyn Read, challenge: &RecordId) -> Result<Submissions, Store
 
 /// Whether models can be submitted to the windows after this one.
 fn takes_submissions(window: &Window) -> bool {
-    window.task.task.recurrence.is_none() && window.task.task.training.is_none()
+    match window.task.task.kind() {
+        TaskKind::Challenge => true,
+        TaskKind::Feedback(_) | TaskKind::Campaign(_) => false,
+    }
 }
 
 /// The state of each release that was submitted to these windows.

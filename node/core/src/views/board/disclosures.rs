@@ -8,7 +8,7 @@ use fieldmark_ledger::board::{self as ledger_board, BoardInputs};
 use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::{catalogue, cosignatures, identity, log};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Eligibility;
+use fieldmark_protocol::task::{Eligibility, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -96,12 +96,15 @@ pub(super) fn with_log(
         _ => Vec::new(),
     };
     let task = &inputs.task.task;
-    let sampled = super::sampled_epsilon(task.privacy.epsilon(), task.privacy.delta());
+    let sampled = match task.kind() {
+        TaskKind::Feedback(_) => None,
+        TaskKind::Challenge | TaskKind::Campaign(_) => {
+            super::sampled_epsilon(task.privacy.epsilon(), task.privacy.delta())
+        }
+    };
     Ok(Disclosures {
         conclusion: board.conclusion(),
-        epsilon_sampled: sampled
-            .filter(|_| task.recurrence.is_none())
-            .map(super::Fixed::from_f64),
+        epsilon_sampled: sampled.map(super::Fixed::from_f64),
         witnesses: witnesses(store, inputs, policy, operator_log)?,
         eligible: eligible.into_iter().collect::<Result<_, _>>()?,
         authors: authors(store, inputs, &related)?,

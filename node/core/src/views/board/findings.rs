@@ -14,7 +14,7 @@ use fieldmark_ledger::series;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Extra, LossEncoding, Task};
+use fieldmark_protocol::task::{Extra, LossEncoding, Task, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{Board, Fixed, covering_slices, model_name, noisy_sum, ranks};
@@ -297,9 +297,13 @@ pub(super) fn complete(board: &mut Board, inputs: &ResultInputs, release: &Relea
 /// Whether two windows can be added up. Only those of a feedback series have different records, and sites stay apart.
 fn continues(newer: &TaskView, older: &TaskView) -> bool {
     let (new, old) = (&newer.task, &older.task);
+    let has_new_records = |task: &Task| match task.kind() {
+        TaskKind::Feedback(_) => true,
+        TaskKind::Challenge | TaskKind::Campaign(_) => false,
+    };
     newer.author == older.author
-        && new.recurrence.is_some()
-        && old.recurrence.is_some()
+        && has_new_records(new)
+        && has_new_records(old)
         && old.window < new.window
         && !new.is_per_site()
         && old.eligibility == new.eligibility

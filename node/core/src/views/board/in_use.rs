@@ -4,7 +4,7 @@
 use fieldmark_fl::board::count;
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::schema::EntryKind;
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::{Board, Fixed, InUse, covering_slices, estimate};
 
@@ -13,7 +13,10 @@ const MARK_DEVIATIONS: f64 = 3.0;
 
 /// Nothing for a task that does not recur.
 pub(super) fn of_task(task: &Task, sum: Option<&Release>) -> Option<InUse> {
-    let recurrence = task.recurrence?;
+    let recurrence = match task.kind() {
+        TaskKind::Feedback(recurrence) => recurrence,
+        TaskKind::Challenge | TaskKind::Campaign(_) => return None,
+    };
     let lacking = sum.and_then(|sum| {
         let mut lacking = sum.lacking(&covering_slices(task))?;
         // These have a label, although they have no view.
@@ -37,7 +40,7 @@ pub(super) fn of_task(task: &Task, sum: Option<&Release>) -> Option<InUse> {
 
 /// Says which requests the scores of a released window hold for, and whether they come from logs.
 pub(super) fn complete(board: &mut Board, task: &Task, sum: &Release) {
-    if task.recurrence.is_none() {
+    if !task.scores_requests() {
         return;
     }
     let feedback = if task.reports_ratings() {

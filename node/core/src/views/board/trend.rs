@@ -17,7 +17,7 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{Statistics, Task};
+use fieldmark_protocol::task::{Statistics, Task, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_results::Warning;
 
@@ -256,7 +256,10 @@ fn with_distinct_records<'w>(
     released.retain(|(task, _)| !task.is_version_window());
     let releases = |task: &Task| BTreeSet::from_iter(task.statistics.releases.iter().copied());
     if let Some(newest) = released.last().map(|(task, _)| releases(task)) {
-        released.retain(|(task, _)| task.recurrence.is_none() || releases(task) == newest);
+        released.retain(|(task, _)| match task.kind() {
+            TaskKind::Feedback(_) => releases(task) == newest,
+            TaskKind::Challenge | TaskKind::Campaign(_) => true,
+        });
     }
     Vec::from_iter(
         released

@@ -9,7 +9,7 @@ use crate::views::board::findings::{OpenFinding, POOLED_WINDOWS_MAX, Parent, Poo
 
 /// Puts a release's first headline or finding into the title of the news of its result, and everything else before the detail.
 pub(super) fn lead(news: &mut News, release: &ReleaseView, weaknesses: &Weaknesses, board: &Measured) {
-    let in_production = board.inputs.task.task.recurrence.is_some();
+    let in_production = board.inputs.task.task.scores_requests();
     let name = release.label();
     let metric = board.inputs.task.task.statistics.extra.metric();
     let has_headline = !Weaknesses::headlines(metric, [(name.as_str(), weaknesses)]).is_empty();

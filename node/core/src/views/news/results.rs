@@ -12,6 +12,7 @@ use fieldmark_ledger::catalogue::{Model, ReleaseView};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::TaskKind;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_results::Warning;
 
@@ -109,10 +110,10 @@ impl Measured {
     /// Why a release has no score here.
     fn reason_for_no_score(&self) -> &'static str {
         let is_biased = self.aggregate.label_bias().is_some_and(LabelBias::hides_scores);
-        match (is_biased, self.inputs.task.task.recurrence) {
+        match (is_biased, self.inputs.task.task.kind()) {
             (true, _) => "the labels are not a random sample",
-            (false, Some(_)) => "too few labelled requests were reported",
-            (false, None) => "too few records were reported",
+            (false, TaskKind::Feedback(_)) => "too few labelled requests were reported",
+            (false, TaskKind::Challenge | TaskKind::Campaign(_)) => "too few records were reported",
         }
     }
 

@@ -9,7 +9,7 @@ use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::Store as _;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Eligibility, Extra, Statistics};
+use fieldmark_protocol::task::{Eligibility, Extra, Statistics, Task};
 use fieldmark_protocol::{Kind, Record, RecordId};
 
 use super::*;

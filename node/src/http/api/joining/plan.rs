@@ -315,11 +315,11 @@ impl JoinPlan {
                 true => "each window that a person enters",
                 false => "all windows, because a record enters only one",
             };
-            let following = self.offer.task().recurrence.filter(|it| it.follows_releases);
+            let follows = self.offer.task().follows_releases();
             let later = " Later windows may evaluate newer releases of these models, without a new approval.";
             return format!(
                 "One report on served requests to each remaining window of the series. The ε shown is for {unit}.{}",
-                following.map_or("", |_| later)
+                if follows { later } else { "" }
             );
         }
         let Some(limit) = self.epsilon_max() else {

@@ -11,7 +11,7 @@ use fieldmark_node_core::served::{self, Prediction, view};
 use fieldmark_node_data::{LabelMap, ReadOptions};
 use fieldmark_pipeline::binding::{Classes, Facts, Purpose, bind};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_protocol::{PersonId, RecordId};
 use fieldmark_results::traffic::ServedModel;
 
@@ -70,8 +70,9 @@ impl Stored {
         models.retain(|model| {
             enrolment.traffic.contains(&model.name) || statistics.releases.contains(&model.id)
         });
-        let Some(series) = task.recurrence.filter(|_| !models.is_empty()) else {
-            return Ok(stored);
+        let series = match task.kind() {
+            TaskKind::Feedback(series) if !models.is_empty() => series,
+            TaskKind::Challenge | TaskKind::Feedback(_) | TaskKind::Campaign(_) => return Ok(stored),
         };
         let until_ms = now_ms().saturating_sub(series.label_delay_ms);
         let from_ms = until_ms.saturating_sub(series.period_ms);
@@ -195,7 +196,7 @@ impl Stored {
                 own.records, own.requests(), own.reports, own.records_needed
             ));
         }
-        let follows = task.recurrence.is_some_and(|series| series.follows_releases);
+        let follows = task.follows_releases();
         let lacks_inputs = !self.logs.is_empty() && self.logs.iter().all(|log| log.input.is_empty());
         warnings.extend((follows && lacks_inputs && extra.scores_logs()).then(|| NEW_RELEASES.to_owned()));
         let needs_random_labels = extra.default_label.is_none() && !task.reports_ratings();

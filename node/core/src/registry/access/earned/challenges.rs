@@ -12,7 +12,7 @@ use fieldmark_ledger::{campaigns, endorsement};
 use fieldmark_protocol::campaign::TaskPosition;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Eligibility, Task};
+use fieldmark_protocol::task::{Eligibility, Task, TaskKind};
 use fieldmark_protocol::text::NAME_BYTES_MAX;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::Remedy;
@@ -63,17 +63,22 @@ pub fn objection(
     let refused = |message: String| CommandError::new("refused", message);
     for view in restricted(store, task)? {
         let (label, role) = (view.label(), operator_role(&view.release.name));
-        if let Some(training) = &task.training {
-            // The rounds of an improvement publish only a correction, which the vendor may choose to do.
-            let campaign = campaigns::campaign(store, &training.campaign)?;
-            if view.author == *operator && campaign.is_some_and(|own| own.campaign.kind().is_improvement()) {
-                continue;
+        let is_open = match task.kind() {
+            TaskKind::Challenge => task.eligibility == Eligibility::Open,
+            TaskKind::Feedback(_) => false,
+            TaskKind::Campaign(training) => {
+                // The rounds of an improvement publish only a correction, which the vendor may choose to do.
+                let campaign = campaigns::campaign(store, &training.campaign)?;
+                if view.author == *operator
+                    && campaign.is_some_and(|own| own.campaign.kind().is_improvement())
+                {
+                    continue;
+                }
+                return Ok(untrainable(&view).map(refused));
             }
-            return Ok(untrainable(&view).map(refused));
-        }
+        };
         let publisher = BTreeSet::from([view.author]);
         let agreement = endorsement::standing(store, &publisher, operator, &role, task.closes_at_ms)?;
-        let is_open = task.eligibility == Eligibility::Open && task.recurrence.is_none();
         let cause = if view.author != *operator && agreement != endorsement::Standing::Endorsed {
             let error = refused(format!(
                 "{label} is restricted, and its vendor, {}, has not agreed to this operator's challenges until the end of the window",
@@ -111,14 +116,17 @@ pub(super) fn verdict(
     if !restricted(store, task)?.iter().any(is_served) {
         return deny("the challenge names no available restricted release of this model");
     }
-    if task.recurrence.is_some() {
-        return deny("a feedback series grants no access to its models");
-    }
+    let denial = match task.kind() {
+        TaskKind::Challenge => None,
+        TaskKind::Feedback(_) => return deny("a feedback series grants no access to its models"),
+        // An objection is the more specific reason.
+        TaskKind::Campaign(_) => Some("a campaign grants no access to its model"),
+    };
     if let Some(objection) = objection(store, &view.author, task)? {
         return Ok(Verdict::Deny(objection.message));
     }
-    if task.training.is_some() {
-        return deny("a campaign grants no access to its model");
+    if let Some(reason) = denial {
+        return deny(reason);
     }
     if now_ms >= task.closes_at_ms || batch::batch(store, view.batch())?.phase != Phase::Open {
         return deny("the challenge's window is closed");
@@ -209,9 +217,14 @@ pub(crate) fn refusal(ctx: &Context<'_>, view: &TaskView) -> Result<Option<Comma
         let has_asked = case
             .unanswered()
             .any(|(_, request)| request.claim == Some(Claim::Challenge(view.id)));
-        let can_ask = release.withdrawn.is_none() && !case.is_blocked() && !has_asked;
+        let can_ask = match view.task.kind() {
+            TaskKind::Feedback(_) => false,
+            TaskKind::Challenge | TaskKind::Campaign(_) => {
+                release.withdrawn.is_none() && !case.is_blocked() && !has_asked
+            }
+        };
         let challenge = tasks::challenges_of(&ctx.view, &view.id)?.into_iter().next();
-        if let Some(challenge) = challenge.filter(|_| can_ask && view.task.recurrence.is_none()) {
+        if let Some(challenge) = challenge.filter(|_| can_ask) {
             let (model, challenge) = (
                 catalogue::shortest(&ctx.view, &release)?,
                 challenge.challenge.name,

@@ -226,13 +226,13 @@ fn newest_window(store: &dyn Read, base: &ReleaseView) -> Result<Option<Window>,
             let window = series::window(store, &id)?;
             own.extend(
                 window
-                    .filter(|Window { task, .. }| task.author == base.author && task.task.training.is_none()),
+                    .filter(|Window { task, .. }| task.author == base.author && !task.task.splits_dataset()),
             );
         }
     }
     Ok(own.into_iter().max_by_key(|Window { task, .. }| {
         (
-            task.task.recurrence.is_some(),
+            task.task.scores_requests(),
             task.task.statistics.releases.contains(&base.id),
             task.created_at_ms,
         )

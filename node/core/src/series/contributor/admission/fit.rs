@@ -3,7 +3,7 @@
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::registry::KindInfo;
 use fieldmark_protocol::campaign::NO_RELEASE;
-use fieldmark_protocol::task::{ColumnKind, Extra, ScoreKind, Task};
+use fieldmark_protocol::task::{ColumnKind, Extra, ScoreKind, Task, TaskKind};
 use fieldmark_results::Remedy;
 use fieldmark_results::names::alike;
 
@@ -57,17 +57,18 @@ pub fn fitting(task: &Task, data: &Declaration, mode: Mode) -> Result<(), Comman
     let extra = &task.statistics.extra;
     // A record of a feedback series is in the slices that it names, and needs none.
     // Nor does one of an improvement, which is the only campaign with missing views.
-    let is_improvement = task.training.is_some() && extra.missing_views;
-    let slices = if task.recurrence.is_some() || is_improvement {
-        &[]
-    } else {
-        task.statistics.slices.as_slice()
+    let slices: &[String] = match task.kind() {
+        TaskKind::Feedback(_) => &[],
+        TaskKind::Campaign(_) if extra.missing_views => &[],
+        TaskKind::Challenge | TaskKind::Campaign(_) => &task.statistics.slices,
+    };
+    let has_scores = match task.kind() {
+        TaskKind::Campaign(_) => false,
+        TaskKind::Challenge | TaskKind::Feedback(_) => mode == Mode::Trusted && extra.needs_only_scores(),
     };
     let has_label = extra.target_range.is_some() || extra.contract.iter().any(|one| !one.classes.is_empty());
     // Prompts read their own columns. Scores from a file need no labels, and nor do statistics of columns alone.
-    if task.statistics.releases == [NO_RELEASE] && !has_label
-        || mode == Mode::Trusted && extra.needs_only_scores() && task.training.is_none()
-    {
+    if task.statistics.releases == [NO_RELEASE] && !has_label || has_scores {
         return has_slices((slices, extra), data);
     }
     measurable((slices, extra), data)

@@ -189,7 +189,7 @@ fn until(
                 let is_parent =
                     task.is_version_window() && task.statistics.releases.first() == Some(&version.id);
                 window.task.author == version.author
-                    && task.training.is_none()
+                    && !task.splits_dataset()
                     && !is_parent
                     && task.opens_at_ms < end_ms
             }));
