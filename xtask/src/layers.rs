@@ -11,7 +11,9 @@ use anyhow::{Result, bail};
 use crate::workspace::{FEATURES, Workspace};
 
 mod graph;
+mod kinds;
 mod modules;
+mod sources;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -395,6 +397,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let graph = Graph::from_metadata(&workspace.metadata()?)?;
     let mut violations = modules::check(workspace.root())?;
     violations.extend(versions::check(workspace.root())?);
+    violations.extend(kinds::check(workspace.root())?);
     violations.extend(check(&graph).iter().map(Violation::to_string));
     for violation in &violations {
         eprintln!("layers: {violation}");

@@ -7,14 +7,10 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::modules::{children, production_code};
+use super::sources::{self, Source};
 
 /// The module that turns versions into facts.
 const HOME: &str = "protocol/src/archive.rs";
-/// The crates that see tasks, with their root files.
-const ROOTS: &str = "protocol/src/lib.rs ledger/src/lib.rs fl/src/lib.rs node/api/src/lib.rs node/core/src/lib.rs node/src/lib.rs \
-    node/pages/src/lib.rs node/eval/src/lib.rs node/eval/pipeline/src/lib.rs node/eval/prediction/src/lib.rs node/models/package/src/lib.rs \
-    simulations/src/lib.rs cli/src/lib.rs";
 /// The files that make a version from its number: the decoder, and the example for tests.
 const DECODERS: [&str; 2] = ["protocol/src/task/convert.rs", "protocol/src/task/example.rs"];
 /// What a line that handles a task version contains.
@@ -34,20 +30,7 @@ const COMPARISONS: [&str; 9] = [
 /// Describes every violation in the workspace at `root`.
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let mut violations = Vec::new();
-    let mut open = Vec::from_iter(ROOTS.split_whitespace().map(|file| root.join(file)));
-    while let Some(file) = open.pop() {
-        let code = production_code(&file)?;
-        let directory = match file.ends_with("lib.rs") || file.ends_with("mod.rs") {
-            true => file.with_file_name(""),
-            false => file.with_extension(""),
-        };
-        let places = |child| {
-            [
-                directory.join(format!("{child}.rs")),
-                directory.join(child).join("mod.rs"),
-            ]
-        };
-        open.extend(children(&code).flat_map(places).filter(|place| place.exists()));
+    for Source { file, code } in sources::read(root)? {
         let is_decoder = DECODERS.iter().any(|decoder| file.ends_with(decoder));
         for line in code
             .lines()
