@@ -131,8 +131,8 @@ pub use npy::holds_pickle;
 pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, SliceRule};
 pub use path_table::{BatchRow, PathOptions, RowKind, Skipped};
 pub use persons::{
-    NO_COLUMN, PERSON_RECORDS_MAX, Person, PersonKey, Quota, RecordKey, RecordSet, Roster, named_person,
-    names_person, words,
+    NO_COLUMN, PERSON_RECORDS_MAX, Person, PersonKey, Quota, RecordKey, RecordSet, Roster,
+    identifying_categories, named_person, names_ordinary_category, names_person, words,
 };
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use raw::{RawTable, is_json};

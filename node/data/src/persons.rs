@@ -17,8 +17,10 @@ use crate::source::Target;
 use crate::spool;
 use crate::value::{is_missing_id, is_no_number, whole_number};
 
+mod categories;
 mod named;
 
+pub use categories::{identifying_categories, names_ordinary_category};
 pub use named::{NO_COLUMN, named_person, names_person, words};
 
 /// Most records of one person that a task uses, unless it has a [`Quota`].

@@ -26,7 +26,7 @@ const TEXTS: &str = "text body message content question prompt input assistant s
 
 /// Whether a name says that its column identifies persons.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Evidence {
+pub(super) enum Evidence {
     /// As `customer_id` does.
     Certain,
     /// As `student` does, which may also be a flag or a category.
@@ -74,7 +74,7 @@ pub fn names_person(name: &str) -> bool {
     evidence(name).is_some()
 }
 
-fn evidence(name: &str) -> Option<Evidence> {
+pub(super) fn evidence(name: &str) -> Option<Evidence> {
     let mut words = words(name.strip_prefix("attr.").unwrap_or(name));
     if words.len() > 2 && words.last().is_some_and(|word| has(ENCODED, word)) {
         words.pop();
@@ -105,7 +105,7 @@ fn evidence(name: &str) -> Option<Evidence> {
     (has(PERSONS, bare) || has(WEAK, &whole) || whole == "email").then_some(Evidence::Possible)
 }
 
-fn has(list: &str, word: &str) -> bool {
+pub(super) fn has(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|own| own == word)
 }
 
