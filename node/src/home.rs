@@ -20,6 +20,7 @@
 //! last-settings/  copies of the settings files (see `home/settings.rs`)
 //! last-backup   time of the latest backup, in milliseconds since 1970
 //! snapshots/    copies of registered tables and texts, mode 0700 (see `datasets/snapshots.rs`)
+//! earlier/      hashes of the records that left a dataset, mode 0700 (see `disclosure/earlier.rs`)
 //! features/     cached features of private datasets, mode 0700 (see `features/cache.rs`)
 //! heads/        fingerprints of the rows that base heads were fitted on (see `fingerprint.rs`)
 //! network.toml, peers.toml, ports.toml   how it is reached (see `home/network.rs`)

@@ -105,12 +105,23 @@ def column_names(model: Any) -> list[str] | None:
 
 def stores_rows(model: Any) -> bool:
     """Returns whether any part of a model keeps training rows, as SVMs, nearest neighbours and Gaussian processes do."""
-    if isinstance(model, list | tuple):
+    if isinstance(model, dict):
+        return stores_rows([*model.values()])
+    if isinstance(model, list | tuple) or isinstance(model, numpy.ndarray) and model.dtype == object and model.ndim:
         return any(stores_rows(part) for part in model)
     if not hasattr(model, "get_params") and not hasattr(model, "calibrators") or isinstance(model, type):
         return False
+    if steps := getattr(model, "__dict__", {}).get("steps"):
+        return stores_rows([step for _, step in steps[:-1] if not _is_only_trained(step)] + [steps[-1][1]])
+    if _is_only_trained(model) and not hasattr(model, "predict"):
+        return False
     parts = getattr(model, "__dict__", {})
-    return any(name in parts for name in ("support_vectors_", "_fit_X", "X_fit_", "X_train_")) or stores_rows([*parts.values()])
+    return any(name in parts for name in ("support_vectors_", "_fit_X", "X_fit_", "X_train_")) or stores_rows(parts)
+
+
+def _is_only_trained(step: Any) -> bool:
+    """Returns whether a step is a feature selector or a sampler such as SMOTE, whose inner models are not converted."""
+    return hasattr(step, "get_support") or hasattr(step, "fit_resample") and not hasattr(step, "transform")
 
 
 def _adapted(model: Any) -> Any:

@@ -509,7 +509,7 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         "ollama:NAME" is imported with its own card. If that model is gated, private or not openly licensed,
         `confirm_redistribution` must confirm that you may redistribute it. A model that was refitted on private records may
         reveal them, so it is rejected without `allow_private_data`. So is a package that holds records of a registered dataset,
-        and a model that stores its training rows, such as an SVM, if `sample` has such records.
+        and any model that stores its training rows, such as an SVM, or has identifiers as categories, such as email addresses.
 
         `access` is "public", "request" or "feedback", and `mirrors` lists the identities that may also serve a restricted
         release. Both default to those of the model's previous version; a new model is public.

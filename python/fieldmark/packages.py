@@ -1,7 +1,6 @@
 """Builds package directories from Python models."""
 
 import copy
-import csv
 import json
 import os
 import re
@@ -17,8 +16,6 @@ from fieldmark.program import FieldmarkError, ask
 # Columns that a table for a given model may have beside its features.
 _LABELS = ("label", "target", "class", "y", "y_true", "true_label", "ground_truth")
 _NO_FEATURES = ("record_id", "id", "sample_id", "doc_id", "question_id", *_LABELS, "slice", "group")
-# Hidden files are not published. The node searches its datasets for the rows of this one.
-_TRAINING_ROWS_FILE = ".fieldmark-training-rows.csv"
 
 
 def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
@@ -170,18 +167,7 @@ def _estimator(model: Any, sample: Any, name: str, scratch: Path) -> Path:
     folder = _started(scratch / "model.onnx", rows, scratch / name)
     if stores_rows(model):
         print(f"warning: {STORES_ROWS}", file=sys.stderr)
-        _write_rows(rows, folder / _TRAINING_ROWS_FILE)
     return folder
-
-
-def _write_rows(rows: Any, file: Path) -> None:
-    """Writes a DataFrame or an array as CSV."""
-    if hasattr(rows, "columns"):
-        rows.to_csv(file, index=False)
-        return
-    rows = rows.reshape(len(rows), -1)
-    with file.open("w", encoding="utf-8", newline="") as out:
-        csv.writer(out).writerows([[f"x{at}" for at in range(rows.shape[1])], *rows.tolist()])
 
 
 def _as_fitted(sample: Any, names: list[str] | None) -> Any:

@@ -13,15 +13,18 @@ import numpy
 import pandas
 from lightgbm import LGBMClassifier
 from people import data_folder, people, pipeline
+from skl2onnx import to_onnx
 from sklearn.calibration import CalibratedClassifierCV
 from sklearn.compose import make_column_transformer
 from sklearn.ensemble import HistGradientBoostingClassifier, RandomForestClassifier, StackingClassifier
+from sklearn.feature_selection import RFE
 from sklearn.impute import SimpleImputer
 from sklearn.linear_model import LinearRegression, LogisticRegression
 from sklearn.model_selection import TunedThresholdClassifierCV
+from sklearn.neighbors import KNeighborsClassifier, KNeighborsRegressor
 from sklearn.pipeline import make_pipeline
-from sklearn.preprocessing import FunctionTransformer, OneHotEncoder
-from sklearn.svm import SVC
+from sklearn.preprocessing import FunctionTransformer, OneHotEncoder, OrdinalEncoder, StandardScaler
+from sklearn.svm import SVC, SVR, LinearSVC
 from xgboost import XGBClassifier, XGBRegressor
 
 import fieldmark
@@ -130,13 +133,39 @@ class Publishing(unittest.TestCase):
         sample.write_text(json.dumps({name: rows[7:8].to_numpy("float32").tolist()}))
         with self.assertRaisesRegex(fieldmark.FieldmarkError, "has records of .* 'visits'.*allow_private_data=True"):
             node.publish(folder / "linear")
-        machine = SVC().fit(rows, self.truth)
+
+    def test_training_rows_are_published_only_with_consent(self) -> None:
+        folder = Path(self.enterContext(TemporaryDirectory(ignore_cleanup_errors=True)))
+        rows = self.rows[["age", "y"]]
+        for model in (make_pipeline(StandardScaler(), KNeighborsClassifier()), CalibratedClassifierCV(SVC(), cv=2)):
+            with self.assertRaisesRegex(fieldmark.FieldmarkError, "stores its training rows.*allow_private_data=True"):
+                self.node.publish(model.fit(rows, self.truth), rows, name="machine", access="request")
+        self.node.publish(model, rows, name="machine", allow_private_data=True)
+        self.node.pull("machine", out=folder / "machine")
         with self.assertRaisesRegex(fieldmark.FieldmarkError, "stores its training rows"):
-            node.publish(machine, rows, name="machine")
-        node.publish(machine, rows, name="machine", allow_private_data=True)
-        node.pull("machine", out=folder / "machine")
-        with self.assertRaisesRegex(fieldmark.FieldmarkError, "stores its training rows, which cannot be compared"):
-            node.publish(folder / "machine" / "model.onnx", name="imported")
+            self.node.publish(folder / "machine" / "model.onnx", name="imported")
+        # Only the selected columns and a weight vector are converted.
+        selected = make_pipeline(StandardScaler(), RFE(SVC(kernel="linear")), LinearSVC()).fit(rows, self.truth)
+        self.assertEqual(self.node.publish(selected, rows, name="selected"), "selected@1.0.0")
+
+    def test_rows_are_found_in_a_graph_of_another_converter(self) -> None:
+        rows = self.rows[["age", "y"]].to_numpy("float32")
+        for model in (SVR(), KNeighborsRegressor(), KNeighborsRegressor(metric="cosine")):
+            graph = to_onnx(model.fit(rows, rows[:, 1]), rows[:1], target_opset=18)
+            with self.assertRaisesRegex(fieldmark.FieldmarkError, "stores its training rows"):
+                self.node.publish(graph, name="exported")
+
+    def test_identifiers_are_not_published_as_categories(self) -> None:
+        numbers = numpy.arange(len(self.rows))
+        for column, values, encoder, kind in [
+            ("contact", [f"user{at}@example.org" for at in numbers], OneHotEncoder(), "email addresses"),
+            ("contact", [f"+49 30 1234{at:04}" for at in numbers], OrdinalEncoder(), "phone numbers"),
+            ("customer_id", 1000 + numbers // 4, OneHotEncoder(), "identifiers"),
+        ]:
+            rows = self.rows[["y"]].assign(**{column: values})
+            model = make_pipeline(make_column_transformer((encoder, [column]), remainder="passthrough"), LogisticRegression())
+            with self.assertRaisesRegex(fieldmark.FieldmarkError, f"categories of column '{column}' are {kind}"):
+                self.node.publish(model.fit(rows, self.truth), rows, name="encoded")
 
     def test_another_model_needs_another_version(self) -> None:
         rows = self.rows[["age", "y"]]

@@ -140,7 +140,7 @@ pub(crate) struct Publish {
     /// Confirm that you may redistribute an imported model that is gated, private or not openly licensed
     #[arg(long)]
     pub(crate) confirm_redistribution: bool,
-    /// Publish a model whose head was fitted on private records, although it may reveal them
+    /// Publish a model that stores training rows, has identifiers as categories, or may reveal private records
     #[arg(long)]
     pub(crate) allow_private_data: bool,
     /// Who may download the weights: public, request or feedback [default: as the previous version, or public]

@@ -158,7 +158,7 @@ pub struct Publish {
     /// Confirms the right to redistribute an imported model that is gated, private or not openly licensed.
     #[serde(default)]
     pub confirm_redistribution: bool,
-    /// Allows publishing a model whose head was refitted on private records, which it may reveal.
+    /// Allows publishing a model that stores training rows, has identifiers as categories, or may reveal private records.
     #[serde(default)]
     pub allow_private_data: bool,
     /// Who may download the weights. Default: as the model's previous release, or public for a new model.

@@ -120,7 +120,13 @@ fn joined_rows(data: &Declaration, columns: u64) -> u64 {
 /// Registering a new version of about the same size.
 #[must_use]
 pub fn refresh(data: &Declaration) -> Duration {
-    check(data) * 40 + filtering(data)
+    check(data) * 40 + filtering(data) + comparing(data)
+}
+
+/// Finding the records that a new version lacks, and keeping their hashes.
+fn comparing(data: &Declaration) -> Duration {
+    let row = row_nanos(data).unwrap_or(nanos::PERSON) * u64::from(data.has_snapshot);
+    Duration::from_nanos(data.rows_max.saturating_mul(3 * row))
 }
 
 /// Looking up and recording the ids of a later generation's file.

@@ -121,6 +121,7 @@ async fn erase(node: &NodeHandle, grace: Duration) {
         let needed = needed(&node.store).map_err(storage)?;
         snapshots::keep_only(node.home.path(), &needed, grace);
         features::keep_only(node.home.path(), &needed);
+        crate::services::disclosure::keep_earlier_of(node.home.path(), &needed);
         Ok(())
     });
     if let Err(error) = erased.await {

@@ -6,8 +6,10 @@
 //! That of the sample behind a data contract is stored in the data directory, under its campaign's name and under its columns,
 //! so that either may change.
 
+mod earlier;
 mod overlap;
 mod probe;
+mod records;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -32,6 +34,8 @@ use fieldmark_protocol::task::Task;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::earlier::Earlier;
+pub(crate) use self::earlier::{keep_earlier_of, keep_replaced};
 pub use self::overlap::overlap_warnings;
 use self::probe::Probe;
 pub(super) use self::topics::check_topics;
@@ -42,8 +46,6 @@ use crate::support::{invalid, storage};
 
 /// A value or row that fewer persons share can identify them. Without a person column, each record is a person.
 pub(crate) const PERSONS_MIN: usize = 5;
-/// The hidden file in which Python's `publish` passes the sample of a model that stores its training rows.
-const TRAINING_ROWS_FILE: &str = ".fieldmark-training-rows.csv";
 /// The extensions of the files in a package that are read as tables.
 const TABLES: [&str; 6] = [".csv", ".csv.gz", ".tsv", ".parquet", ".jsonl", ".xlsx"];
 /// The directory of fingerprints in the data directory.
@@ -124,11 +126,12 @@ fn keep(home: &Home, key: &[u8], bytes: &[u8]) -> anyhow::Result<()> {
     write().with_context(|| format!("{}: cannot write to the directory", directory.display()))
 }
 
-/// Refuses a package that holds registered records, or whose head was fitted on private records without noise.
+/// Refuses a package that retains training data or holds registered records, or whose head was fitted on private records without noise.
 pub(super) fn check_publishable(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
     if let Some(message) = package.private_data_refusal() {
         return Err(Failure::refused(message));
     }
+    check_retained(store, home, package)?;
     check_contents(store, home, package)?;
     if package.manifest().head.is_none() {
         return Ok(());
@@ -200,6 +203,17 @@ pub(super) fn source_of_categories(
     home: &Home,
     categories: &[(&str, &str)],
 ) -> Result<Option<String>, CommandError> {
+    // The search does not read the columns of persons and ids.
+    let is_keyed_by_them = |data: &Dataset| {
+        let reading = crate::datasets::reading(data);
+        let count = |key: &str| categories.iter().filter(|(column, _)| alike(column, key)).count();
+        let mut keys = reading.person.iter().chain(&reading.id);
+        keys.any(|key| count(key) >= search::IDENTIFIERS_MIN)
+    };
+    let mut registered = datasets::datasets(store).map_err(storage)?.into_iter();
+    if let Some(data) = registered.find(is_keyed_by_them) {
+        return Ok(Some(data.source));
+    }
     source_with(
         store,
         home,
@@ -242,7 +256,7 @@ pub(crate) fn source_of_file(
 /// The source that has some rows, by the stored sketches with the criterion `overlapping`, or by a search.
 ///
 /// A table's sketch has only its numeric columns, which unrelated rows often share. Where a registered table explains a match, and
-/// can be searched on all those columns, the search alone decides. Earlier versions and removed datasets have only sketches.
+/// can be searched on all those columns, the search alone decides. Removed datasets have only sketches.
 fn source_of_rows(
     store: &dyn Read,
     home: &Home,
@@ -287,67 +301,64 @@ pub(crate) fn again(file: &DatasetFile) -> Result<DatasetFile, DataError> {
         .map_or_else(|| open_with(file.path(), file.reading()), Ok)
 }
 
+/// Refuses a model that stores training rows or has identifiers as categories, whatever is registered.
+fn check_retained(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
+    let refusal = |problem: &str, fix: &str| {
+        Err(Failure::refused(format!(
+            "{}: {problem}. Anyone who gets the package can read them, and a release cannot be deleted. {fix}, or, if they may be \
+             disclosed, pass --allow-private-data",
+            package.title()
+        )))
+    };
+    let retained = package.retained();
+    if retained.has_rows {
+        return refusal(
+            "the model stores its training rows, as nearest neighbours, support vectors and Gaussian processes do",
+            "Use another kind of model, such as trees or a linear model",
+        );
+    }
+    let categories = retained.categories.iter();
+    let categories =
+        categories.flat_map(|(column, all)| all.iter().map(move |one| (column.as_str(), one.as_str())));
+    let source = source_of_categories(store, home, &Vec::from_iter(categories))?;
+    let subject = match retained.identifiers() {
+        Some((Some(column), kind)) => Some(format!(
+            "the categories of column '{}' are {kind}",
+            column.escape_debug()
+        )),
+        Some((None, kind)) => Some(format!("the model's categories or vocabulary include {kind}")),
+        None => None,
+    };
+    let problem = match (subject, source) {
+        (None, None) => return Ok(()),
+        (Some(subject), None) => subject,
+        (Some(subject), Some(source)) => {
+            format!("{subject}, and categories single out records of the private data source '{source}'")
+        }
+        (None, Some(source)) => {
+            format!("the categories of a column single out records of the private data source '{source}'")
+        }
+    };
+    refusal(&problem, "Train the model without them")
+}
+
 /// Refuses a package with a registered record in its sample input, its card, an MLflow input example or a data file.
 fn check_contents(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
-    let registered = datasets::datasets(store)?;
-    if registered.is_empty() {
+    if datasets::datasets(store)?.is_empty() {
         return Ok(());
     }
-    if let Some(data) = registered
-        .iter()
-        .find(|data| DataKind::named(&data.kind).is_some_and(has_cells))
-        && stores_unknown_rows(package, &home.dataset_secret)
-    {
-        return Err(Failure::refused(format!(
-            "{}: the model stores its training rows, which cannot be compared with private datasets such as '{}'. A release \
-             cannot be deleted. Use another kind of model, or, if those rows may be disclosed, pass --allow-private-data",
-            package.title(),
-            data.name
-        )));
-    }
-    for name in package
-        .files()
-        .iter()
-        .map(String::as_str)
-        .chain([TRAINING_ROWS_FILE])
-    {
+    for name in package.files() {
         // A file that is not what its name suggests has no rows. An invalid sample or card is reported by the package's checks.
         let probe = probe_packaged(package, name, home).unwrap_or_default();
         if let Some(source) = source_with(store, home, &probe)? {
-            let (problem, fix) = match name {
-                TRAINING_ROWS_FILE => (
-                    "the model stores its training rows, and its sample",
-                    "Use another kind of model",
-                ),
-                _ => (name, "Remove them or use invented values"),
-            };
             return Err(Failure::refused(format!(
-                "{}: {problem} has records of the private data source '{source}'. A release cannot be deleted. {fix}, or, if the \
-                 records may be disclosed, pass --allow-private-data",
+                "{}: {name} has records of the private data source '{source}'. A release cannot be deleted. Remove them or use \
+                 invented values, or, if the records may be disclosed, pass --allow-private-data",
                 package.title()
             )));
         }
     }
     Ok(())
-}
-
-/// Whether a converted model stores training rows, of which its package has no readable sample. The stored ones are usually scaled
-/// or encoded, so a search for them would find nothing.
-fn stores_unknown_rows(package: &Package, secret: &[u8; 32]) -> bool {
-    let sample = package.folder().join(TRAINING_ROWS_FILE);
-    if sample.exists() {
-        return !has_searchable_rows(&sample, secret);
-    }
-    let model = &package.manifest().model;
-    model.runtime == fieldmark_protocol::Runtime::Onnx
-        && fieldmark_package::inspect::file(&package.folder().join(&model.artifact))
-            .is_ok_and(|found| found.conversion.is_some_and(|conversion| conversion.stores_rows))
-}
-
-fn has_searchable_rows(table: &Path, secret: &[u8; 32]) -> bool {
-    open_table(table)
-        .and_then(|file| Probe::of_file(file, secret))
-        .is_ok_and(|probe| !probe.rows.is_empty())
 }
 
 /// The rows in one file of a package.
@@ -399,20 +410,30 @@ fn probe_file(file: &DatasetFile, home: &Home) -> Result<Probe, DataError> {
     Probe::of_file(again(file)?, &home.dataset_secret)
 }
 
-/// The first registered source in which rows of `probe` are found.
+/// The first registered source in which rows of `probe` are found, in any version or generation.
 fn source_with(store: &dyn Read, home: &Home, probe: &Probe) -> Result<Option<String>, CommandError> {
-    let found = dataset_with(datasets::datasets(store).map_err(storage)?, home, probe)?;
+    let all = datasets::datasets(store).map_err(storage)?;
+    let found = dataset_with(all, home, probe, |data| Earlier::of(home.path(), data))?;
     Ok(found.map(|data| data.source))
 }
 
-/// The first of some datasets in which rows of `probe` are found.
-fn dataset_with(all: Vec<Dataset>, home: &Home, probe: &Probe) -> Result<Option<Dataset>, CommandError> {
+/// The first of some datasets in which rows of `probe` are found, in the current version or among the `earlier` records.
+fn dataset_with(
+    all: Vec<Dataset>,
+    home: &Home,
+    probe: &Probe,
+    earlier: impl Fn(&Dataset) -> Vec<Earlier>,
+) -> Result<Option<Dataset>, CommandError> {
     if probe.rows.is_empty() {
         return Ok(None);
     }
     let finds = |data: &Dataset| -> Result<bool, CommandError> {
         let file = crate::datasets::open(home.path(), data)?;
-        search::finds(probe, file, &home.dataset_secret).map_err(invalid)
+        let finds_with =
+            |earlier: &[Earlier]| search::finds(probe, &file, earlier, &home.dataset_secret).map_err(invalid);
+        // Earlier copies of a changed record can make its values look common, so the current version is also searched alone.
+        let earlier = earlier(data);
+        Ok(finds_with(&[])? || !earlier.is_empty() && finds_with(&earlier)?)
     };
     for data in all
         .into_iter()

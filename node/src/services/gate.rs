@@ -14,7 +14,7 @@ use fieldmark_package::Package;
 use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::release::{Access, Release};
+use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, Task};
 
 use super::disclosure;
@@ -80,33 +80,17 @@ pub(crate) async fn clear(
         .map_err(|error| Failure::internal(error.to_string()))?
 }
 
-/// The same for a package. The categories of a restricted one reach only its customers, as its weights do. It blocks.
+/// The same for a package, whatever its access: the customers of a restricted release get its files too. It blocks.
 pub(crate) fn clear_package(
     store: &dyn Read,
     home: &Home,
-    (package, access): (&Package, Access),
+    package: &Package,
     is_waived: bool,
 ) -> Result<ClearedPackage, Failure> {
-    if is_waived {
-        return Ok(ClearedPackage(()));
+    if !is_waived {
+        disclosure::check_publishable(store, home, package)?;
     }
-    disclosure::check_publishable(store, home, package)?;
-    let inputs = package
-        .manifest()
-        .inputs
-        .iter()
-        .filter(|_| access == Access::Public);
-    let categories = inputs
-        .flat_map(|input| &input.categories)
-        .flat_map(|(column, all)| named(column, all));
-    match disclosure::source_of_categories(store, home, &Vec::from_iter(categories))? {
-        None => Ok(ClearedPackage(())),
-        Some(source) => Err(Failure::refused(format!(
-            "{}: the categories of a column single out records of the private data source '{source}'. A release cannot be deleted. \
-             Train the model without that column, restrict it with --access request, or, if they may be disclosed, pass --allow-private-data",
-            package.title()
-        ))),
-    }
+    Ok(ClearedPackage(()))
 }
 
 fn check(
@@ -253,7 +237,7 @@ impl Authored {
     }
 
     fn add_categories(&mut self, column: &str, categories: &[String]) {
-        let owned = named(column, categories).map(|(column, value)| (column.to_owned(), value.to_owned()));
+        let owned = categories.iter().map(|value| (column.to_owned(), value.clone()));
         self.categories.extend(owned);
     }
 
@@ -263,8 +247,4 @@ impl Authored {
             .retain(|category| !signed.categories.contains(category));
         self.texts.retain(|text| !signed.texts.contains(text));
     }
-}
-
-fn named<'a>(column: &'a str, categories: &'a [String]) -> impl Iterator<Item = (&'a str, &'a str)> {
-    categories.iter().map(move |category| (column, category.as_str()))
 }

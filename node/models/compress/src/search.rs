@@ -259,6 +259,7 @@ impl<'a> Maker<'a> {
             method: method.name().to_owned(),
             original: Some(self.subject.original.clone()),
             calibrated_on: self.calibrated_on(method),
+            stores_rows: package.retained().has_rows,
         };
         let converter = Converter::new(&builder);
         let file = variant::lay_out(&converter, package, (method, &made), self.subject.id, &folder)?;

@@ -22,6 +22,9 @@ pub struct Compressed {
     /// Whose ranges are in the weights; nothing where no record was read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibrated_on: Option<CalibratedOn>,
+    /// Whether the original stores training rows, which a rewritten graph may no longer show.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stores_rows: bool,
 }
 
 /// A model by what stays the same when it is published.

@@ -13,6 +13,7 @@ mod levels;
 mod names;
 mod onnx;
 pub(crate) mod pickled;
+mod retained;
 pub(crate) mod safetensors;
 pub(crate) mod torchscript;
 
@@ -32,6 +33,7 @@ pub(crate) use onnx::{
     CORRECTION_PREFIX, correct, datatype_number, extend, hidden_layer, last_layer, parent_output,
 };
 pub use onnx::{CheckedGraph, DecodedGraph as Graph, Mend, NotStateless, Pooling, TextVector, stateless};
+pub use retained::Retained;
 pub(crate) use safetensors::stored_tensors;
 
 use crate::PackageError;

@@ -24,6 +24,7 @@ use super::extract::{Json, JsonResult, Path};
 use crate::datasets::{fingerprint, snapshots};
 use crate::home::now_ms;
 use crate::private_eval::availability;
+use crate::services::disclosure;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::turns::Work;
@@ -220,6 +221,7 @@ fn import(
 fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<Noted, Failure> {
     let (file, mut dataset) = import(node, add, reading)?;
     let (file, mut renewing) = renewal::filter(node, add, file, &mut dataset)?;
+    disclosure::keep_replaced(&node.store, &node.home, &dataset, &file)?;
     let secret = &node.home.dataset_secret;
     let (summary, mut profile) = (file.summary().clone(), file.profile().clone());
     profile.notes.extend(renewing.note.take());

@@ -36,7 +36,7 @@ pub fn overlap_warnings(store: &dyn Read, home: &Home) -> Result<Vec<String>, Co
             continue;
         }
         let probe = requests(store, home, &series).map_err(storage)?;
-        if let Some(data) = dataset_with(others, home, &probe)? {
+        if let Some(data) = dataset_with(others, home, &probe, |_| Vec::new())? {
             let (name, dataset) = (&series.name, &data.name);
             let fix = match (data.persons, own.persons) {
                 (Some(_), _) => format!(

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_data::{
     DataError, DatasetFile, Source, View, alike, cell_number, in_utc, is_gap, is_spelling,
+    names_ordinary_category,
 };
 use fieldmark_protocol::manifest::Input;
 use fieldmark_tensors::Tensor;
@@ -23,6 +24,20 @@ pub(super) const UNNAMED: &str = "";
 pub(super) enum Cell {
     Number(f32),
     Text(String),
+    /// What is kept of a value of an earlier version: its [`Self::keyed_hash`] and its [`Self::bits`].
+    Hashed {
+        hash: u64,
+        bits: f64,
+    },
+}
+
+/// What most categories of a column are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CategoryKind {
+    Texts,
+    Integers,
+    /// Numbers with fractions, such as amounts.
+    Decimals,
 }
 
 /// The values of a row, each with the name of its column.
@@ -47,11 +62,11 @@ impl Cell {
     }
 
     pub(super) fn keyed_hash(&self, secret: &[u8; 32]) -> u64 {
-        let hash = match self {
-            Self::Number(number) => blake3::keyed_hash(secret, &number.to_le_bytes()),
-            Self::Text(text) => blake3::keyed_hash(secret, text.as_bytes()),
-        };
-        u64::from_le_bytes(hash.as_bytes().first_chunk::<8>().copied().unwrap_or_default())
+        match self {
+            Self::Number(number) => keyed_hash(secret, &number.to_le_bytes()),
+            Self::Text(text) => keyed_hash(secret, text.as_bytes()),
+            Self::Hashed { hash, .. } => *hash,
+        }
     }
 
     /// A low estimate of its information: the significant digits after the first, or a bit for each byte beyond a long word.
@@ -67,6 +82,26 @@ impl Cell {
                 (digits.clamp(1, 7) - 1) as f64 * std::f64::consts::LOG2_10
             }
             Self::Text(text) => text.len().saturating_sub(12) as f64,
+            Self::Hashed { bits, .. } => *bits,
+        }
+    }
+}
+
+pub(super) fn keyed_hash(secret: &[u8; 32], bytes: &[u8]) -> u64 {
+    let hash = blake3::keyed_hash(secret, bytes);
+    u64::from_le_bytes(hash.as_bytes().first_chunk::<8>().copied().unwrap_or_default())
+}
+
+impl CategoryKind {
+    fn of(categories: &[&str]) -> Self {
+        let numbers = Vec::from_iter(categories.iter().filter_map(|text| cell_number(text.trim())));
+        let decimals = numbers.iter().filter(|number| number.fract().abs() > 0.0).count();
+        if 2 * numbers.len() <= categories.len() {
+            Self::Texts
+        } else if 2 * decimals <= numbers.len() {
+            Self::Integers
+        } else {
+            Self::Decimals
         }
     }
 }
@@ -82,9 +117,9 @@ pub(super) struct Probe {
     /// Whether it has every row of a file, rather than a sample.
     #[serde(default)]
     pub(super) is_complete: bool,
-    /// Whether each row is one category of a column.
+    /// If each row is one category: the columns whose categories may be identifiers, by number.
     #[serde(skip)]
-    pub(super) has_categories: bool,
+    pub(super) categorical: BTreeMap<usize, CategoryKind>,
 }
 
 impl Probe {
@@ -95,12 +130,16 @@ impl Probe {
 
     /// Categories, each with the name of its column.
     pub(super) fn of_categories(categories: &[(&str, &str)], secret: &[u8; 32]) -> Self {
-        let mut probe = Self {
-            has_categories: true,
-            ..Self::default()
-        };
-        for category in categories {
-            probe.add_cells(std::iter::once(*category), secret);
+        let mut probe = Self::default();
+        let mut by_column: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for &(name, category) in categories {
+            probe.add_cells(std::iter::once((name, category)), secret);
+            by_column.entry(name).or_default().push(category);
+        }
+        for (name, values) in by_column {
+            if let Some(column) = probe.columns.get(name).filter(|_| !names_ordinary_category(name)) {
+                probe.categorical.insert(*column, CategoryKind::of(&values));
+            }
         }
         probe
     }

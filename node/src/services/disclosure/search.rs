@@ -7,31 +7,37 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use fieldmark_node_data::{DataError, DatasetFile, Source, alike};
-use fieldmark_protocol::PersonId;
+use fieldmark_node_data::{DataError, DatasetFile, alike};
 
-use super::probe::{Cell, Names, Probe, Row, UNNAMED};
-use super::{PERSONS_MIN, again};
+use super::PERSONS_MIN;
+use super::earlier::Earlier;
+use super::probe::{CategoryKind, Probe};
+use super::records::{Record, Records};
 
 /// A match is accepted if chance would produce it about once in 2 to the power of this many searches.
 const MARGIN_BITS: f64 = 10.0;
 /// The number of values by which a row is looked up without its column names.
 const ANCHORS: usize = 3;
-/// A column is taken for identifiers if so many of its categories are rare, and none is common.
-const IDENTIFIERS_MIN: usize = 3;
+/// The fewest categories of a column that are taken for identifiers.
+pub(super) const IDENTIFIERS_MIN: usize = 3;
+/// The same if they cover most records, as all categories of a tiny dataset do.
+const COVERING_MIN: usize = 20;
 
-/// Whether `file` has any distinctive row of `probe`, or more of its ordinary rows than chance explains.
-pub(super) fn finds(probe: &Probe, file: DatasetFile, secret: &[u8; 32]) -> Result<bool, DataError> {
-    let names = Names::of(&file)?;
-    let mut search = Search::new(probe, &names, secret);
-    for source in again(&file)?.records_with(secret)? {
-        search.count(&source?);
-    }
+/// Whether `file` and its `earlier` records have any distinctive row of `probe`, or more of its ordinary rows than chance explains.
+pub(super) fn finds(
+    probe: &Probe,
+    file: &DatasetFile,
+    earlier: &[Earlier],
+    secret: &[u8; 32],
+) -> Result<bool, DataError> {
+    let records = Records::new(file, earlier, secret)?;
+    let mut search = Search::new(probe, &records, secret);
+    records.each(|record| search.count(record))?;
     search.has_common_rows = search
         .named
         .keys()
         .any(|key| search.occurrences(*key).persons >= PERSONS_MIN);
-    Ok(search.finds_identifiers() || search.finds_by_name() || search.finds_by_value(file)?)
+    Ok(search.finds_identifiers() || search.finds_by_name() || search.finds_by_value(&records)?)
 }
 
 /// How often a value or a row occurs in the dataset.
@@ -40,16 +46,16 @@ struct Occurrences {
     records: usize,
     /// An upper bound, which is exact for one person. A record without a person counts as one.
     persons: usize,
-    last_person: Option<PersonId>,
-    /// See [`Cell::bits`].
+    last_person: Option<u64>,
+    /// See [`super::probe::Cell::bits`].
     bits: f64,
 }
 
 impl Occurrences {
-    fn add(&mut self, source: &Source) {
+    fn add(&mut self, record: &Record<'_>) {
         self.records += 1;
-        self.persons += usize::from(source.person.is_none() || source.person != self.last_person);
-        self.last_person = source.person;
+        self.persons += usize::from(Some(record.person) != self.last_person);
+        self.last_person = Some(record.person);
     }
 
     fn is_rare(&self) -> bool {
@@ -59,7 +65,6 @@ impl Occurrences {
 
 struct Search<'a> {
     probe: &'a Probe,
-    names: &'a Names,
     secret: &'a [u8; 32],
     /// The probe's number for each column that both have.
     shared: BTreeMap<&'a str, usize>,
@@ -73,9 +78,9 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn new(probe: &'a Probe, names: &'a Names, secret: &'a [u8; 32]) -> Self {
+    fn new(probe: &'a Probe, records: &'a Records<'_>, secret: &'a [u8; 32]) -> Self {
         let mut shared = BTreeMap::new();
-        for name in names.all().filter(|name| !name.is_empty()) {
+        for name in records.names().filter(|name| !name.is_empty()) {
             let similar = || {
                 probe
                     .columns
@@ -103,7 +108,6 @@ impl<'a> Search<'a> {
         }
         Self {
             probe,
-            names,
             secret,
             shared,
             named,
@@ -113,34 +117,25 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// A record's values, with its label and group, which a copy may have as ordinary columns.
-    fn row(&self, source: &Source) -> Row<'a> {
-        let mut row = self.names.row(source);
-        for text in source.group.iter().chain([&source.target.to_string()]) {
-            row.extend(Cell::parse(text).map(|cell| (UNNAMED, cell)));
-        }
-        row
-    }
-
-    fn count(&mut self, source: &Source) {
+    fn count(&mut self, record: &Record<'_>) {
         self.records += 1;
         let mut keys = Vec::new();
         let mut seen = BTreeSet::new();
-        for (name, cell) in self.row(source) {
+        for (name, cell) in &record.row {
             let value = cell.keyed_hash(self.secret);
-            let in_column = self.shared.get(name).map(|column| key_in(*column, value));
+            let in_column = self.shared.get(*name).map(|column| key_in(*column, value));
             keys.extend(in_column);
             for key in in_column.into_iter().chain([value]) {
                 if let Some(count) = self.counts.get_mut(&key).filter(|_| seen.insert(key)) {
                     if count.records == 0 {
                         count.bits = cell.bits();
                     }
-                    count.add(source);
+                    count.add(record);
                 }
             }
         }
         if let Some(count) = self.counts.get_mut(&row_key(&keys)) {
-            count.add(source);
+            count.add(record);
         }
     }
 
@@ -165,18 +160,28 @@ impl<'a> Search<'a> {
         bits.sum::<f64>() >= (records * self.probe.values() as f64).log2() + MARGIN_BITS
     }
 
-    /// In a tiny dataset all categories are rare, but then they cover most records.
     fn finds_identifiers(&self) -> bool {
-        let are_identifiers = |column: &usize| {
-            let cells = self.probe.rows.iter().flatten().filter(|(own, _)| own == column);
-            let counts = cells.map(|(_, value)| self.occurrences(key_in(*column, *value)));
-            let found = Vec::from_iter(counts.filter(|count| count.records > 0));
-            let covered: usize = found.iter().map(|count| count.records).sum();
-            found.len() >= IDENTIFIERS_MIN
-                && found.iter().all(Occurrences::is_rare)
-                && 2 * covered < self.records
-        };
-        self.probe.has_categories && self.shared.values().any(are_identifiers)
+        let mut columns = self.probe.categorical.iter();
+        columns.any(|(column, kind)| self.are_identifiers(*column, *kind))
+    }
+
+    /// Whether the categories of a column are all rare, or nearly all belong to one person each. Texts are also found in a column of
+    /// another name. Numbers are not, and count less, because ages and amounts are rare too.
+    fn are_identifiers(&self, column: usize, kind: CategoryKind) -> bool {
+        let is_shared = self.shared.values().any(|own| *own == column);
+        let key = |value: u64| if is_shared { key_in(column, value) } else { value };
+        let cells = self.probe.rows.iter().flatten().filter(|(own, _)| *own == column);
+        let counts = cells.map(|(_, value)| self.occurrences(key(*value)));
+        let found = Vec::from_iter(counts.filter(|count| count.records > 0));
+        let unique = found.iter().filter(|count| count.persons == 1).count();
+        let are_unique = unique >= COVERING_MIN && 10 * unique >= 9 * found.len();
+        if !is_shared {
+            return are_unique && kind == CategoryKind::Texts;
+        }
+        let covered: usize = found.iter().map(|count| count.records).sum();
+        let are_enough = found.len() >= IDENTIFIERS_MIN && 2 * covered < self.records
+            || found.len() >= COVERING_MIN && kind == CategoryKind::Texts;
+        are_enough && found.iter().all(Occurrences::is_rare) || are_unique && kind != CategoryKind::Decimals
     }
 
     fn finds_by_name(&self) -> bool {
@@ -193,7 +198,7 @@ impl<'a> Search<'a> {
                 .any(|(key, keys)| self.occurrences(*key).is_rare() && self.is_distinctive(keys, true))
     }
 
-    fn finds_by_value(&self, file: DatasetFile) -> Result<bool, DataError> {
+    fn finds_by_value(&self, records: &Records<'_>) -> Result<bool, DataError> {
         let distinct = self
             .probe
             .rows
@@ -210,10 +215,9 @@ impl<'a> Search<'a> {
             return Ok(false);
         }
         let mut matches: BTreeMap<usize, Occurrences> = BTreeMap::new();
-        for source in file.records_with(self.secret)? {
-            let source = source?;
-            let values: BTreeSet<u64> = self
-                .row(&source)
+        records.each(|record| {
+            let values: BTreeSet<u64> = record
+                .row
                 .iter()
                 .map(|(_, cell)| cell.keyed_hash(self.secret))
                 .collect();
@@ -230,10 +234,10 @@ impl<'a> Search<'a> {
                 if differing <= (compared / 3).min(rare.saturating_sub(1)).max(1)
                     && self.is_distinctive(&equal, differing == 0)
                 {
-                    matches.entry(at).or_default().add(&source);
+                    matches.entry(at).or_default().add(record);
                 }
             }
-        }
+        })?;
         Ok(matches.values().any(Occurrences::is_rare))
     }
 

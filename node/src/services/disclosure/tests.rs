@@ -33,7 +33,7 @@ fn probe_of(header: &str, rows: &[String]) -> Probe {
 
 fn is_found(probe: &Probe, private: &[String]) -> bool {
     with_table(HEADER, private, |file| {
-        search::finds(probe, file, SECRET).unwrap()
+        search::finds(probe, &file, &[], SECRET).unwrap()
     })
 }
 
@@ -107,7 +107,7 @@ fn another_person_with_the_same_amount_and_its_logarithm_is_accepted() {
     private.push("31,2.5,north,0,18347,9.817221".to_owned());
     for (start, expected) in [("64,7.5", false), ("31,7.5", true)] {
         let probe = probe_of(header, &[format!("{start},north,0,18347,9.817221")]);
-        let found = with_table(header, &private, |file| search::finds(&probe, file, SECRET));
+        let found = with_table(header, &private, |file| search::finds(&probe, &file, &[], SECRET));
         assert_eq!(found.unwrap(), expected, "{start}");
     }
 }
@@ -117,16 +117,6 @@ fn a_row_that_many_persons_share_is_accepted() {
     let mut private = rows(1, 200, 90);
     private.extend(vec![PATIENT.to_owned(); PERSONS_MIN]);
     assert!(!is_found(&probe_of(HEADER, &[PATIENT.to_owned()]), &private));
-}
-
-#[test]
-fn an_unreadable_sample_does_not_stand_for_a_models_training_rows() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join(TRAINING_ROWS_FILE);
-    for (content, expected) in [(format!("{HEADER}\n{PATIENT}\n"), true), (String::new(), false)] {
-        fs::write(&path, content).unwrap();
-        assert_eq!(has_searchable_rows(&path, SECRET), expected);
-    }
 }
 
 #[test]
@@ -141,4 +131,43 @@ fn categories_are_recognised_if_they_are_identifiers() {
     };
     assert!(found(["ada", "bob", "eve"]));
     assert!(!found(["north", "south", "eve"]) && !found(["x", "y", "z"]));
+}
+
+/// Whether the first `count` values of a column of 500 records are taken for identifiers, as categories of `column`.
+fn are_found(names: [&str; 2], count: usize, value: fn(usize) -> String) -> bool {
+    let [registered, column] = names;
+    let private = Vec::from_iter((0..500).map(|at| format!("{},1.5,{}", at % 7, value(at))));
+    let values = std::collections::BTreeSet::from_iter((0..count).map(value));
+    let categories = Vec::from_iter(values.iter().map(|value| (column, value.as_str())));
+    let probe = Probe::of_categories(&categories, SECRET);
+    with_table(&format!("age,marker,{registered}"), &private, |file| {
+        search::finds(&probe, &file, &[], SECRET).unwrap()
+    })
+}
+
+#[test]
+fn identifiers_are_recognised_for_any_fraction_of_the_records() {
+    let values: [fn(usize) -> String; 3] = [
+        |at| format!("k{at}"),
+        |at| format!("k{}", at / 3),
+        |at| (70_001 + at).to_string(),
+    ];
+    for count in [15, 150, 400, 500] {
+        for value in values {
+            assert!(are_found(["holder"; 2], count, value), "{count} {}", value(9));
+        }
+    }
+    let with_placeholder = |at: usize| format!("k{}", at.max(50));
+    assert!(are_found(["holder"; 2], 400, with_placeholder));
+    assert!(are_found(["holder", "X"], 400, with_placeholder));
+}
+
+#[test]
+fn rare_places_and_amounts_are_not_identifiers() {
+    for count in [150, 500] {
+        assert!(!are_found(["zip_code"; 2], count, |at| (70_001 + at).to_string()));
+        assert!(!are_found(["job_title"; 2], count, |at| format!("job {at}")));
+    }
+    assert!(!are_found(["charges"; 2], 500, |at| format!("{at}.25")));
+    assert!(!are_found(["income", "X"], 500, |at| (70_001 + at).to_string()));
 }

@@ -110,7 +110,11 @@ fn nothing_that_is_signed_quotes_a_private_record() -> Result<()> {
 fn models(harness: &Harness) -> Result<()> {
     with_categories(harness, "closed", &Vec::from_iter((0..8).map(address)))?;
     is_refused(harness, OPERATOR, "publish packages/closed")?;
-    harness.ask(OPERATOR, "publish packages/closed --access request")?;
+    is_refused(harness, OPERATOR, "publish packages/closed --access request")?;
+    harness.ask(
+        OPERATOR,
+        "publish packages/closed --access request --allow-private-data",
+    )?;
     harness.known("acme", "show closed")?;
     let acme = &harness.person("acme")?.identity;
     for decision in ["deny", "grant"] {

@@ -25,7 +25,7 @@ pub struct Conversion {
     /// Whether the original is a program of `torch.export`, which does not record its classes.
     pub(crate) is_program: bool,
     /// Whether the model keeps rows of its training data, as an SVM does.
-    pub stores_rows: bool,
+    pub(super) stores_rows: bool,
 }
 
 /// The columns of one input.

@@ -15,6 +15,7 @@ mod known;
 mod last_layer;
 mod pixels;
 mod pooling;
+mod retained;
 mod rewrite;
 mod schema;
 mod stateless;
@@ -33,6 +34,7 @@ pub(crate) use hidden::hidden_layer;
 pub(super) use import::write;
 pub(crate) use last_layer::last_layer;
 pub use pooling::{Pooling, TextVector};
+pub(super) use retained::add_retained;
 pub use stateless::{CheckedGraph, Graph as DecodedGraph, NotStateless, stateless};
 
 use pooling::Pooled;

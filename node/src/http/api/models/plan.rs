@@ -24,7 +24,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Refuses a relative path, a model with restricted redistribution or a head fitted on private data unless that is confirmed, and one
+    /// Refuses a relative path, a model with restricted redistribution or private data unless that is confirmed, and one
     /// whose access its publisher has to choose.
     pub(super) async fn new(handle: &NodeHandle, request: Publish) -> Result<Self, Failure> {
         if !request.package.is_absolute() {
@@ -59,7 +59,7 @@ impl Plan {
             };
             let terms = publishing::terms(store, &me, &intent)??;
             Ok(Self {
-                cleared: gate::clear_package(store, &home, (&package, terms.0), request.allow_private_data)?,
+                cleared: gate::clear_package(store, &home, &package, request.allow_private_data)?,
                 package,
                 intent,
                 terms,

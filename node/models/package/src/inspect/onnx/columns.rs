@@ -517,7 +517,7 @@ fn attribute(node: &Node, name: &str) -> Vec<f64> {
     values
 }
 
-fn numbers(weights: &Weights) -> Vec<f64> {
+pub(super) fn numbers(weights: &Weights) -> Vec<f64> {
     let raw = &weights.raw;
     match weights.datatype {
         1 => {

@@ -42,6 +42,15 @@ pub(super) fn categories(graph: &Graph, inputs: &[Slot]) -> Categories {
 
 /// The encoders, each with the input and the column that it reads.
 fn encoders<'g>(graph: &'g Graph, inputs: &[Slot]) -> Vec<((String, usize), &'g Node)> {
+    readers(graph, inputs, |node| known(node).next().is_some())
+}
+
+/// The wanted nodes that read a column as it is, each with that column and its input.
+pub(super) fn readers<'g>(
+    graph: &'g Graph,
+    inputs: &[Slot],
+    is_wanted: impl Fn(&Node) -> bool,
+) -> Vec<((String, usize), &'g Node)> {
     let producers = producers(graph);
     let weights = graph
         .initializers
@@ -49,7 +58,7 @@ fn encoders<'g>(graph: &'g Graph, inputs: &[Slot]) -> Vec<((String, usize), &'g 
         .map(|weights| (weights.name.as_str(), weights));
     let weights: BTreeMap<&str, &Weights> = weights.collect();
     let widths = widths(graph, &weights, inputs);
-    let encoders = graph.nodes.iter().filter(|node| known(node).next().is_some());
+    let encoders = graph.nodes.iter().filter(|node| is_wanted(node));
     let traced = |node: &'g Node| {
         Some((
             source((&weights, &widths), &producers, inputs, node.inputs.first()?)?,
