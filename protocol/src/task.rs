@@ -59,6 +59,8 @@ pub const RECORDS_MAX: u32 = 1_000_000;
 pub const ELIGIBLE_MAX: usize = 400;
 /// Fewest reports that any task may release.
 pub const BATCH_MIN: u32 = 2;
+/// The default minimum batch. With it, reading one company's totals takes two others in collusion.
+pub const BATCH_DEFAULT: u32 = 3;
 /// Most reports of one batch: what the conclusion of a batch, one message with an id for each, has room
 /// for. More contributors take part in more windows.
 pub const REPORTS_MAX: u32 = 100_000;
@@ -199,7 +201,26 @@ pub enum Eligibility {
     Invited(BTreeSet<PublicKey>),
 }
 
+/// The minimum batch of a task that states none: 2 if exactly two companies are `listed`, or its operator has `stated` that two are
+/// expected, and otherwise [`BATCH_DEFAULT`]. An inferred number of companies is not a statement.
+#[must_use]
+pub const fn default_min_batch(listed: Option<usize>, stated: Option<u32>) -> u32 {
+    match (listed, stated) {
+        (Some(2), _) | (_, Some(2)) => BATCH_MIN,
+        _ => BATCH_DEFAULT,
+    }
+}
+
 impl Eligibility {
+    /// The number of eligible companies, if they are a fixed list.
+    #[must_use]
+    pub fn listed_count(&self) -> Option<usize> {
+        match self {
+            Self::List(keys) => Some(keys.len()),
+            _ => None,
+        }
+    }
+
     /// Whether the task alone admits `identity`; `None` when that is for endorsements or the roster to say.
     #[must_use]
     pub fn admits(&self, identity: &PublicKey) -> Option<bool> {

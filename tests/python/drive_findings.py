@@ -53,7 +53,7 @@ def check_warning(researcher, root):
 def check_challenge(operator, companies, applications, root):
     spec = tomllib.loads(operator.new_challenge("loans-2", "loans", out=root / "loans-2.toml").read_text())
     assert spec["conditions"] is True, spec
-    spec |= {"records_max": 200, "reports_expected": 2}
+    spec |= {"records_max": 200, "min_batch": 2, "reports_expected": 2}
     assert len(operator.plan_challenge(spec, sites=[200, 200], epsilon=[1, 4])["epsilons"]) == 2
     operator.create_challenge(spec)
     for seed, company in enumerate(companies[:2], start=10):

@@ -329,6 +329,8 @@ pub(crate) struct RequestSeries {
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) eligible: Vec<String>,
     /// Number of reports at which the first window closes [default: 3 for endorsed companies, or all listed ones]
+    ///
+    /// Every result needs three companies. Two are enough if this is 2, or if --eligible lists exactly two.
     #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) reports_expected: Option<u32>,
     /// Let anyone contribute, also without an endorsement

@@ -149,6 +149,7 @@ impl World {
             witnesses: vec![identity(WITNESS)],
             epsilon: 4.0,
             records_max: 200,
+            min_batch: 2,
             window_seconds: WINDOW_SECONDS,
             paired: Some(false),
             calibration: Some(false),

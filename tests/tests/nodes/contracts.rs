@@ -38,6 +38,7 @@ fn create(network: &Consortium) -> Result<()> {
     )?;
     let file = fs::read_to_string(network.path("fraud.toml"))?
         .replace("\neligible =", "\n# eligible =")
+        .replace("min_batch = 3", "min_batch = 2")
         .replace("\"number\"", "'number'\nunit = 'EUR'\nmin = 0");
     assert!(file.contains("\nconditions = true"), "{file}");
     fs::write(

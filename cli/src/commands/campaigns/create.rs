@@ -19,8 +19,8 @@ use super::{futile_comparison, oversize, show, size};
 use crate::args::campaigns::Create;
 use crate::args::{self, Global};
 use crate::client::Client;
-use crate::commands::publish;
 use crate::commands::spec_files::{Written, public_rows};
+use crate::commands::{challenges, publish};
 use crate::output::{Output, causes};
 use crate::text;
 
@@ -64,6 +64,7 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
         out.warning(&text::plain(&warning));
     }
     out.result(&created, || created_text(&created))?;
+    note_small_batch(&created, out);
     out.note(&format!(
         "Companies join with `fieldmark campaign join {} --dataset NAME --budget {:.1}`.",
         reference(global, &created),
@@ -73,6 +74,12 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
         .iter()
         .for_each(|caveat| out.note(caveat));
     Ok(())
+}
+
+pub(super) fn note_small_batch(created: &CampaignDetail, out: &Output) {
+    let campaign = &created.summary;
+    let listed = (campaign.eligibility == "list").then_some(campaign.eligible.len());
+    challenges::create::note_small_batch(campaign.min_batch, listed, out);
 }
 
 pub(super) fn created_text(created: &CampaignDetail) -> String {

@@ -92,6 +92,7 @@ pub(super) fn create(
             forecast_text(&forecast)
         )
     })?;
+    create::note_small_batch(&created, out);
     out.note(&format!(
         "Companies join with `{command}`, where NAME is a registered dataset or its file."
     ));

@@ -8,7 +8,7 @@ use fieldmark_api::challenges::{
 };
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_pipeline::SignedPrompt;
-use fieldmark_protocol::task::ExternalModel;
+use fieldmark_protocol::task::{ExternalModel, default_min_batch};
 
 use super::run_time;
 use crate::answer::Answer;
@@ -115,6 +115,13 @@ pub(in crate::commands) fn fetch_ranked(global: &Global, spec: &ChallengeSpec, o
             "cannot check the outputs of every model: {}",
             causes(&error)
         ));
+    }
+}
+
+/// Notes a minimum batch of two, unless exactly two companies are `listed`.
+pub(in crate::commands) fn note_small_batch(min_batch: u32, listed: Option<usize>, out: &Output) {
+    if min_batch < default_min_batch(listed, None) {
+        out.note("A result may have only two companies, and each can then read the other's totals. Companies see that before they join.");
     }
 }
 

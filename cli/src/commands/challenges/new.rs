@@ -35,7 +35,7 @@ delta = 1e-6
 # per_person = true              # require persons, so that epsilon is per person
 records_max = 5000               # most records in one report
 window_seconds = 604800          # one week
-min_batch = 2                    # fewest reports for a result
+min_batch = 3                    # fewest reports for a result; with 2, each company can read the other's totals
 ";
 const CONDITIONS: &str = "conditions = true                # also find where each model fails\n";
 const INVITED: &str = "eligible = [\"@invited\"]          # whom you invite with `fieldmark invite`, and any names; without this key: anyone\n";

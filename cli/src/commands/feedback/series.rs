@@ -345,6 +345,7 @@ fn sign(global: &Global, args: &RequestSeries, mut series: Series, out: &Output)
             unstated.join(" and no ")
         ));
     }
+    create::note_small_batch(series.spec.min_batch, super::spec::listed_count(args), out);
     create::announce(&series.spec, &created, series.run_time.as_ref(), out)
 }
 

@@ -8,7 +8,8 @@ use fieldmark_node::home::Home;
 use fieldmark_node::services::disclosure::record_topics;
 use fieldmark_node_core::series::feedback::RECORDS_DEFAULT;
 use fieldmark_node_core::series::feedback::offers::Statement;
-use fieldmark_protocol::task::{ExternalModel, FIELD_SLICE};
+use fieldmark_node_core::specs::challenges::listed;
+use fieldmark_protocol::task::{BATCH_DEFAULT, ExternalModel, FIELD_SLICE, default_min_batch};
 use serde_json::{Value, json};
 
 use crate::args::feedback::RequestSeries;
@@ -16,11 +17,6 @@ use crate::output::Output;
 
 /// The longest time for which a window accepts reports.
 const WINDOW_SECONDS_MAX: u64 = 86_400;
-/// The fewest reports that a window releases.
-const REPORTS_MIN: usize = 2;
-
-/// The number of reports at which a first window with history closes, if endorsers admit the companies.
-const FIRST_REPORTS: u32 = 3;
 /// The longest period with which a series needs no history to have an early result, in seconds.
 const SHORT_PERIOD_SECONDS: u64 = 3_600;
 
@@ -32,8 +28,14 @@ pub(super) fn has_history(args: &RequestSeries) -> bool {
 /// When the first window closes early. By default only that of an endorsed series does: fake identities could fill an open one, and
 /// an operator who chooses the companies expects all of them.
 fn reports_expected(args: &RequestSeries) -> Option<u32> {
-    let default = (!args.endorsed_by.is_empty()).then_some(FIRST_REPORTS);
+    let default = (!args.endorsed_by.is_empty()).then_some(BATCH_DEFAULT);
     args.reports_expected.or(default).filter(|_| has_history(args))
+}
+
+/// The number of companies in `--eligible`, unless it is absent, or admits members or invitees.
+pub(super) fn listed_count(args: &RequestSeries) -> Option<usize> {
+    let count = listed(Some(args.eligible.as_slice())).map(<[_]>::len);
+    count.filter(|count| *count > 0)
 }
 
 /// Without history, the first window opens once a whole period's labels have had their time.
@@ -66,7 +68,10 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
         ("windows_per_person", json!(args.windows_per_person)),
         ("records_max", json!(args.records_max.unwrap_or(RECORDS_DEFAULT))),
         ("text_bytes_max", json!(args.text_bytes_max)),
-        ("min_batch", json!(REPORTS_MIN)),
+        (
+            "min_batch",
+            json!(default_min_batch(listed_count(args), args.reports_expected)),
+        ),
         ("window_seconds", json!(args.every.min(WINDOW_SECONDS_MAX))),
         ("opens_in_seconds", json!(opens_in)),
         ("reports_expected", json!(reports_expected(args))),
@@ -307,6 +312,19 @@ mod tests {
             (608_400, 0, false)
         );
         assert_eq!(first("m --every 60s"), (60, 0, false));
+    }
+
+    #[test]
+    fn a_result_needs_three_companies_unless_two_are_listed_or_expected() {
+        for (options, min_batch) in [
+            ("m --open", 3),
+            ("m --eligible @invited,a", 3),
+            ("m --eligible a,b,c", 3),
+            ("m --eligible a,b", 2),
+            ("m --eligible a,b,c --reports-expected 2", 2),
+        ] {
+            assert_eq!(spec(options).min_batch, min_batch, "{options}");
+        }
     }
 
     #[test]

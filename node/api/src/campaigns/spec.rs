@@ -97,7 +97,8 @@ section! {
         pub companies: u32 => "5",
         /// Maximum number of source records per company.
         pub records: u32 => "240",
-        /// Minimum number of reports required for a release. Default: one fewer than `companies`.
+        /// Minimum number of reports required for a release. Default: one fewer than `companies`, but at least 3, or 2 if
+        /// `companies` is 2 or `eligible` lists exactly two.
         #[serde(default)]
         pub min_batch: u32,
         /// Seconds that companies have to join before the first round starts with those that have. Default: one week.

@@ -51,8 +51,8 @@ section! {
         /// Seconds from now until the window opens; until then the challenge is `registered`. Default: open immediately.
         #[serde(default)]
         pub opens_in_seconds: u64,
-        /// Minimum number of reports required for a release.
-        pub min_batch: u32 => "2",
+        /// Minimum number of reports required for a release. With 2, each company can read the other's totals.
+        pub min_batch: u32 => "3",
         /// Number of disjoint batches (1 to 16) into which accepted reports are split, each with at least `min_batch` reports
         /// and its own noise. The leaderboard then shows how scores change when one group is left out. Each group adds the full
         /// noise again. Default: 1 (no groups).

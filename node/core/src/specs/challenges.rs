@@ -294,7 +294,8 @@ const MEMBERS: &str = "@members";
 pub(crate) const INVITED: &str = "@invited";
 
 /// The identities that `eligible` lists; `None` if it is absent, or admits members or invitees.
-pub(crate) fn listed(eligible: Option<&[String]>) -> Option<&[String]> {
+#[must_use]
+pub fn listed(eligible: Option<&[String]>) -> Option<&[String]> {
     eligible.filter(|list| *list != [MEMBERS] && list.iter().all(|text| text != INVITED))
 }
 

@@ -25,7 +25,9 @@ fn create(network: &Consortium) -> Result<()> {
         network.ask(OPERATOR, &new)?.get("shares"),
         Some(&json!([[0.1, 0.45], [0.55, 0.9]]))
     );
-    let file = fs::read_to_string(network.path("fraud.toml"))?.replace("\neligible =", "\n# eligible =");
+    let file = fs::read_to_string(network.path("fraud.toml"))?
+        .replace("\neligible =", "\n# eligible =")
+        .replace("min_batch = 3", "min_batch = 2");
     assert!(file.contains("warn of a share outside it"), "{file}");
     fs::write(
         network.path("fraud.toml"),

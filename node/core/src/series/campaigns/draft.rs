@@ -11,7 +11,7 @@ use fieldmark_protocol::challenge::SCENARIO_BYTES_MAX;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{
     BATCH_MIN, Extra, PIXELS_RANGE, RECORDS_MAX, REPORTS_MAX, ROUNDS_MAX, SITES_MAX, SLICES_MAX, ScoreKind,
-    Statistics, TEXT_BYTES_RANGE, WINDOW_MS_MAX,
+    Statistics, TEXT_BYTES_RANGE, WINDOW_MS_MAX, default_min_batch,
 };
 use fieldmark_protocol::{PublicKey, RecordId, text};
 
@@ -21,7 +21,7 @@ use super::{ComposeError, HeadWishes, Wishes, compose, table, under_way};
 use crate::kernel::context::or_refuse;
 use crate::specs::challenges::ranking;
 use crate::specs::challenges::{
-    SpecError, aggregator, eligibility, identity_of, is_slow, target_range, text_limit, to_resolve,
+    SpecError, aggregator, eligibility, identity_of, is_slow, listed, target_range, text_limit, to_resolve,
 };
 use crate::specs::spec_file::{Checks, ContractSections, Refused, Spec, told};
 
@@ -378,6 +378,8 @@ pub(super) fn wishes(
     } else {
         TRAINING
     };
+    let listed = listed(spec.eligible.as_deref()).map(<[_]>::len);
+    let least = default_min_batch(listed, Some(spec.companies));
     let expected = u64::from(spec.companies) * u64::from(spec.records) * u64::from(read);
     Ok(Wishes {
         name: spec.name.clone(),
@@ -408,7 +410,7 @@ pub(super) fn wishes(
         committee: committee.collect::<Result<_, _>>()?,
         eligibility: eligibility(store, who)?,
         min_batch: match spec.min_batch {
-            0 => spec.companies.saturating_sub(1).max(BATCH_MIN),
+            0 => spec.companies.saturating_sub(1).max(least),
             stated => stated,
         },
         contributors: spec.companies,

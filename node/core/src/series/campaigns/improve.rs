@@ -11,7 +11,9 @@ use fieldmark_ledger::tasks;
 use fieldmark_protocol::campaign::{Campaign, CampaignKind, Improvement, LastLayer, Method};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::next_version;
-use fieldmark_protocol::task::{BATCH_MIN, ColumnLevels, Extra, PIXELS_DEFAULT, RECORDS_MAX, TargetRange};
+use fieldmark_protocol::task::{
+    ColumnLevels, Eligibility, Extra, PIXELS_DEFAULT, RECORDS_MAX, TargetRange, default_min_batch,
+};
 
 use super::compose::compose;
 use super::draft::{FIRST_ROUND_SECONDS, known, refused, wishes};
@@ -20,7 +22,7 @@ use crate::aggregation::course;
 use crate::privacy::budgets::DELTA_DEFAULT;
 use crate::series::feedback::{IMPROVEMENT_EPSILON, RECORDS_DEFAULT};
 use crate::specs::challenges::omissions::widened;
-use crate::specs::challenges::{is_slow, text_limit};
+use crate::specs::challenges::{is_slow, listed, text_limit};
 use crate::specs::spec_file::{Refused, Spec as _};
 use crate::views::verdict::campaign_of;
 
@@ -97,10 +99,8 @@ impl Improvable {
         extra.target_range = wishes.statistics.extra.target_range;
         wishes.statistics.extra = extra;
         wishes.statistics.paired = false;
-        if let Some(series) =
-            series.filter(|_| !spec.open && spec.eligible.is_none() && spec.endorsed_by.is_none())
-        {
-            wishes.eligibility = series.task.eligibility.clone();
+        if let Some(inherited) = self.inherited_eligibility(request) {
+            wishes.eligibility = inherited.clone();
         }
         let mut terms = Improvement {
             columns: self.columns.clone(),
@@ -131,6 +131,13 @@ impl Improvable {
     #[must_use]
     pub const fn discloses_restricted_features(&self) -> bool {
         self.is_last_layer() && self.base.release.restriction.is_some()
+    }
+
+    /// Who may report to the series, unless the request states who may join.
+    fn inherited_eligibility(&self, request: &ImproveModel) -> Option<&Eligibility> {
+        let is_stated = request.open || request.eligible.is_some() || request.endorsed_by.is_some();
+        let series = self.series.as_ref().filter(|_| !is_stated)?;
+        Some(&series.task.eligibility)
     }
 
     const fn has_backbone(&self) -> bool {
@@ -166,14 +173,17 @@ impl Improvable {
         let task = series.map(|series| &series.task);
         let seats = task.iter().flat_map(|task| &task.committee);
         let epsilon = request.epsilon.unwrap_or(IMPROVEMENT_EPSILON);
-        let listed = crate::specs::challenges::listed(request.eligible.as_deref())
-            .and_then(|list| u32::try_from(list.len()).ok());
+        let named = listed(request.eligible.as_deref()).map(<[_]>::len);
+        let inherited = self
+            .inherited_eligibility(request)
+            .and_then(Eligibility::listed_count);
+        let least = default_min_batch(named.or(inherited), request.companies);
+        let inferred = series.map_or(COMPANIES_DEFAULT, |series| series.companies);
         let companies = request
             .companies
-            .or(listed)
-            .or(series.map(|series| series.companies))
-            .unwrap_or(COMPANIES_DEFAULT);
-        let min_batch = task.map_or(BATCH_MIN, |task| task.min_batch).min(companies);
+            .or(named.and_then(|count| u32::try_from(count).ok()))
+            .unwrap_or(inferred.max(least));
+        let of_series = task.map_or(least, |task| task.min_batch).min(companies);
         let headroom = if self.has_backbone() {
             HEAD_HEADROOM
         } else {
@@ -195,7 +205,7 @@ impl Improvable {
             epsilon,
             delta: DELTA_DEFAULT,
             companies,
-            min_batch: min_batch.max(companies.saturating_sub(1)).max(BATCH_MIN),
+            min_batch: least.max(companies.saturating_sub(1)).max(of_series),
             records: request.records.unwrap_or(records_max.min(RECORDS_MAX)),
             // The first round runs the model, as a window does.
             first_round_seconds: Some(window_seconds.max(FIRST_ROUND_SECONDS)),

@@ -175,6 +175,8 @@ fn later_windows_take_new_participants_committee_and_cap() {
         );
         for task in tasks[1..].iter().map(|view| &view.task) {
             assert_eq!((task.statistics.records_max, task.reports_expected), (80, 3));
+            // A feedback series had a minimum batch of 2 only because it listed two companies.
+            assert_eq!(task.min_batch, if section == FEEDBACK { 3 } else { 2 });
             assert_eq!(task.committee[0], committee()[1]);
             assert!(matches!(&task.eligibility, Eligibility::List(listed) if listed.len() == 3));
             assert_eq!(task.privacy.epsilon_micro, 1_000_000);

@@ -10,6 +10,7 @@ use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{
     Eligibility, ExternalModel, Extra, RELEASES_MAX, Statistics, Task, TaskKind, TaskVersion,
+    default_min_batch,
 };
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -192,7 +193,16 @@ pub(crate) fn amend(store: &dyn Read, task: &mut Task, changes: &NextWindow) -> 
         _ => return Err(NextError::Exclusive),
     };
     if let Some(participants) = participants {
+        let usual = |task: &Task| default_min_batch(task.eligibility.listed_count(), None);
+        // The file of a challenge always states its minimum batch.
+        let has_default_batch = match task.kind() {
+            TaskKind::Feedback(_) => task.min_batch == usual(task),
+            TaskKind::Challenge | TaskKind::Campaign(_) => false,
+        };
         task.eligibility = eligibility(store, participants)?;
+        if has_default_batch {
+            task.min_batch = usual(task);
+        }
         // Closing at the previous count would shut out those who were added.
         if task.reports_expected > 0 {
             task.reports_expected = listed(task).unwrap_or(0);

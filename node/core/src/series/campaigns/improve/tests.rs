@@ -4,7 +4,7 @@ use fieldmark_protocol::{Kind, RecordId};
 
 use super::*;
 use crate::series::campaigns::{Cost, epsilon};
-use crate::testing::{Field, release};
+use crate::testing::{Field, Signer, release};
 
 /// A model whose author has measured it, and found it weak on dark images.
 fn measured(labels: &[&str]) -> (Field, RecordId) {
@@ -122,4 +122,30 @@ fn a_last_layer_has_a_round_of_statistics_and_names_its_basis() {
     );
     let parts = campaign.method.last_layer().unwrap().blobs();
     assert_eq!(parts.map(|part| part.size).sum::<usize>(), 4 * 768 * 257);
+}
+
+#[test]
+fn a_round_needs_three_companies_unless_two_are_listed_or_stated() {
+    let (field, model) = measured(&["no", "yes"]);
+    let list = |count: u8| Eligibility::List((0..count).map(|at| Signer::identity(50 + at).author).collect());
+    // The series has a minimum batch of 2, and its largest result has two reports.
+    for (eligibility, companies, expected) in [
+        (Eligibility::Members, None, (3, 3)),
+        (list(3), None, (3, 3)),
+        (list(2), None, (2, 2)),
+        (list(3), Some(2), (2, 2)),
+        (list(5), Some(5), (5, 4)),
+    ] {
+        let mut model = table_model(&field, model);
+        let series = model.series.as_mut().unwrap();
+        series.task.eligibility = eligibility;
+        series.task.min_batch = 2;
+        series.companies = 2;
+        let request = ImproveModel {
+            companies,
+            ..ImproveModel::default()
+        };
+        let round = model.draft(&request, &field.store, 0).unwrap().0.round;
+        assert_eq!((round.reports_expected, round.min_batch), expected);
+    }
 }

@@ -67,6 +67,14 @@ fn a_contract_is_enough_and_statistics_cost_one_round() {
     assert!(statistics.check().is_err());
 }
 
+#[test]
+fn a_round_needs_all_companies_but_one_and_at_least_three() {
+    for (companies, min_batch) in [(2, 2), (3, 3), (4, 3), (5, 4)] {
+        let file = FILE.replace("companies = 20", &format!("companies = {companies}"));
+        assert_eq!(previewed(&file).unwrap().round.min_batch, min_batch);
+    }
+}
+
 /// A company without a sandbox, and its attempt to join a campaign whose base it has not downloaded.
 fn joined(kind: CampaignKind, change: fn(&mut Campaign)) -> Result<(Node, CampaignView), String> {
     let (mut node, mut campaign) = (with_data(), of_kind(kind));
