@@ -29,7 +29,7 @@ class Networks(Connection):
         """Signs the defaults that others adopt with `join(URL)`, as the network's founder, and returns them.
 
         `committee` lists the aggregators, leader first. `endorsers` admit companies, by default the founder; with an empty
-        list, new series are open to anyone. `addresses` replace this node's as bootstrap addresses. `out` also writes the
+        list, each series states who may report. `addresses` replace this node's as bootstrap addresses. `out` also writes the
         signed file, which a web server must serve as `/.well-known/fieldmark-network`.
         """
         named = None if endorsers is None else several(endorsers)

@@ -52,8 +52,9 @@ class Series(Connection):
         """Creates a series that measures models on companies' traffic, and returns its `name` and its `forecast`.
 
         The arguments are the options of `fieldmark feedback create`. On a public network, the committee is the network's, and
-        only admitted companies may report, unless you pass `eligible` or `open`. `every` and `label_delay` are durations such
-        as "7d". `conditions=False` measures only the overall scores. `topics` holds public examples: a directory, a file, or
+        only admitted companies may report, unless you pass `eligible` or `open`. Elsewhere, pass one of them.
+        `every` and `label_delay` are durations such as "7d".
+        `conditions=False` measures only the overall scores. `topics` holds public examples: a directory, a file, or
         a DataFrame with the column "text" and optionally "topic". The topics' names and centroids are published, so
         records of a registered dataset need `allow_private_data`. Companies read `purpose` and `contact` before they join.
 

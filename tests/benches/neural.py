@@ -81,6 +81,7 @@ CASES = {
 RECORDS_DEFAULT = 1_000
 # A window is released only with a second company's report, which is not timed.
 PARTNER_RECORDS = 20
+PARTIES = ("--committee", "lab,helper", "--eligible", "company,partner")
 SERIES = "bench"
 DATASET = "records"
 
@@ -235,9 +236,7 @@ def report(case: Case, options: argparse.Namespace, package: Path, datasets: lis
         model = manifest(package)["model"]["name"]
         lab("publish", package)
         size = [] if case.records == RECORDS_DEFAULT else ["--records-max", case.records]
-        lab.retry(
-            "feedback", "create", model, "--name", SERIES, "--committee", "lab,helper", "--open", "--reports-expected", 2, *size
-        )
+        lab.retry("feedback", "create", model, "--name", SERIES, *PARTIES, "--reports-expected", 2, *size)
         for node in (company, partner):
             node.retry("pull", model)
             node.retry("feedback", "show", SERIES)
@@ -288,7 +287,7 @@ def campaign(options: argparse.Namespace, package: Path, datasets: list[Path]) -
         lab, _, company, partner = start_network(options.fieldmark, Path(tempfile.mkdtemp(dir=package.parent)), stack)
         model = manifest(package)["model"]["name"]
         lab("publish", package)
-        terms = ["--committee", "lab,helper", "--open", "--companies", 2, "--records", RECORDS_DEFAULT]
+        terms = [*PARTIES, "--companies", 2, "--records", RECORDS_DEFAULT]
         lab.retry("campaign", "create", "--improve", model, "--name", SERIES, *terms)
         for node, dataset in zip((company, partner), datasets, strict=True):
             node.retry("pull", model)

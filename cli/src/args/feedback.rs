@@ -111,11 +111,13 @@ pub(crate) enum FeedbackAction {
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
     /// Forecast a series' precision and print its file, without creating it
-    #[command(after_help = "Example:\n  fieldmark feedback plan triage --committee lab,university")]
+    #[command(
+        after_help = "Example:\n  fieldmark feedback plan triage --committee lab,university --eligible acme,globex,initech"
+    )]
     Plan(Box<RequestSeries>),
     /// Create a series that measures models on companies' datasets or traffic
     #[command(after_help = "Examples:\n  fieldmark feedback create triage\n  \
-                            fieldmark feedback create triage rival --committee lab,university --slices en,de --label-delay 3d")]
+                            fieldmark feedback create triage rival --committee lab,university --eligible @invited --slices en,de --label-delay 3d")]
     Create(Box<RequestSeries>),
     /// Change the terms of a series from its next window on, or open a window early
     #[command(
@@ -325,7 +327,7 @@ pub(crate) struct RequestSeries {
     pub(crate) text_bytes_max: Option<u32>,
     /// Who may contribute: names, @invited or @members [default: endorsed companies]
     ///
-    /// The default is the companies that the network's endorsers have admitted. Without endorsers, anyone may contribute.
+    /// The default is the companies that the network's endorsers have admitted. Without endorsers, pass this or --open.
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) eligible: Vec<String>,
     /// Number of reports at which the first window closes [default: 3 for endorsed companies, or all listed ones]

@@ -131,7 +131,7 @@ pub(crate) struct SignDefaults {
     /// Identities that admit companies [default: this identity]
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) endorsers: Vec<String>,
-    /// Name no endorsers, so that new series are open to anyone
+    /// Name no endorsers, so that each new series states who may report
     #[arg(long, conflicts_with = "endorsers")]
     pub(crate) no_endorsers: bool,
     /// https:// URL or libp2p address of a bootstrap node (repeatable) [default: this node's addresses]

@@ -206,7 +206,10 @@ fn standing_consents(network: &Consortium, acme: &Participant, token: &str) -> R
     network.ask(OPERATOR, "campaign create census.toml")?;
     network.ask(
         OPERATOR,
-        &format!("feedback create keywords --name live --committee {OPERATOR},two"),
+        &format!(
+            "feedback create keywords --name live --committee {OPERATOR},two --eligible {}",
+            eligible.join(",")
+        ),
     )?;
     for (kind, name, options) in [
         ("campaign", "census", "--dataset amounts --budget 2"),

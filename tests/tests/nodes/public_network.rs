@@ -328,7 +328,11 @@ fn joining_a_strangers_series_needs_its_operator(
     company: &Participant,
 ) -> Result<()> {
     const REASON: &str = "measures another vendor's model";
-    ask(operator, "feedback create sides --open --name sides-weekly")?;
+    let eligible = [identity(operator)?, identity(company)?].join(",");
+    ask(
+        operator,
+        &format!("feedback create sides --eligible {eligible} --name sides-weekly"),
+    )?;
     ask(company, "challenge show sides-weekly")?;
     refused(company, "feedback join sides-weekly --trust-models", REASON)?;
     let token = fs::read_to_string(company.data.join("api-token"))?;

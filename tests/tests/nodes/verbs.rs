@@ -31,10 +31,15 @@ fn the_same_verbs_take_a_series_from_its_plan_to_its_end() -> Result<()> {
     );
     ensure!(at(&listed, "/challenges/1").is_object(), "{listed}");
 
+    let eligible = network.identities()?.1.join(",");
+    for verb in ["plan", "create"] {
+        let line = format!("feedback {verb} sides --name live --committee {OPERATOR},two");
+        crate::modes::refused(&network, OPERATOR, &line, &["--eligible", "--open"])?;
+    }
     for (verb, name) in [("plan", Value::Null), ("create", json!("live"))] {
         network.ask(
             OPERATOR,
-            &format!("feedback {verb} sides --name live --committee {OPERATOR},two"),
+            &format!("feedback {verb} sides --name live --committee {OPERATOR},two --eligible {eligible}"),
         )?;
         let listed = network.ask(OPERATOR, "feedback list")?;
         ensure!(at(&listed, "/series/0/name") == &name, "{listed}");

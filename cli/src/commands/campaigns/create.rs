@@ -6,7 +6,6 @@ use std::path::{Component, Path, PathBuf};
 
 use fieldmark_api::campaigns::{CampaignDetail, CampaignPreview, CampaignSpec};
 use fieldmark_api::challenges::Mistake;
-use fieldmark_fl::gradient::INLINE_LENGTH_MAX;
 use fieldmark_node::training::plan::torchscript::check_trainable;
 use fieldmark_node_core::series::campaigns::comparison_metric;
 use fieldmark_node_core::specs::spec_file::Spec as _;
@@ -50,13 +49,6 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
     }
     let route = format!("campaigns?allow_private_data={}", args.allow_private_data);
     let created = file.sign::<CampaignDetail>(global, &route)?;
-    let spec = file.spec();
-    if is_implicitly_open(spec) {
-        out.warning(
-            "anyone can join this campaign, and hostile participants can spoil its result; in the campaign file, restrict \
-             it with `eligible` or `endorsed_by`, or confirm with `open = true`",
-        );
-    }
     for warning in futile_comparison(&created)
         .into_iter()
         .chain(uncovered(global, &created))
@@ -147,10 +139,6 @@ fn checked_base(
     }
 }
 
-fn is_implicitly_open(spec: &CampaignSpec) -> bool {
-    spec.eligible.is_none() && spec.endorsed_by.is_none() && !spec.open
-}
-
 /// The directory that `model` names, relative to the campaign file; `None` if it names a release. A bare name is always a release,
 /// and `a/b` is one unless a package is there.
 fn package_path(file: &Path, model: &str) -> Option<PathBuf> {
@@ -179,12 +167,9 @@ fn check_package(directory: &Path, spec: &CampaignSpec) -> Result<(), Mistake> {
     }
     if !spec.train.is_empty() {
         let checked = check_trainable(&package, &spec.train);
-        let parameters = checked.map_err(|error| Mistake::new("train", causes(&error)))?;
-        if parameters > INLINE_LENGTH_MAX as usize && is_implicitly_open(spec) {
-            let message = "state who may join, with `eligible`, `endorsed_by` or `open = true`";
-            return Err(Mistake::new("eligible", message));
-        }
-        return Ok(());
+        return checked
+            .map(drop)
+            .map_err(|error| Mistake::new("train", causes(&error)));
     }
     if manifest.head.is_none() {
         let message = format!(

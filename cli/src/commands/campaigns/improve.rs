@@ -75,9 +75,6 @@ pub(super) fn create(
         out.note("Nothing was signed; omit --dry-run to create the campaign.");
         return out.result(&json!({ "forecast": forecast }), || forecast_text(&forecast));
     };
-    if created.summary.is_open() && !args.open {
-        out.warning("anyone can join this campaign, and hostile participants can spoil its result; --eligible or --endorsed-by restricts it");
-    }
     if let Some(warning) = create::uncovered(global, &created) {
         out.warning(&text::plain(&warning));
     }

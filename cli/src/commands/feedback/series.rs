@@ -423,6 +423,7 @@ fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
     let line = |mistake: &Mistake| match mistake.key.as_str() {
         "slice" | "clean_slice" => format!("--slices: {}", mistake.message),
         "scenario" => format!("--purpose and --contact: {}", mistake.message),
+        "open" => "state who may report: --eligible A,B,C, or --open for anyone".to_owned(),
         "window_seconds" => format!("--every: {}", mistake.message),
         key @ ("name" | "committee" | "eligible" | "epsilon" | "records_max" | "reports_expected"
         | "metric" | "positive" | "classes" | "target_range" | "threshold" | "public_rows"

@@ -80,6 +80,7 @@ pub(super) fn file(args: &RequestSeries, public_rows: Option<&str>) -> String {
             "endorsed_by",
             json!((!args.endorsed_by.is_empty()).then_some(&args.endorsed_by)),
         ),
+        ("open", json!(args.open.then_some(true))),
         ("metric", json!(metric(args))),
         ("positive", json!(args.positive)),
         ("classes", json!(classes(args))),
@@ -215,7 +216,9 @@ mod tests {
     use super::*;
 
     fn args(options: &str) -> RequestSeries {
-        let line = format!("plan {options} --committee a,b");
+        let is_stated = options.contains("--eligible") || options.contains("--open");
+        let open = if is_stated { "" } else { " --open" };
+        let line = format!("plan {options} --committee a,b{open}");
         let command = RequestSeries::augment_args(clap::Command::new("plan"));
         let matches = command.try_get_matches_from(line.split(' ')).unwrap();
         RequestSeries::from_arg_matches(&matches).unwrap()
@@ -325,6 +328,23 @@ mod tests {
         ] {
             assert_eq!(spec(options).min_batch, min_batch, "{options}");
         }
+    }
+
+    #[test]
+    fn a_series_is_open_only_with_the_option() {
+        assert!(spec("m --open").open && !spec("m --eligible a,b").open);
+        let unstated = RequestSeries {
+            open: false,
+            ..args("m")
+        };
+        let spec = SpecFile::<ChallengeSpec>::read(file(&unstated, None).as_bytes())
+            .unwrap()
+            .spec;
+        let mistakes = Draft(&spec).mistakes();
+        assert_eq!(
+            Vec::from_iter(mistakes.iter().map(|mistake| mistake.key.as_str())),
+            ["open"]
+        );
     }
 
     #[test]

@@ -132,8 +132,7 @@ section! {
         /// Alternative to `eligible`: the identities whose endorsement a company needs.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub endorsed_by: Option<Vec<String>>,
-        /// Whether anyone may participate. A campaign that trains a head or more than 1,900 parameters needs this, `eligible` or
-        /// `endorsed_by`; others are open without any of them.
+        /// Whether anyone may participate. A campaign needs this, `eligible` or `endorsed_by`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub open: bool,
         /// Scores on the vendor's own data before and after a rehearsal, from 0 to 1.

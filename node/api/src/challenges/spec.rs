@@ -85,12 +85,15 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub models_per_author: Option<u32>,
         /// Eligible companies, as identities or published names. `"@invited"` adds whoever redeems an invite from
-        /// `fieldmark invite SERIES --for NAME`; `"@members"` alone means every member of a private network. Default: anyone.
+        /// `fieldmark invite SERIES --for NAME`; `"@members"` alone means every member of a private network. Default in a challenge: anyone.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub eligible: Option<Vec<String>>,
         /// Alternative to `eligible`: the identities or published names whose endorsement a company needs.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub endorsed_by: Option<Vec<String>>,
+        /// Whether anyone may report. A feedback series needs this, `eligible` or `endorsed_by`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub open: bool,
         /// Time allowed for the committee after the window closes, in seconds. Default: ten minutes, or half of a window of
         /// over an hour, up to three days.
         #[serde(default)]

@@ -5,6 +5,7 @@ use fieldmark_api::challenges::ShowWindow;
 use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::series::campaigns::{Improvable, ModelSeries, Request};
+use fieldmark_node_core::specs::spec_file::Refused;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, Method};
 use fieldmark_protocol::machine::Read;
@@ -38,7 +39,7 @@ pub(crate) async fn create(
         if model.series.is_none() {
             add_network_defaults(node, &mut request)?;
         }
-        let (drafted, forecast) = model.draft(&request, store, now_ms())?;
+        let (drafted, forecast) = model.draft(&request, store, now_ms()).map_err(with_options)?;
         Campaign::decode(&drafted.encode()).map_err(|error| Failure::invalid(error.to_string()))?;
         // For a restricted model, the flag consents to its basis alone.
         let may_disclose = request.allow_private_data && !model.discloses_restricted_features();
@@ -143,6 +144,18 @@ fn improvable(node: &NodeHandle, store: &dyn Read, reference: &str) -> Result<Im
         base,
         series,
     })
+}
+
+/// A refusal, with the options that state who may join.
+fn with_options(mut refused: Refused) -> Failure {
+    if let Refused::Mistakes(mistakes) = &mut refused {
+        for mistake in mistakes.iter_mut().filter(|mistake| mistake.key == "open") {
+            mistake
+                .message
+                .push_str(" (--eligible A,B,C, --endorsed-by A, or --open for anyone)");
+        }
+    }
+    refused.into()
 }
 
 fn add_network_defaults(node: &NodeHandle, request: &mut ImproveModel) -> Result<(), Failure> {

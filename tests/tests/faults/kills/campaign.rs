@@ -79,10 +79,11 @@ fn a_campaign_goes_on_whoever_is_killed_and_can_be_computed_anew() -> Result<()>
 
 fn open_and_join(people: &People, folder: &Path) -> Result<()> {
     let committee = people.identities(&[LEADER, HELPERS[0], HELPERS[1]])?;
+    let eligible = people.identities(&COMPANIES)?;
     let file = format!(
         "name = \"{CAMPAIGN}\"\nmodel = \"digits-cnn@1.0.0\"\ntrain = \"head\"\nversion = \"1.1.0\"\nslices = [\"clean\", \
          \"contrast\", \"sensor-noise\"]\ncommittee = {committee:?}\nepsilon = 4.0\ndelta = 1e-6\nrounds = {ROUNDS}\ncompanies = \
-         {}\nrecords = {IMAGES}\nround_seconds = 20\n",
+         {}\nrecords = {IMAGES}\nround_seconds = 20\neligible = {eligible:?}\n",
         COMPANIES.len()
     );
     let path = folder.join("campaign.toml");

@@ -13,7 +13,7 @@ fn levels_need_the_confirmation_of_a_restricted_models_author_or_public_rows() -
     package(&network)?;
     network.ask(OPERATOR, "publish packages/pay --access feedback")?;
     let committee = network.identities()?.0.join(",");
-    let create = |options: &str| format!("feedback create pay --committee {committee} {options}");
+    let create = |options: &str| format!("feedback create pay --committee {committee} --open {options}");
     let says = |options: &str, phrases: &[&str]| {
         mentions(&network.run(OPERATOR, &create(options))?.success()?, phrases)
     };

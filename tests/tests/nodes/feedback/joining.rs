@@ -61,7 +61,8 @@ fn one_command_opens_a_series_that_pull_and_serve_mention() -> Result<()> {
     TRIAGE.publish(&network)?;
     let acme = network.people.named(ACME)?;
     let committee = network.identities()?.0.join(",");
-    let request = ["feedback", "create", "triage", "--committee", &committee];
+    let line = format!("feedback create triage --committee {committee} --open --reports-expected 2");
+    let request = Vec::from_iter(line.split(' '));
     network
         .people
         .named(OPERATOR)?

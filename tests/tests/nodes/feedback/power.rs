@@ -333,7 +333,7 @@ pub(super) fn check_each(
         network.ask(OPERATOR, &format!("publish {name}.joblib --license mit"))?;
         network.ask(
             OPERATOR,
-            &format!("feedback create {name} --committee {committee} --epsilon {epsilon}"),
+            &format!("feedback create {name} --committee {committee} --open --epsilon {epsilon}"),
         )?;
         let shown = network.ask(OPERATOR, &format!("challenge show {name}-in-use"))?;
         let task = Task::decode(&hex::decode(text(&shown, "/task_payload")?)?)?;

@@ -142,7 +142,8 @@ fn by_hand(harness: &Harness, committees: &Committees, keys: &[String]) -> Resul
 
 /// A company that trusts the offered committee joins no task of the captured one.
 fn every_join_is_refused(harness: &Harness, captured: &[String]) -> Result<()> {
-    let parties = format!("--committee {} --open", captured.join(","));
+    let eligible = harness.network.identities()?.1.join(",");
+    let parties = format!("--committee {} --eligible {eligible}", captured.join(","));
     harness.known(OPERATOR, &format!("feedback create sign --name series {parties}"))?;
     harness.ask(
         OPERATOR,

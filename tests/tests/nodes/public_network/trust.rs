@@ -40,7 +40,8 @@ fn one_default_aggregator_and_a_namesake_of_the_other_get_no_report() -> Result<
     ])?;
     let (north_key, twin_key) = (identity(&north)?, identity(&twin)?);
     let missing = format!("lacks lab ({})", fingerprint(&lab)?);
-    let create = format!("feedback create sides --open --committee {north_key},{twin_key}");
+    let eligible = format!("--eligible {},{north_key}", identity(&acme)?);
+    let create = format!("feedback create sides {eligible} --committee {north_key},{twin_key}");
     let created = eventually(&north, &create)?;
     ensure!(created.contains("will refuse to join"), "{created}");
 
@@ -64,7 +65,7 @@ fn one_default_aggregator_and_a_namesake_of_the_other_get_no_report() -> Result<
 
     // A further member does no harm, and the owner's own choice needs no other aggregator.
     let whole = format!("{north_key},{twin_key},{}", lab.identity);
-    let create = format!("feedback create sides --open --name whole --committee {whole}");
+    let create = format!("feedback create sides {eligible} --name whole --committee {whole}");
     ensure!(!eventually(&north, &create)?.contains("will refuse to join"));
     eventually(&acme, "feedback join whole --trust-models")?;
     ask(&acme, &format!("trust add --alone {north_key}"))?;

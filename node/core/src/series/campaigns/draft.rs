@@ -2,7 +2,7 @@
 
 use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_api::challenges::Mistake;
-use fieldmark_fl::gradient::{self, INLINE_LENGTH_MAX};
+use fieldmark_fl::gradient;
 use fieldmark_fl::head::{self, HeadError};
 use fieldmark_fl::table::STATISTICS_SHARE;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
@@ -207,9 +207,7 @@ pub fn draft(
         return Err(Refused::Mistakes(checks.0));
     };
     contract_sections(spec).check_classes(&view.release.labels, &mut checks);
-    if spec.train.is_empty() || trained.length > INLINE_LENGTH_MAX {
-        check_participants(spec, &mut checks);
-    }
+    check_participants(spec, &mut checks);
     Refused::if_any(checks.0)?;
     let release = &view.release;
     let mut wishes = wishes(spec, store, now_ms, (view.id, trained))?;
@@ -259,9 +257,7 @@ pub fn preview(
     if spec.kind().is_table() {
         return draft_table(spec, store, now_ms, NO_RELEASE, checks);
     }
-    if spec.train.is_empty() {
-        check_participants(spec, &mut checks);
-    }
+    check_participants(spec, &mut checks);
     Refused::if_any(checks.0)?;
     let placeholder = (NO_RELEASE, Trained::head(1, 1));
     compose(wishes(spec, store, now_ms, placeholder)?).map_err(|error| refused(&error, None))
@@ -286,7 +282,7 @@ pub(super) fn known(spec: &CampaignSpec, store: &dyn Read, author: &PublicKey) -
     Ok(checks)
 }
 
-/// A campaign on a head, a table or a large part is open only if its author says so.
+/// A campaign is open only if its author says so.
 fn check_participants(spec: &CampaignSpec, checks: &mut Checks) {
     let is_stated = spec.open || spec.eligible.is_some() || spec.endorsed_by.is_some();
     checks.need(is_stated, "eligible", || {

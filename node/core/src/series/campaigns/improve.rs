@@ -75,7 +75,11 @@ impl Improvable {
         now_ms: u64,
     ) -> Result<(Campaign, ImprovementForecast), Refused> {
         let mut spec = self.spec(request, store)?;
-        Refused::if_any(known(&spec, store, &self.base.author)?.0)?;
+        let mut checks = known(&spec, store, &self.base.author)?;
+        checks.need(!self.is_implicitly_open(request), "open", || {
+            "anyone could join this campaign and spoil its result, so state who may join".to_owned()
+        });
+        Refused::if_any(checks.0)?;
         let series = self.series.as_ref();
         let records = request
             .records
@@ -135,9 +139,14 @@ impl Improvable {
 
     /// Who may report to the series, unless the request states who may join.
     fn inherited_eligibility(&self, request: &ImproveModel) -> Option<&Eligibility> {
-        let is_stated = request.open || request.eligible.is_some() || request.endorsed_by.is_some();
-        let series = self.series.as_ref().filter(|_| !is_stated)?;
+        let series = self.series.as_ref().filter(|_| !states_eligibility(request))?;
         Some(&series.task.eligibility)
+    }
+
+    /// Whether anyone could join, although the request does not say so. An open series is no such statement.
+    fn is_implicitly_open(&self, request: &ImproveModel) -> bool {
+        let inherited = self.inherited_eligibility(request);
+        !states_eligibility(request) && inherited.is_none_or(|inherited| *inherited == Eligibility::Open)
     }
 
     const fn has_backbone(&self) -> bool {
@@ -377,6 +386,10 @@ impl Improvable {
         }
         Ok(version)
     }
+}
+
+const fn states_eligibility(request: &ImproveModel) -> bool {
+    request.open || request.eligible.is_some() || request.endorsed_by.is_some()
 }
 
 #[cfg(test)]

@@ -97,6 +97,7 @@ impl Spec for ChallengeSpec {
         draft
             .contract_sections()
             .check_classes(&self.classes, &mut checks);
+        draft.check_open(&mut checks);
         draft.check_reports(&mut checks);
         draft.check_scoring(&mut checks);
         draft.check_structure(&mut checks);
@@ -171,6 +172,19 @@ impl Draft<'_> {
         };
         let message = format!("'{}' is not one of the slices; {advice}", self.clean_slice);
         checks.say("clean_slice", None, message);
+    }
+
+    /// A feedback series is open to anyone only if its operator says so.
+    fn check_open(&self, checks: &mut Checks) {
+        let is_restricted = self.eligible.is_some() || self.endorsed_by.is_some();
+        checks.need(!(self.open && is_restricted), "open", || {
+            "anyone may report to an open task, so it has no `eligible` or `endorsed_by`; remove one of the keys".to_owned()
+        });
+        checks.need(self.open || is_restricted || self.feedback.is_none(), "open", || {
+            "one party could send all other reports and read a company's totals, so state who may report: list the companies \
+             with `eligible = [\"acme\", \"globex\", \"initech\"]`, require an endorsement with `endorsed_by`, or accept anyone with `open = true`"
+                .to_owned()
+        });
     }
 
     /// That enough reports can come for anything to be released.

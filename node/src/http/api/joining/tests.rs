@@ -123,6 +123,7 @@ fn announce(store: &mut RocksStore, kind: &str, check: Check) -> RecordId {
         }
         _ => {
             json!({ "models": ["cats"], "records_max": 100, "window_seconds": 86_400, "slice": [{ "name": "field" }],
+            "open": check != Check::Ineligible,
             "feedback": { "period_seconds": 604_800, "windows": 4, "rate": 1.0, "history": true } })
         }
     };

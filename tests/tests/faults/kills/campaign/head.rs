@@ -67,9 +67,10 @@ fn plan(people: &People, file: &Path) -> Result<()> {
         images.write_unlabelled(&public)?;
     }
     let committee = people.identities(&[LEADER, HELPERS[0], HELPERS[1]])?.join(",");
+    let eligible = people.identities(&COMPANIES)?.join(",");
     let line = format!(
         "campaign plan --name {CAMPAIGN} --classes 0,1,2,3,4,5,6,7,8,9 --range 0..16 --severity-of {SEVERITIES} --dimension 16 \
-         --epsilon 4 --companies {} --records {IMAGES} --committee {committee} --open",
+         --epsilon 4 --companies {} --records {IMAGES} --committee {committee} --eligible {eligible}",
         COMPANIES.len()
     );
     let paths = [assets.join("cnn"), public, file.to_owned()].map(|path| path.display().to_string());

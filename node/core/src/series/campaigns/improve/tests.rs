@@ -149,3 +149,16 @@ fn a_round_needs_three_companies_unless_two_are_listed_or_stated() {
         assert_eq!((round.reports_expected, round.min_batch), expected);
     }
 }
+
+#[test]
+fn a_campaign_is_open_only_on_request_although_its_series_is() {
+    let (field, model) = measured(&["no", "yes"]);
+    let mut model = table_model(&field, model);
+    model.series.as_mut().unwrap().task.eligibility = Eligibility::Open;
+    let mut request = ImproveModel::default();
+    let refusal = model.draft(&request, &field.store, 0).unwrap_err();
+    assert!(refusal.to_string().contains("state who may join"), "{refusal}");
+    request.open = true;
+    let (campaign, _) = model.draft(&request, &field.store, 0).unwrap();
+    assert_eq!(campaign.round.eligibility, Eligibility::Open);
+}

@@ -18,9 +18,10 @@ const TABLE: &str = "[inputs]\nkind = 'table'\nclasses = ['no', 'yes']\n\
     columns = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'i', 'j', 'k', 'l']\n";
 
 fn spec(keys: &str, sections: &[&str]) -> ChallengeSpec {
+    let is_open = !keys.contains("eligible");
     toml::from_str(&format!(
         "name = 'c'\nmodels = ['m']\ncommittee = ['x', 'y']\nepsilon = 2.0\ndelta = 1e-6\nrecords_max = 1000\n\
-         window_seconds = 60\nmin_batch = 2\n{keys}\n{}[[slice]]\nname = 'field'\n",
+         window_seconds = 60\nmin_batch = 2\nopen = {is_open}\n{keys}\n{}[[slice]]\nname = 'field'\n",
         sections.concat()
     ))
     .unwrap()
