@@ -75,6 +75,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the latest report to a series was not counted"
+      - alert: FieldmarkCampaignWaiting
+        expr: fieldmark_node_condition{condition="campaign-waiting"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a campaign waits for companies"
       - alert: FieldmarkWindowEmpty
         expr: fieldmark_node_condition{condition="window-empty"} == 1
         for: 1m

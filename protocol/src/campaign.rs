@@ -436,7 +436,8 @@ pub struct Participation {
     pub campaign: RecordId,
     /// Whether it takes part no longer.
     pub leaves: bool,
-    /// The window of a step that it takes part in after it missed the one before, so that the next step waits for it again; or 0.
+    /// The window of a step that it takes part in after it missed the one before, so that the next step waits for it again; or of
+    /// the step that it is ready for, after one with too few reports; or 0.
     pub returns_in: u64,
 }
 

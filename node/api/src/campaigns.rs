@@ -118,6 +118,9 @@ pub struct CampaignSummary {
     pub stage: String,
     /// Reason for stopping, if the campaign was stopped.
     pub stopped: Option<String>,
+    /// Why the campaign waits, if fewer companies are ready than a round needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<String>,
     /// The base release.
     pub base: Option<NamedRelease>,
     /// The trained release.

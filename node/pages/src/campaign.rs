@@ -215,6 +215,7 @@ fn standing(campaign: &CampaignSummary) -> Markup {
                 }
             }
             @if let Some(reason) = &campaign.stopped { p { "Reason: " q { (reason) } } }
+            @if let Some(reason) = &campaign.waiting { p { (reason) } }
             (verdict(campaign.verdict.as_ref()))
             @if let Some(conclusion) = campaign.selection.as_ref().and(campaign.conclusion.as_ref()) {
                 (crate::findings::statements(conclusion.statements.clone()))

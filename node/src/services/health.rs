@@ -208,6 +208,10 @@ fn check_accounts(node: &NodeHandle) {
         or_failure(stale_datasets(node)),
         or_failure(exposed(node)),
         or_failure(checks::units(&node.store)),
+        or_failure(checks::waiting_campaigns(
+            &node.store,
+            &node.home.identity.public(),
+        )),
         or_failure(retired::campaigns(&node.store, &node.home.identity.public())),
     ]
     .concat();

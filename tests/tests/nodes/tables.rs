@@ -1,5 +1,6 @@
 //! A statistics campaign and an additive campaign with real nodes. One company has persons, and its own column names and label coding.
 
+mod absence;
 mod planning;
 
 use std::fmt::Write as _;

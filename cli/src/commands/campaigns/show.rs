@@ -194,6 +194,9 @@ fn wait(client: &Client, campaign: &CampaignSummary, out: &Output) -> anyhow::Re
 /// What a running campaign is doing, for the progress bar.
 fn activity(found: &CampaignDetail) -> String {
     let campaign = &found.summary;
+    if let Some(reason) = &campaign.waiting {
+        return text::plain(reason);
+    }
     let Some(step) = campaign.steps.last() else {
         let (joined, expected) = (campaign.participants.len(), campaign.participants_expected);
         return format!("{joined} of {expected} companies have joined");
@@ -300,6 +303,9 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
 /// What the campaign is waiting for, and until when.
 fn waiting(found: &CampaignDetail) -> Option<String> {
     let campaign = Some(&found.summary).filter(|campaign| !campaign.has_ended())?;
+    if let Some(reason) = &campaign.waiting {
+        return Some(text::plain(reason));
+    }
     let Some(step) = campaign.steps.last() else {
         let missing = (campaign.participants_expected as usize).saturating_sub(campaign.participants.len());
         return (missing > 0).then(|| {

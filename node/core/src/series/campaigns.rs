@@ -24,6 +24,7 @@ mod summary;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
+mod waiting;
 
 pub(crate) use crate::aggregation::course::awaits_outcome;
 pub use crate::aggregation::course::{
@@ -44,6 +45,8 @@ pub use measures::comparison_metric;
 pub use selection::with_selection;
 pub use summary::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant, origin, summary};
 pub use table::table_contract;
+pub(super) use waiting::announce_ready;
+pub use waiting::shortfall;
 
 /// What a user asks for.
 #[derive(Debug, Clone, PartialEq)]

@@ -71,6 +71,7 @@ pub(crate) fn campaign(released: u32) -> CampaignSummary {
         author_name: Some("chiara".to_owned()),
         stage: if is_over { "finished" } else { "training" }.to_owned(),
         stopped: None,
+        waiting: None,
         base: Some(release("digits-cnn@1.0.0")),
         result: is_over.then(|| release("digits-cnn@1.1.0")),
         comparison: is_over.then(|| id("comparison")),

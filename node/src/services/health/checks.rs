@@ -8,11 +8,12 @@ use fieldmark_api::budgets::BudgetView;
 use fieldmark_api::health::HealthProblem;
 use fieldmark_api::marketplace::trust_command;
 use fieldmark_ledger::series::Series;
-use fieldmark_ledger::tasks;
+use fieldmark_ledger::{campaigns, tasks};
 use fieldmark_node_core::aggregation::committee::{self, KeyError};
 use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::kernel::own_log;
 use fieldmark_node_core::privacy::{datasets, populations, spending};
+use fieldmark_node_core::series::campaigns::shortfall;
 use fieldmark_node_core::series::consent::{self, ConsentHealth};
 use fieldmark_node_core::series::contributor::{self, Contribution, State};
 use fieldmark_node_core::series::{approval, restore};
@@ -23,8 +24,8 @@ use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_results::shell_quoted;
 
 use super::conditions::{
-    AGGREGATOR, BACKUP, BUDGET, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED, ROWS_AS_UNITS, SKIPPED,
-    UNCHECKED, UNCONFIRMED_KEYS, UNRECONCILED,
+    AGGREGATOR, BACKUP, BUDGET, CAMPAIGN_WAITING, CLOCK, CONSENT, DISK, EMPTY, FAILED, REFUSED,
+    ROWS_AS_UNITS, SKIPPED, UNCHECKED, UNCONFIRMED_KEYS, UNRECONCILED,
 };
 use super::retired;
 use super::tally::Tally;
@@ -105,6 +106,22 @@ pub(super) fn accounts(store: &dyn Read, now: u64) -> Result<Vec<HealthProblem>,
         if request.state == ApprovalState::Waiting {
             let name = &request.form.preview.name;
             problems.push(CONSENT.problem(format!("the request to join '{name}' waits for approval")));
+        }
+    }
+    Ok(problems)
+}
+
+/// Checks whether a campaign that this identity created or has joined waits for companies.
+pub(super) fn waiting_campaigns(
+    store: &dyn Read,
+    identity: &PublicKey,
+) -> Result<Vec<HealthProblem>, StoreError> {
+    let mut problems = Vec::new();
+    for view in campaigns::campaigns(store)? {
+        if (view.author == *identity || campaigns::participants(store, &view.id)?.contains(identity))
+            && let Some(reason) = shortfall(store, &view)?
+        {
+            problems.push(CAMPAIGN_WAITING.problem(format!("'{}': {reason}", view.campaign.name())));
         }
     }
     Ok(problems)

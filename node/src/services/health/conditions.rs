@@ -12,7 +12,7 @@ pub(crate) struct Condition {
     pub(super) remedy: &'static str,
 }
 
-pub(crate) const ALL: [Condition; 17] = [
+pub(crate) const ALL: [Condition; 18] = [
     UNRECONCILED,
     CLOCK,
     DISK,
@@ -23,6 +23,7 @@ pub(crate) const ALL: [Condition; 17] = [
     REFUSED,
     FAILED,
     EMPTY,
+    CAMPAIGN_WAITING,
     STALE,
     AGGREGATOR,
     UNCONFIRMED_KEYS,
@@ -88,6 +89,12 @@ pub(super) const EMPTY: Condition = Condition {
     summary: "the latest report to a series had no labelled records",
     remedy: "check that predictions and labels arrive in time (`fieldmark feedback windows`), that the \
         dataset is readable, and that its persons have budget left",
+};
+pub(super) const CAMPAIGN_WAITING: Condition = Condition {
+    name: "campaign-waiting",
+    summary: "a campaign waits, because fewer companies are ready than a round needs",
+    remedy: "ask the missing companies to start their nodes, or another eligible one to join; otherwise the \
+             operator runs `fieldmark campaign stop NAME --reason TEXT`",
 };
 pub(super) const STALE: Condition = Condition {
     name: "dataset-stale",

@@ -13,7 +13,7 @@ use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use super::cost::mismatch;
-use super::{Cost, finished, table};
+use super::{Cost, finished, table, waiting};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::{course, reveal, shares};
 use crate::kernel::author::{self, Signer};
@@ -160,6 +160,8 @@ fn repeat(
     } else {
         last.task.due_at_ms().saturating_add(SKEW_MS)
     };
+    // A company that signs that it is ready is a reason to look again.
+    let again_at_ms = again_at_ms.max(waiting::repeats_at_ms(&ctx.view, view, steps, ctx.now)?);
     if ctx.now < again_at_ms {
         return Ok(Step::Wait(again_at_ms));
     }

@@ -119,6 +119,7 @@ pub fn summary(
         author_name: view.author_name.clone(),
         stage: course.stage.name().to_owned(),
         stopped: view.stopped.as_ref().map(|stopped| stopped.reason.clone()),
+        waiting: super::shortfall(store, view)?,
         base: campaign.base().map(|id| named(store, id)).transpose()?,
         result: result.map(|id| named(store, id)).transpose()?,
         comparison: comparison(store, &course, task)?,

@@ -71,6 +71,9 @@ impl Consents {
             || kind == Kind::NodeRevocation
         {
             self.changed();
+        } else if kind == Kind::Abort && !self.operators.is_empty() {
+            // A campaign may now wait for this node to be ready.
+            self.due_at_ms = 0;
         }
     }
 
@@ -191,9 +194,7 @@ impl Consents {
             ctx.log(Transition::new("series", consent.series, "blocked", reason));
         }
         if consent.choice.scope == Scope::Campaign && consent.follows() {
-            let has_ended = consent.is_over(&ctx.view)? || consent.retired(&ctx.view)?.is_some();
-            let until_ms = if has_ended { 0 } else { u64::MAX };
-            contributor::persons::hold_campaign(ctx, consent.series, until_ms)?;
+            self.follow_campaign(ctx, &consent, waits || is_restored)?;
         }
         if let Some(enrolment) = consent.enrolment()
             && let Some(agreed) = tasks::task(&ctx.view, &consent.terms)?
@@ -206,6 +207,22 @@ impl Consents {
                 self.sampled
                     .extend(feedback::Series::joined(&ctx.view, &agreed, enrolment, persons)?);
             }
+        }
+        Ok(())
+    }
+
+    /// Holds a campaign's persons until it ends, and signs when this node is ready to repeat a step.
+    fn follow_campaign(
+        &mut self,
+        ctx: &mut Context<'_>,
+        consent: &Consent,
+        is_paused: bool,
+    ) -> Result<(), StoreError> {
+        let has_ended = consent.is_over(&ctx.view)? || consent.retired(&ctx.view)?.is_some();
+        let until_ms = if has_ended { 0 } else { u64::MAX };
+        contributor::persons::hold_campaign(ctx, consent.series, until_ms)?;
+        if !has_ended && campaigns::announce_ready(ctx, consent, is_paused)? {
+            self.due_at_ms = self.due_at_ms.min(ctx.now + EARLIER_RETRY_MS);
         }
         Ok(())
     }

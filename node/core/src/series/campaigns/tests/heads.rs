@@ -14,6 +14,7 @@ use crate::kernel::company_policy::CompanyPolicy;
 use crate::series::contributor::Contribution;
 
 mod parallel;
+mod too_few;
 
 /// A company, and a campaign of somebody else.
 struct Company {

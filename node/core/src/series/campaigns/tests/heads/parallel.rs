@@ -129,7 +129,7 @@ impl Trained {
 }
 
 /// Registers the dataset `july` again, with a change.
-fn register(node: &mut Node, change: impl FnOnce(&mut Dataset)) -> Dataset {
+pub(super) fn register(node: &mut Node, change: impl FnOnce(&mut Dataset)) -> Dataset {
     let mut data = datasets::dataset(node.store(), "july").unwrap().unwrap();
     change(&mut data);
     let budget = SourceBudget {
@@ -160,7 +160,7 @@ fn register(node: &mut Node, change: impl FnOnce(&mut Dataset)) -> Dataset {
     data
 }
 
-fn with_persons(data: &mut Dataset) {
+pub(super) fn with_persons(data: &mut Dataset) {
     data.source = "patients".into();
     data.persons = Some(DatasetPersons {
         count: 40,
