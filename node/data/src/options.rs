@@ -137,7 +137,7 @@ pub struct ReadOptions {
     /// know, makes it refuse the dataset instead of giving models the wrong columns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reordered_in_place: bool,
-    /// In a snapshot without the records of a dataset's earlier generations, the number of its own. No file is opened with
+    /// In a snapshot without the records that have had an earlier budget, the number of its generation. No file is opened with
     /// it, because the file has those records. Release 0.5.0 does not know this field, and so refuses the dataset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub generation: Option<u32>,

@@ -19,9 +19,11 @@ use crate::value::{is_missing_id, is_no_number, whole_number};
 
 mod categories;
 mod named;
+mod values;
 
 pub use categories::{identifying_categories, names_ordinary_category};
 pub use named::{NO_COLUMN, named_person, names_person, words};
+pub(crate) use values::Values;
 
 /// Most records of one person that a task uses, unless it has a [`Quota`].
 pub const PERSON_RECORDS_MAX: usize = 8;
@@ -124,6 +126,20 @@ fn leading<const N: usize>(hash: &blake3::Hash) -> [u8; N] {
     hash.as_bytes().first_chunk().copied().unwrap_or([0; N])
 }
 
+/// See [`ENTRY`].
+fn entry(person: PersonId, rank: [u8; 8], class: u8, record: RecordKey) -> [u8; ENTRY] {
+    let mut entry = [0; ENTRY];
+    let parts = person
+        .as_bytes()
+        .iter()
+        .copied()
+        .chain(rank)
+        .chain([class])
+        .chain(record.0);
+    entry.iter_mut().zip(parts).for_each(|(byte, part)| *byte = part);
+    entry
+}
+
 /// Names a record within one version of a dataset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RecordKey([u8; 16]);
@@ -149,6 +165,12 @@ impl RecordSet {
     #[must_use]
     pub fn contains(&self, record_id: &str) -> bool {
         self.0.contains_key(&RecordKey::of(record_id))
+    }
+
+    /// Whether it has this record.
+    #[must_use]
+    pub fn has(&self, record: &RecordKey) -> bool {
+        self.0.contains_key(record)
     }
 
     /// Whether the record with this id is its person's first.
@@ -184,6 +206,8 @@ pub struct Person {
     pub records: Vec<RecordKey>,
     /// The number of all their records.
     pub count: u64,
+    /// For a row without a person or an id, how many equal rows come before it; otherwise 0.
+    pub copy: u64,
 }
 
 /// The persons of a dataset, in the order of their hashes.
@@ -225,9 +249,9 @@ impl Roster {
                 continue;
             };
             let record = RecordKey::of(&row.record_id);
-            let class = [quota.map_or(0, |quota| {
+            let class = quota.map_or(0, |quota| {
                 (quota.is_positive)(&row.target).map_or(UNLABELLED, u8::from)
-            })];
+            });
             let rank: [u8; 8] = if is_ranked_by_content {
                 // An id may be the row's number, which depends on other persons' rows.
                 (row.location, row.record_id) = (Location::Row(0), String::new());
@@ -244,15 +268,7 @@ impl Roster {
             } else {
                 leading(&blake3::keyed_hash(&ranks, &record.0))
             };
-            let mut entry = [0; ENTRY];
-            let parts = person
-                .as_bytes()
-                .iter()
-                .chain(&rank)
-                .chain(&class)
-                .chain(&record.0);
-            entry.iter_mut().zip(parts).for_each(|(byte, part)| *byte = *part);
-            entries.push(entry).map_err(failed)?;
+            entries.push(entry(person, rank, class, record)).map_err(failed)?;
         }
         Ok(Self {
             path: path.to_owned(),
@@ -261,6 +277,16 @@ impl Roster {
             is_anonymous,
             rows_without_person,
         })
+    }
+
+    fn of_entries(path: &Path, entries: Sorted<ENTRY>, is_anonymous: bool) -> Self {
+        Self {
+            path: path.to_owned(),
+            entries,
+            quota: None,
+            is_anonymous,
+            rows_without_person: 0,
+        }
     }
 
     /// Whether it was read with a [`Quota`].
@@ -305,10 +331,12 @@ impl Roster {
                 ranked.truncate(*most);
             }
             let mut id: [u8; 16] = entry.first_chunk().copied().unwrap_or_default();
-            if self.is_anonymous && copies > 0 {
+            let copy = if self.is_anonymous { copies } else { 0 };
+            if copy > 0 {
                 id = leading(&blake3::hash(&[id.as_slice(), &copies.to_be_bytes()].concat()));
             }
-            (count, copies) = (count + 1, if shares(24) { copies + 1 } else { 0 });
+            let has_twin = shares(if self.is_anonymous { 16 } else { 24 });
+            (count, copies) = (count + 1, if has_twin { copies + 1 } else { 0 });
             if self.is_anonymous || !shares(16) {
                 let [mut ranked, positives, unlabelled] =
                     classes.each_mut().map(|(_, own)| std::mem::take(own));
@@ -319,6 +347,7 @@ impl Roster {
                     id: PersonId::new(id),
                     records: ranked.into_iter().map(|(_, record)| record).collect(),
                     count: std::mem::take(&mut count),
+                    copy,
                 })?;
             }
         }

@@ -8,7 +8,7 @@ use crate::error::DataError;
 use crate::fields::cells::{self, CellColumns, Visit};
 use crate::images::Decoding;
 use crate::options::ReadOptions;
-use crate::persons::{RecordSet, Roster};
+use crate::persons::{RecordSet, Roster, Values};
 use crate::scan::Scanned;
 use crate::snapshot::{self, Snapshot};
 use crate::summary::DataKind;
@@ -98,6 +98,33 @@ impl DatasetFile {
     pub fn roster_by(&self, column: &str, secret: &[u8; 32]) -> Option<Roster> {
         let mut rows = self.snapshot.as_ref()?.rows_by(column)?;
         Roster::read(&self.path, &mut rows, secret, self.options.sort_bytes(), None).ok()
+    }
+
+    /// An entry for each record of a snapshot that has an id, which covers that id and the record's values in these columns. `None` if
+    /// it is not a snapshot, lacks a column or cannot be read.
+    #[must_use]
+    pub fn roster_of_id_values(&self, columns: &[String], secret: &[u8; 32]) -> Option<Roster> {
+        self.values(columns)?
+            .roster_with_ids(&self.path, secret, self.options.sort_bytes())
+    }
+
+    /// An entry for each record of a snapshot, which covers its values in these columns and its [`crate::Person::copy`]. Among records
+    /// with equal values, the `new` ones come last. `None` as for [`Self::roster_of_id_values`].
+    #[must_use]
+    pub fn roster_of_values(&self, columns: &[String], new: &RecordSet, secret: &[u8; 32]) -> Option<Roster> {
+        self.values(columns)?
+            .roster_of_copies(&self.path, new, secret, self.options.sort_bytes())
+    }
+
+    /// Passes those values of each record to `visit`, as numbers that are equal if the values are. `None` as for
+    /// [`Self::roster_of_id_values`].
+    pub fn visit_values(&self, columns: &[String], visit: impl FnMut(&[f64])) -> Option<()> {
+        self.values(columns)?.visit(visit)
+    }
+
+    fn values(&self, columns: &[String]) -> Option<Values> {
+        let rows = self.snapshot.as_ref()?.rows(&self.options.used).ok()?;
+        Values::new(Box::new(rows), columns)
     }
 
     /// Opens a source to compare its version. Images and audio are hashed but not decoded, so their content cannot delay that.
