@@ -33,7 +33,7 @@ pub(crate) enum DatasetAction {
     Refresh {
         /// Dataset name
         name: String,
-        /// State that no record was in a version with an earlier budget, if ids cannot show that
+        /// State that no record was in a version with an earlier budget, if ids or values cannot show that
         #[arg(long)]
         distinct_records: bool,
     },
@@ -231,11 +231,11 @@ pub(crate) struct DatasetAdd {
     pub(crate) epsilon: Option<f64>,
     /// Give the records that no earlier version of the dataset had their own budget, and leave the others out
     ///
-    /// A record is new if no earlier version had its id. A record must keep its id in every export; row numbers are not ids. The
-    /// budget has the ε of --budget, or else that of the previous one.
+    /// A record is new if no earlier version had its id or, without ids, its values. It must keep them in every export; row numbers
+    /// are not ids. The budget has the ε of --budget, or else that of the previous one.
     #[arg(long, hide_short_help = true)]
     pub(crate) new_budget: bool,
-    /// State that no record was in a version with an earlier budget, if ids cannot show that
+    /// State that no record was in a version with an earlier budget, if ids or values cannot show that
     #[arg(long, hide_short_help = true)]
     pub(crate) distinct_records: bool,
     /// Read the file under the data contract of this challenge, series or campaign

@@ -480,11 +480,11 @@ pub(crate) struct JoinWindows {
     pub(crate) new_records: bool,
     /// Report only a changed file's new records, on their own budget
     ///
-    /// A record is new if no earlier version had its id. A record must keep its id in every export; row numbers are not ids. The
-    /// budget has the ε of --budget, or else that of the previous one.
+    /// A record is new if no earlier version had its id or, without ids, its values. It must keep them in every export; row numbers
+    /// are not ids. The budget has the ε of --budget, or else that of the previous one.
     #[arg(long, requires = "dataset")]
     pub(crate) new_budget: bool,
-    /// State that no record was in a version with an earlier budget, if ids cannot show that
+    /// State that no record was in a version with an earlier budget, if ids or values cannot show that
     #[arg(long, requires = "later", hide_short_help = true)]
     pub(crate) distinct_records: bool,
     /// How many new versions the dataset scores at once beside their parents, each at the full cost [default: 1]

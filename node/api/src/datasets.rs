@@ -84,6 +84,10 @@ pub struct Dataset {
     /// version 0.6.0, which declared their number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_max: Option<u64>,
+    /// The declared rows that its registration compared with earlier ones, for which time is planned. Absent if it compared none, or if
+    /// registered before version 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compared_rows_max: Option<u64>,
     /// Whether the owner keeps it out of the node's populations, although it may name their persons.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_population: bool,
@@ -163,10 +167,10 @@ pub struct AddDataset {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub distinct_persons: bool,
     /// Give the records that no earlier version of the dataset had their own source and budget, and leave the others out. Its ε is
-    /// `epsilon`, or that of the previous one. A record must keep its id in every version.
+    /// `epsilon`, or that of the previous one. A record must keep its id in every version or, without ids, its values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_budget: bool,
-    /// States that no record was in a version with an earlier budget, except for those that are left out by their id.
+    /// States that no record was in a version with an earlier budget, except for those that are left out by their id or values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub distinct_records: bool,
     /// The period of a new population's budget. Default: all time.
@@ -194,7 +198,7 @@ pub struct RefreshDataset {
     /// Give the records that no earlier version had their own budget.
     #[serde(default)]
     pub new_budget: bool,
-    /// States that no record was in a version with an earlier budget, except for those that are left out by their id.
+    /// States that no record was in a version with an earlier budget, except for those that are left out by their id or values.
     #[serde(default)]
     pub distinct_records: bool,
     /// ε of that budget. Default: that of the previous one.

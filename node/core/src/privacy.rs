@@ -39,7 +39,7 @@ pub enum PrivacyCommand {
         budget: SourceBudget,
         renewal: generations::Renewal,
     },
-    /// Record that a generation of the dataset whose first source this is has some ids.
+    /// Record that a generation of the dataset whose first source this is has some entries: hashes of ids or values.
     RememberIds {
         first_source: String,
         generation: u32,

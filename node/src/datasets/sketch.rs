@@ -106,8 +106,28 @@ pub(crate) fn visiting(
     })
 }
 
+/// The rows that a copy of a file would have if it were read with other options. None for a filtered snapshot, because they come from
+/// the whole file, which may have the records of earlier generations.
+pub(crate) fn other_readings(file: &DatasetFile, secret: &[u8; 32]) -> Result<Vec<RecordSketch>, DataError> {
+    if file.reading().generation.is_some() {
+        return Ok(Vec::new());
+    }
+    Ok(vec![of_all_keys(file)?, in_file_order(file, secret)?])
+}
+
+/// Adds a file's [`other_readings`] to its sketch.
+pub(crate) fn merge(sketch: &mut DatasetSketch, others: &[RecordSketch]) {
+    for other in others.iter().filter(|other| !other.is_empty()) {
+        // The counts cover only the rows as they are read.
+        if sketch.records.holds(other).share() < 1.0 {
+            sketch.narrow = None;
+        }
+        sketch.records.merge(other);
+    }
+}
+
 /// The records of a JSON file with the keys that its data contract leaves out. A snapshot lacks these, so this reads the source.
-pub(crate) fn of_all_keys(file: &DatasetFile) -> Result<RecordSketch, DataError> {
+fn of_all_keys(file: &DatasetFile) -> Result<RecordSketch, DataError> {
     let mut records = RecordSketch::default();
     file.visit_json_numbers(|numbers| {
         if !numbers.is_empty() {
@@ -118,7 +138,7 @@ pub(crate) fn of_all_keys(file: &DatasetFile) -> Result<RecordSketch, DataError>
 }
 
 /// The records of a file whose columns are reordered while it is read, as they would be if it were registered under another name.
-pub(crate) fn in_file_order(file: &DatasetFile, secret: &[u8; 32]) -> Result<RecordSketch, DataError> {
+fn in_file_order(file: &DatasetFile, secret: &[u8; 32]) -> Result<RecordSketch, DataError> {
     if file.reading().column_order().is_empty() {
         return Ok(RecordSketch::default());
     }

@@ -87,7 +87,7 @@ pub(crate) fn check(data: &Declaration) -> Duration {
 /// All that a join reads between the last event that others can see and its consent. Images and recordings are decoded before the first.
 #[must_use]
 pub fn joining(data: &Declaration, registers: bool) -> Duration {
-    let columns = data.features + data.attributes.as_ref().map_or(0, Vec::len) as u64;
+    let columns = columns(data);
     let row = match DataKind::named(&data.kind) {
         Some(DataKind::Table) => nanos::JOINED_ROW + columns.saturating_mul(nanos::JOINED_CELL),
         Some(DataKind::Pictures | DataKind::Audio) => nanos::JOINED_FILE,
@@ -129,10 +129,27 @@ fn comparing(data: &Declaration) -> Duration {
     Duration::from_nanos(data.rows_max.saturating_mul(3 * row))
 }
 
-/// Looking up and recording the ids of a later generation's file.
+/// Looking up and recording the ids and values of a filtered snapshot's file. Version 0.6.0 declared no rows for that.
 fn filtering(data: &Declaration) -> Duration {
-    let rows = generations::filtered_for(&data.reading).map_or(0, |_| data.rows_max);
-    Duration::from_nanos(rows.saturating_mul(3 * nanos::PERSON)) * JOIN_SLOWDOWN
+    let Some(compared) = data.compared_rows_max else {
+        let rows = generations::filtered_for(&data.reading).map_or(0, |_| data.rows_max);
+        return Duration::from_nanos(rows.saturating_mul(3 * nanos::PERSON)) * JOIN_SLOWDOWN;
+    };
+    let values = match DataKind::named(&data.kind) {
+        Some(DataKind::Table) => columns(data).saturating_mul(nanos::JOINED_CELL),
+        _ => nanos::JOINED_TEXT,
+    };
+    // A small wide table is planned for fewer rows, as in a join.
+    let rows = compared
+        / data
+            .rows_max
+            .max(1)
+            .div_ceil(joined_rows(data, columns(data)).max(1));
+    Duration::from_nanos(rows.saturating_mul(4 * nanos::PERSON + values)) * JOIN_SLOWDOWN
+}
+
+fn columns(data: &Declaration) -> u64 {
+    data.features + data.attributes.as_ref().map_or(0, Vec::len) as u64
 }
 
 /// What is left of a `planned` time or, if that has passed, of its next multiple by a power of two.

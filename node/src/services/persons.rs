@@ -62,7 +62,7 @@ pub fn admit(
     })
 }
 
-/// Records that a generation of a dataset has the ids of a roster. It blocks.
+/// Records that a generation of a dataset has the entries of a roster. It blocks.
 pub(crate) fn remember_ids(
     node: &NodeHandle,
     roster: &Roster,

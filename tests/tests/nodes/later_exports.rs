@@ -1,6 +1,7 @@
 //! Next month's export: which records get a new budget, and on whose word.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -10,6 +11,31 @@ use serde_json::Value;
 use crate::modes::at;
 
 const COMPANIES: [&str; 2] = ["acme", "globex"];
+
+/// Writes a cumulative export, and returns the command that registers it.
+fn cumulative(folder: &Path, name: &str, rows: usize, options: &str) -> Result<String> {
+    let path = folder.join(format!("{name}.csv"));
+    let row = |row: usize| match name {
+        "rentals" => format!("{},{row}.25,{}.5,c{}\n", row + 5_000, row * 37 % 211, row % 2),
+        "tills" => format!("{}.125,{}.75,c{}\n", row * 89 % 223, row * 53 % 227, row % 2),
+        _ => format!(
+            "{}.375,{}.625,d{}\n",
+            row * row * 7 % 11,
+            row * row * row % 13,
+            row * row % 17 % 2
+        ),
+    };
+    let header = match name {
+        "rentals" => "instant,a,b,label",
+        "tills" => "a,b,label",
+        _ => "c,d,label",
+    };
+    fs::write(
+        &path,
+        format!("{header}\n{}", String::from_iter((1..=rows).map(row))),
+    )?;
+    Ok(format!("data add {} --name {name} {options}", path.display()))
+}
 
 #[test]
 fn only_new_records_get_a_new_budget_and_only_on_request() -> Result<()> {
@@ -21,20 +47,7 @@ fn only_new_records_get_a_new_budget_and_only_on_request() -> Result<()> {
         &["company"],
     )?;
     let _node = Node::started(&user, folder.path(), &NodeOptions::default())?.0;
-    // Writes a cumulative export, and returns the command that registers it.
-    let export = |name: &str, rows: usize, options: &str| {
-        let (path, has_ids) = (folder.path().join(format!("{name}.csv")), name == "rentals");
-        let row = |row: usize| match has_ids {
-            true => format!("{},{row}.25,{}.5,c{}\n", row + 5_000, row * 37 % 211, row % 2),
-            false => format!("{}.125,{}.75,c{}\n", row * 89 % 223, row * 53 % 227, row % 2),
-        };
-        let header = if has_ids { "instant,a,b,label" } else { "a,b,label" };
-        fs::write(
-            &path,
-            format!("{header}\n{}", String::from_iter((1..=rows).map(row))),
-        )?;
-        anyhow::Ok(format!("data add {} --name {name} {options}", path.display()))
-    };
+    let export = |name: &str, rows: usize, options: &str| cumulative(folder.path(), name, rows, options);
     let ask = |line: &str| user.ask(&Vec::from_iter(line.split_whitespace()));
     let has = |added: Value, source: &str, records: u64| {
         let is_expected =
@@ -64,18 +77,23 @@ fn only_new_records_get_a_new_budget_and_only_on_request() -> Result<()> {
     has(ask("data refresh rentals")?, "rentals.2", 90)?;
 
     has(ask(&export("tills", 100, "--budget 6")?)?, "tills", 100)?;
-    needs_statement(&export("tills", 150, "--new-budget")?)?;
-    let stated = ask(&export("tills", 150, "--new-budget --distinct-records")?)?;
+    has(ask(&export("tills", 150, "--new-budget")?)?, "tills.2", 50)?;
+    export("tills", 160, "")?;
+    has(ask("data refresh tills")?, "tills.2", 60)?;
+
+    has(ask(&export("narrow", 100, "--budget 6")?)?, "narrow", 100)?;
+    needs_statement(&export("narrow", 150, "--new-budget")?)?;
+    let stated = ask(&export("narrow", 150, "--new-budget --distinct-records")?)?;
     ensure!(
         at(&stated, "/warnings")?
             .to_string()
             .contains("rows of an earlier version"),
         "{stated}"
     );
-    has(stated, "tills.2", 150)?;
-    export("tills", 160, "")?;
-    needs_statement("data refresh tills")?;
-    has(ask("data refresh tills --distinct-records")?, "tills.2", 160)
+    has(stated, "narrow.2", 150)?;
+    export("narrow", 160, "")?;
+    needs_statement("data refresh narrow")?;
+    has(ask("data refresh narrow --distinct-records")?, "narrow.2", 160)
 }
 
 /// The model is always right in the first month, and always wrong in the second, so the score tells which rows were read.

@@ -33,6 +33,7 @@ pub struct Declaration {
     pub units_max: u64,
     /// The upper bound on its rows. Unless one is stated, it is so coarse that few datasets are near a boundary.
     pub rows_max: u64,
+    pub compared_rows_max: Option<u64>,
 }
 
 impl Declaration {
@@ -84,6 +85,7 @@ impl Dataset {
             stated_max: self.stated_max,
             units_max: self.persons.map_or(records_max, |persons| persons.persons_max),
             rows_max: rows_max.unwrap_or_else(|| self.rounded_rows()),
+            compared_rows_max: self.compared_rows_max,
         }
     }
 

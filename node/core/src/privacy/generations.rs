@@ -1,11 +1,15 @@
 //! Generations: the successive data sources of one dataset, each with a budget for the records that no earlier one had.
 //!
-//! Only the owner opens a generation, and the earlier ones are then closed. With an id column, the shell leaves every id of an earlier
-//! generation out of the snapshot. If ids cannot show that records are new, each new version needs the owner's statement.
+//! Only the owner opens a generation, and the earlier ones are then closed. The shell leaves their records out of the snapshot: by
+//! their ids, or else by their values (`generations/rows.rs`). If neither shows that records are new, each new version needs the
+//! owner's statement.
 //! `docs/explanation/privacy-budgets.md` has the argument, and `datasets/placement.rs` the checks that need a dataset's sketch.
 //!
-//! Layout in `Column::Meta`: `persons/g/` ‖ source → [`Generation`]. The generations of each id are in pages like those of a population,
-//! under `#` ‖ the first source, which no population can be named. An unreadable page leaves its ids out.
+//! Layout in `Column::Meta`: `persons/g/` ‖ source → [`Generation`]. The generations of each entry are in pages like those of a population,
+//! under `#` ‖ the first source, which no population can be named. An unreadable page leaves its records out.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 use fieldmark_fl::budget::Filter;
 use fieldmark_protocol::PersonId;
@@ -19,6 +23,10 @@ use super::persons;
 use crate::kernel::context::{Checked, CommandResult, Context, or_refuse, refuse, refuse_with};
 use crate::kernel::output::Reply;
 use crate::kernel::table::Table;
+
+mod rows;
+
+pub use rows::{ComparedRows, Relative, may_leave_out, relatives};
 
 const GENERATIONS: Table<Generation> = Table::new(Column::Meta, b"persons/g/");
 
@@ -36,7 +44,11 @@ pub struct Generation {
     /// The column by which records are recognised. After the first generation, it never changes once it is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id_column: Option<String>,
-    /// Whether every id that this or an earlier generation has paid for is recorded, or in the first generation's snapshot.
+    /// Absent if its data has no values that can be compared, in a first generation without [`relatives`], and in one that version
+    /// 0.6.0 opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows: Option<ComparedRows>,
+    /// Whether every record that this or an earlier generation has paid for is recorded, or in the first generation's snapshot.
     has_all_ids: bool,
     /// A hash of the version and reading options that were last registered.
     content: ContentHash,
@@ -49,8 +61,12 @@ pub struct Renewal {
     pub opens: bool,
     /// The owner states that no record which is kept was in an earlier generation.
     pub is_distinct: bool,
-    /// The shell could not read the ids of the first generation from its snapshot.
+    /// The shell could not read the records of the closing generation from its snapshot.
     pub lacks_old_ids: bool,
+    /// Whether the table is narrow, if the shell has measured that. It counts only for columns that were not compared before.
+    pub is_narrow: Option<bool>,
+    /// The version has no ids, and [is not cumulative](ComparedRows::is_partial).
+    pub is_partial: bool,
 }
 
 /// The generation after the first that a version of a dataset enters.
@@ -68,6 +84,7 @@ impl Generation {
             dataset: dataset.name.clone(),
             earlier: Vec::new(),
             id_column: id_column(dataset),
+            rows: None,
             has_all_ids: true,
             content: content(dataset),
         }
@@ -79,21 +96,10 @@ impl Generation {
         u32::try_from(self.earlier.len() + 1).unwrap_or(u32::MAX)
     }
 
-    /// The source of the first generation, under which the ids of all are recorded.
+    /// The source of the first generation, under which the entries of all are recorded.
     #[must_use]
     pub fn first_source(&self) -> &str {
         self.earlier.first().unwrap_or(&self.source)
-    }
-
-    /// For each id, whether no earlier generation had it. Sorted ids are fastest.
-    ///
-    /// # Errors
-    /// [`StoreError`] when the store fails.
-    pub fn are_new(&self, store: &dyn Read, ids: &[PersonId]) -> Result<Vec<bool>, StoreError> {
-        let number = self.number();
-        persons::visit(store, &pages(self.first_source()), ids, None, |_, history| {
-            history.admissions().all(|had| had >= number).then_some(number)
-        })
     }
 
     /// Its source, and those of the earlier generations.
@@ -109,21 +115,55 @@ impl Generation {
     /// Stores it, with the version that is now registered.
     pub(super) fn save(mut self, writes: &mut Batch, dataset: &Dataset) {
         self.content = content(dataset);
+        if let Some(rows) = &mut self.rows {
+            rows.largest = rows.largest.max(dataset.rows);
+        }
         GENERATIONS.put(writes, self.source.as_bytes(), &self);
+    }
+
+    /// Prepares for the next generation, after the version `closing`, unless the dataset was removed.
+    fn close(&mut self, closing: Option<&Dataset>, renewal: Renewal) {
+        if let Some(closing) = closing {
+            let since = self.number().saturating_add(u32::from(renewal.lacks_old_ids));
+            self.adopt_columns(closing, since, renewal.is_narrow);
+        }
+        if let Some(rows) = &mut self.rows {
+            rows.previous = std::mem::take(&mut rows.largest).max(closing.map_or(0, |data| data.rows));
+        }
+        self.has_all_ids &= !renewal.lacks_old_ids && self.is_filtered();
+    }
+
+    /// Takes the id column and the columns of a version. Records that were recognised in another way are unknown from then on.
+    fn follow(&mut self, dataset: &Dataset, opens: bool, renewal: Renewal) {
+        let column = id_column(dataset);
+        let has_ids = column.is_some();
+        let since = self.number().saturating_add(u32::from(!opens));
+        let has_new_columns = self.rows.is_some() && self.adopt_columns(dataset, since, renewal.is_narrow);
+        self.rows.take_if(|rows| has_ids && !rows.fits(dataset));
+        self.has_all_ids &= self.id_column == column && (has_ids || !has_new_columns);
+        self.id_column = column;
     }
 
     fn is_later(&self) -> bool {
         !self.earlier.is_empty()
     }
 
-    /// Refuses records that neither their ids nor the owner's statement show to be new.
+    /// Refuses records that neither their ids, their values nor the owner's statement show to be new.
     pub(super) fn shows_new(&self, renewal: Renewal) -> Checked<()> {
-        if self.has_all_ids || renewal.is_distinct {
-            return Ok(Ok(()));
-        }
-        let reason = match self.id_column {
-            Some(_) => "had versions whose ids were not recorded",
-            None => "has no id column, or no snapshot",
+        let reason = match (&self.id_column, &self.rows) {
+            _ if renewal.is_distinct => return Ok(Ok(())),
+            (Some(_), _) if !self.has_all_ids => "had versions whose ids were not recorded",
+            (None, None) => "has no id column, or no snapshot",
+            (None, _) if !self.compares_rows() => {
+                "has no id column, and so few possible rows that equal ones can be other records"
+            }
+            (None, _) if !self.has_all_ids => {
+                "has no id column, and had other columns or rows that were not recorded"
+            }
+            (None, _) if renewal.is_partial => {
+                "has no id column, and this export lacks many of its previous rows or has changed their values"
+            }
+            _ => return Ok(Ok(())),
         };
         let message = format!(
             "dataset '{}' {reason}, so the node cannot tell which records are new, and an old one would get a second budget",
@@ -138,6 +178,25 @@ impl Generation {
 pub fn id_column(dataset: &Dataset) -> Option<String> {
     let column = dataset.schema.iter().find(|column| column.role == "id")?;
     (dataset.snapshot.is_some() && dataset.persons.is_none()).then(|| column.name.clone())
+}
+
+/// For each entry, whether one of some generations had it, of the dataset with this first source. Sorted entries are fastest.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn had(
+    store: &dyn Read,
+    first_source: &str,
+    entries: &[PersonId],
+    numbers: &Range<u32>,
+) -> Result<Vec<bool>, StoreError> {
+    let are_new = persons::visit(store, &pages(first_source), entries, None, |_, history| {
+        history
+            .admissions()
+            .all(|own| !numbers.contains(&own))
+            .then_some(numbers.end)
+    })?;
+    Ok(are_new.into_iter().map(|is_new| !is_new).collect())
 }
 
 /// The generation for which the snapshot of a dataset with these reading options was filtered, if it was.
@@ -161,9 +220,8 @@ pub fn is_later(store: &dyn Read, source: &str) -> Result<bool, StoreError> {
 /// [`StoreError`] when the store fails or is damaged. The inner error is for a shared source or a missing statement.
 pub fn next(store: &dyn Read, name: &str, renewal: Renewal) -> Checked<Option<Generation>> {
     let known = datasets::datasets(store)?;
-    let has_persons = known
-        .iter()
-        .any(|data| data.name == name && data.persons.is_some());
+    let closing = known.iter().find(|data| data.name == name);
+    let has_persons = closing.is_some_and(|data| data.persons.is_some());
     let Some(mut generation) = or_refuse!(current(store, name)?).filter(|_| !has_persons) else {
         return Ok(Ok(None));
     };
@@ -175,7 +233,7 @@ pub fn next(store: &dyn Read, name: &str, renewal: Renewal) -> Checked<Option<Ge
         );
         return refuse("refused", message);
     }
-    generation.has_all_ids &= !renewal.lacks_old_ids;
+    generation.close(closing, renewal);
     or_refuse!(generation.shows_new(renewal)?);
     let source = free_source(store, &generation)?;
     let previous = std::mem::replace(&mut generation.source, source);
@@ -202,15 +260,14 @@ pub fn entered(store: &dyn Read, dataset: &Dataset, renewal: Renewal) -> Checked
     let Some(mut generation) = opened.or(latest) else {
         return Ok(Ok(None));
     };
-    let column = id_column(dataset);
     if let Some(known) = &generation.id_column
-        && column.as_ref() != Some(known)
+        && id_column(dataset).as_ref() != Some(known)
     {
         let message = format!("dataset '{name}' recognises its earlier records by the ids in its snapshot");
         let column = known.clone();
         return refuse_with("refused", message, Remedy::KeepIdColumn { column });
     }
-    generation.id_column = column;
+    generation.follow(dataset, opens, renewal);
     Ok(Ok(Some(Entered { generation, opens })))
 }
 
@@ -226,9 +283,21 @@ pub(super) fn first(
     dataset: &Dataset,
     source: &str,
     known: Option<&Filter>,
+    renewal: Renewal,
 ) -> Result<Option<Generation>, StoreError> {
-    let new = Generation::first(dataset, source);
+    let mut new = Generation::first(dataset, source);
     let Some(filter) = known else {
+        let apart = BTreeSet::from_iter(
+            relatives(store, dataset, source)?
+                .into_iter()
+                .map(|other| other.first_source),
+        );
+        if !apart.is_empty() {
+            new.adopt_columns(dataset, 1, renewal.is_narrow);
+        }
+        if let Some(rows) = &mut new.rows {
+            rows.apart = Vec::from_iter(apart);
+        }
         return Ok(Some(new));
     };
     let before = datasets::dataset(store, &dataset.name)?;
@@ -237,6 +306,7 @@ pub(super) fn first(
         let keeps_ids = old.dataset == dataset.name && (is_unchanged || filter.charges().next().is_none());
         Generation {
             has_all_ids: old.has_all_ids && keeps_ids,
+            rows: old.rows,
             ..new
         }
     }))
@@ -276,7 +346,7 @@ pub(crate) fn earlier_sources(store: &dyn Read, name: &str) -> Result<Vec<String
         .unwrap_or_default())
 }
 
-/// Records that a generation has these ids.
+/// Records that a generation has these entries.
 pub(super) fn remember_ids(
     ctx: &mut Context<'_>,
     first_source: &str,
@@ -321,8 +391,11 @@ fn current(store: &dyn Read, name: &str) -> Checked<Option<Generation>> {
         .unwrap_or_else(|| Generation::first(&before, &before.source));
     // After a rollback, an older release may have replaced the version without recording its ids.
     let is_intact = |one: &Generation| one.source == generation.source && one.has_all_ids && one.has(&before);
-    let has_all_ids = generation.id_column.is_some() && own.iter().any(is_intact);
+    let has_all_ids = own.iter().any(is_intact);
     generation.has_all_ids = has_all_ids;
+    if !generation.is_later() {
+        generation.rows = readable(store, &generation.source)?.and_then(|stored| stored.rows);
+    }
     Ok(Ok(Some(generation)))
 }
 

@@ -37,8 +37,7 @@ mod spending;
 mod terms;
 
 pub(super) use dataset::join_with_dataset;
-pub(crate) use dataset::series_sources;
-pub use dataset::{DatasetJoin, dataset_series};
+pub use dataset::{DatasetJoin, dataset_series, series_sources};
 pub use earlier::{EarlierChoice, earlier_choice};
 pub(super) use history::report_history;
 pub use listing::{ConsentHealth, health, list, skipped, standing};

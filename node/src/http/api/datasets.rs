@@ -218,7 +218,13 @@ fn import(
     Ok((snapshots::create(node.home.path(), &mut dataset, &file)?, dataset))
 }
 
-fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<Noted, Failure> {
+/// A refresh repeats the stored options, so its owner has not stated the person column in them.
+fn noted(
+    node: &NodeHandle,
+    add: &AddDataset,
+    reading: &ReadOptions,
+    is_refresh: bool,
+) -> Result<Noted, Failure> {
     let (file, mut dataset) = import(node, add, reading)?;
     let (file, mut renewing) = renewal::filter(node, add, file, &mut dataset)?;
     disclosure::keep_replaced(&node.store, &node.home, &dataset, &file)?;
@@ -230,24 +236,22 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
     let mut identifiers = Identifiers::of(&file);
     let options = file.reading().clone();
     let mut served = super::populations::ServedIds::new(node, &dataset);
-    let mut others = Vec::new();
-    // These read the whole file, which may have the records of earlier generations.
-    if options.generation.is_none() {
-        others.push(crate::datasets::sketch::of_all_keys(&file)?);
-        others.push(crate::datasets::sketch::in_file_order(&file, secret)?);
-    }
+    let others = match renewing.other_readings.take() {
+        Some(others) => others,
+        None => crate::datasets::sketch::other_readings(&file, secret)?,
+    };
+    let file = match renewing.sketched.take() {
+        Some(records) => file.restricted_to(records),
+        None => file,
+    };
     let mut sketch = crate::datasets::sketch::visiting(file, secret, |source| {
         identifiers.add(source);
         served.add(&source.record_id);
     })?;
-    for other in others.iter().filter(|other| !other.is_empty()) {
-        // The counts cover only the rows as they are read.
-        if sketch.records.holds(other).share() < 1.0 {
-            sketch.narrow = None;
-        }
-        sketch.records.merge(other);
+    crate::datasets::sketch::merge(&mut sketch, &others);
+    if is_refresh || !add.reading.get("person").is_some_and(Value::is_string) {
+        unit::check_copies(&node.store, add, &dataset, &sketch)?;
     }
-    unit::check_copies(&node.store, add, &dataset, &sketch)?;
     let binding = bind(&Facts {
         reading: &options,
         label_column: [""; 2],
@@ -272,7 +276,12 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
             columns: summary.columns,
             image: summary.image,
         },
-        warnings: [warnings, served.warnings()].concat(),
+        warnings: [
+            warnings,
+            served.warnings(),
+            Vec::from_iter(renewing.warning.take()),
+        ]
+        .concat(),
         dataset,
         renewing,
     })
@@ -343,18 +352,23 @@ async fn add_in_turn(handle: NodeHandle, add: AddDataset, mut work: Work) -> Jso
 /// A further condition on a new version of a dataset.
 type Condition<'a> = &'a (dyn Fn(&Dataset) -> Result<(), Failure> + Sync);
 
-/// Registers a dataset if `accepts` does. The caller holds the turn, and prunes afterwards.
+const fn budget(add: &AddDataset) -> SourceBudget {
+    SourceBudget {
+        epsilon: add.epsilon,
+        delta: add.delta,
+        order: add.order,
+    }
+}
+
+/// Registers a dataset if `accepts` does. Only a refresh passes the `order` of its columns. The caller holds the turn, and prunes afterwards.
 async fn register(
     handle: NodeHandle,
     add: AddDataset,
     order: Option<Vec<String>>,
     accepts: Condition<'_>,
 ) -> JsonResult<AddedDataset> {
-    let budget = SourceBudget {
-        epsilon: add.epsilon,
-        delta: add.delta,
-        order: add.order,
-    };
+    let budget = budget(&add);
+    let is_refresh = order.is_some();
     let unknown = look_again(&handle).await?;
     let (reading, node, period) = (reading(&handle, &add, order).await?, handle.clone(), add.period);
     let Noted {
@@ -365,7 +379,7 @@ async fn register(
         views,
         mut warnings,
         renewing,
-    } = super::blocking(move || noted(&node, &add, &reading)).await?;
+    } = super::blocking(move || noted(&node, &add, &reading, is_refresh)).await?;
     accepts(&dataset)?;
     let mut was_known = None;
     if let Some(roster) = roster {

@@ -10,10 +10,11 @@ use fieldmark_fl::budget::{CellSketch, DecodeError, Likeness, RecordSketch};
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{Checked, refuse_with};
+use crate::kernel::context::{Checked, refuse, refuse_with};
 use crate::kernel::output::CommandError;
 use crate::privacy::datasets::narrow::{self, Evidence};
 use crate::privacy::datasets::{Dataset, DatasetSketch};
+use crate::privacy::generations::Generation;
 use crate::privacy::identities::PERSONS;
 use crate::privacy::populations;
 
@@ -22,6 +23,9 @@ use crate::privacy::populations;
 pub const SHARED_MIN: f64 = 0.05;
 /// Share of a dataset's rows from which on a source has all of it.
 const WHOLE_MIN: f64 = 1.0 - SHARED_MIN;
+/// Share from which on no statement excuses the rows of an earlier generation, if the shell has compared their values. Fewer can match
+/// by chance, because a table is sketched by its numbers alone.
+const EXCUSED_MAX: f64 = 0.5;
 /// Most sources that a warning names.
 const NAMED_MAX: usize = 3;
 
@@ -118,14 +122,24 @@ pub(super) fn owner(
     }
 }
 
-/// Refuses data for the generation `own` that shares records with another source, and returns the warnings. If `is_excused`, rows of
-/// its `earlier` generations are no reason for that, and if `warns`, they cause a warning.
+/// Why a version may share rows with its earlier generations.
+#[derive(Clone, Copy)]
+pub(super) struct Excuses {
+    /// It is registered already.
+    pub(super) is_unchanged: bool,
+    /// Its owner states that they are other records.
+    pub(super) is_distinct: bool,
+}
+
+/// Refuses data for a later generation that shares records with another source, and returns the warnings.
 pub(super) fn apart(
     store: &dyn Read,
-    (own, earlier): (&str, &[String]),
+    generation: &Generation,
     sketch: &DatasetSketch,
-    (is_excused, warns): (bool, bool),
+    excuses: Excuses,
 ) -> Checked<Vec<String>> {
+    let own = generation.source.as_str();
+    let earlier = &generation.earlier;
     let all = compared(store, sketch, Some(own))?;
     let (old, mut others): (Vec<&Common>, Vec<&Common>) =
         all.iter().partition(|one| earlier.contains(&one.source));
@@ -134,18 +148,24 @@ pub(super) fn apart(
         return Ok(Err(shared(own, true, &others)));
     }
     // Doubt is no excuse here: a renumbered export of a narrow table gives no better evidence.
-    if let Some(same) = old.iter().find(|one| one.is_same() && !is_excused) {
-        let message = format!(
-            "the records with new ids match those of an earlier version (source '{}'), so their ids may have changed; export the \
-             same ids as before",
-            same.source
-        );
-        return refuse_with("refused", message, Remedy::StateDistinct);
+    for same in old.iter().filter(|one| one.is_same() && !excuses.is_unchanged) {
+        if !excuses.is_distinct {
+            return refuse_with("refused", resembling(generation, same), Remedy::StateDistinct);
+        }
+        let excused_max = generation.rows.as_ref().map_or(SHARED_MIN, |_| EXCUSED_MAX);
+        if sketch.narrow.is_none() && same.rows >= excused_max {
+            let message = format!(
+                "{:.0}% of the data equals an earlier version (source '{}'), and cannot be left out; add only the new records",
+                same.rows * 100.0,
+                same.source
+            );
+            return refuse("refused", message);
+        }
     }
     let mut warnings = few_shared(store, own, sketch, earlier)?;
     let matching = old
         .iter()
-        .filter(|one| warns && (one.shared > 0 || one.is_same()));
+        .filter(|one| excuses.is_distinct && (one.shared > 0 || one.is_same()));
     warnings.extend(matching.map(|one| {
         format!(
             "at least {} of its rows equal rows of an earlier version (source '{}'). If they are the same records, their privacy \
@@ -307,6 +327,20 @@ fn shared(asked: &str, is_known: bool, with: &[&Common]) -> CommandError {
         list.join(", ")
     );
     CommandError::new("conflict", message)
+}
+
+fn resembling(generation: &Generation, same: &Common) -> String {
+    let source = &same.source;
+    match generation.id_column {
+        Some(_) => format!(
+            "the records with new ids match those of an earlier version (source '{source}'), so their ids may have changed; export \
+             the same ids as before"
+        ),
+        None => format!(
+            "some rows resemble those of an earlier version (source '{source}'), but are not equal to them; export the same values \
+             as before"
+        ),
+    }
 }
 
 fn twice(whole: &Common, other: &Common) -> String {

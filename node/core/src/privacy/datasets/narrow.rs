@@ -100,6 +100,22 @@ impl NarrowSketcher {
         }))
     }
 
+    /// Whether equal rows are too likely to be left out as old. `draw` chooses the threshold between half and twice that of
+    /// [`Self::finish`], so that one record rarely decides. Constant columns do not hide that a table has a single one.
+    #[must_use]
+    pub fn is_narrow(&self, draw: u32) -> bool {
+        let Some((_, (_, first))) = self.rows.first_key_value().filter(|_| !self.is_wide) else {
+            return false;
+        };
+        let varies = |at: &usize| {
+            self.rows
+                .values()
+                .any(|(_, values)| values.get(*at) != first.get(*at))
+        };
+        let twins_min = TWINS_MIN / 2.0 * libm::pow(4.0, f64::from(draw) / f64::from(u32::MAX));
+        (0..first.len()).filter(varies).count() <= 1 || self.twins().is_some_and(|twins| twins >= twins_min)
+    }
+
     fn follow(&mut self, hash: u64) {
         if let Some((_, count)) = self.run.back_mut().filter(|(last, _)| *last == hash) {
             *count = count.saturating_add(1);

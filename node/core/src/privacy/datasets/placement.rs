@@ -37,12 +37,14 @@ pub(super) struct Placement {
 }
 
 impl Addition<'_> {
-    /// Refuses what registering it would, so that the ids of a refused version need not be recorded.
+    /// The generation that it would enter, if its source has any. Refuses what registering it would.
     ///
     /// # Errors
     /// The store fails or is damaged. The inner error is the refusal.
-    pub fn check(&self, store: &dyn Read) -> Checked<()> {
-        Ok(self.place(store, &datasets(store)?)?.map(drop))
+    pub fn generation(&self, store: &dyn Read) -> Checked<Option<Generation>> {
+        Ok(self
+            .place(store, &datasets(store)?)?
+            .map(|placement| placement.generation))
     }
 
     pub(super) fn place(mut self, store: &dyn Read, known: &[Dataset]) -> Checked<Placement> {
@@ -91,7 +93,13 @@ impl Addition<'_> {
         };
         let generation = match dataset.persons {
             Some(_) => None,
-            None => generations::first(store, dataset, &source, known_source.then_some(&filter))?,
+            None => generations::first(
+                store,
+                dataset,
+                &source,
+                known_source.then_some(&filter),
+                self.renewal,
+            )?,
         };
         Ok(Ok(Placement {
             source,
@@ -121,10 +129,7 @@ impl Addition<'_> {
             );
             return refuse("refused", message);
         }
-        let filtered_for = generation
-            .id_column
-            .as_ref()
-            .map(|_| u64::from(generation.number()));
+        let filtered_for = generation.is_filtered().then(|| u64::from(generation.number()));
         if generations::filtered_for(&dataset.reading) != filtered_for {
             let message =
                 format!("the snapshot of dataset '{name}' was not made for source '{source}'; add it again");
@@ -137,13 +142,11 @@ impl Addition<'_> {
         if !is_unchanged {
             or_refuse!(generation.shows_new(self.renewal)?);
         }
-        let is_excused = is_unchanged || self.renewal.is_distinct;
-        let apart = copies::apart(
-            store,
-            (&source, &generation.earlier),
-            self.sketch,
-            (is_excused, self.renewal.is_distinct),
-        );
+        let excuses = copies::Excuses {
+            is_unchanged,
+            is_distinct: self.renewal.is_distinct,
+        };
+        let apart = copies::apart(store, &generation, self.sketch, excuses);
         let mut warnings = or_refuse!(budgets::closed(apart)?.flatten());
         warnings.extend(or_refuse!(populations::covers(store, &dataset.declaration())?));
         let filter = match generation.earlier.last().filter(|_| opens) {

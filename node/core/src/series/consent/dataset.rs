@@ -87,7 +87,10 @@ pub fn dataset_series(store: &dyn Read) -> Result<Vec<DatasetSeries>, StoreError
 }
 
 /// The sources that pay for the feedback series which this node has joined, with a dataset or with traffic.
-pub(crate) fn series_sources(store: &dyn Read) -> Result<BTreeSet<String>, StoreError> {
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn series_sources(store: &dyn Read) -> Result<BTreeSet<String>, StoreError> {
     let mut sources = BTreeSet::new();
     for consent in CONSENTS.all(store)? {
         let name = match consent.enrolment() {

@@ -55,6 +55,9 @@ async fn refresh_in_turn(
     let before = find(&handle, &name)?;
     work.plan_for(&before);
     let Json(mut added) = Box::pin(replace(&handle, &before, asked, &|_| Ok(()))).await?;
+    if asked.new_budget {
+        work.plan_for(&added.dataset);
+    }
     if added.dataset.records < before.records && added.dataset.source == before.source {
         added.warnings.push(shrunk(&before, &added.dataset));
     }

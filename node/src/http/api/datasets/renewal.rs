@@ -1,29 +1,41 @@
-//! Keeps the records of a dataset's earlier generations out of a new version's snapshot, and records the ids that remain.
+//! Keeps the records that have had an earlier budget out of a new version's snapshot, and records the entries of its whole file.
 //!
-//! The ids of the first generation are recorded before the second is filtered, and those of a later version before the store names its
-//! snapshot. Every step can be repeated, and an id that is recorded in vain can only leave a record out.
+//! A snapshot whose registration recorded nothing is recorded before another is filtered against it. A filtered version is recorded
+//! before the store names its snapshot. Every step can be repeated, and an entry that is recorded in vain can only leave a record out.
+
+mod entries;
 
 use fieldmark_api::datasets::AddDataset;
+use fieldmark_fl::budget::RecordSketch;
 use fieldmark_node_core::io::{Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget};
 use fieldmark_node_core::privacy::datasets::{self, Addition};
 use fieldmark_node_core::privacy::generations::{self, Entered, Generation, Renewal};
 use fieldmark_node_data::{DatasetFile, RecordSet, Roster};
 
-use crate::datasets::sample::in_chunks;
-use crate::datasets::snapshots;
-use crate::http::api::{blocking, models};
+use crate::datasets::{sketch, snapshots};
+use crate::http::api::{blocking, models, populations};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::persons::remember_ids;
-use crate::support::storage;
+use entries::Entries;
+
+/// How many rows can be looked up in another dataset's entries in the time that is planned for comparing one.
+const LOOKUPS_PER_ROW: u64 = 8;
 
 /// What registering a version needs to know about its generation.
+#[derive(Default)]
 pub(super) struct Renewing {
     renewal: Renewal,
-    /// The generation that its snapshot was filtered for, and the ids that remain.
-    kept: Option<(Generation, Roster)>,
+    /// The entries of its whole file, if it was filtered.
+    rosters: Vec<Roster>,
+    /// The records that its sketch covers, if not all. Further copies of an earlier row must not look like a copy of their source.
+    pub(super) sketched: Option<RecordSet>,
+    /// Its [`sketch::other_readings`], if they were needed here.
+    pub(super) other_readings: Option<Vec<RecordSketch>>,
     /// How many records were left out, in words.
     pub(super) note: Option<String>,
+    /// How many of them have changed.
+    pub(super) warning: Option<String>,
 }
 
 /// Returns what tasks will read of an imported file, and describes that in `dataset`. Its `rows` remain those of the whole file, for
@@ -38,32 +50,23 @@ pub(super) fn filter(
         renewal: Renewal {
             opens: add.new_budget,
             is_distinct: add.distinct_records,
-            lacks_old_ids: false,
+            ..Renewal::default()
         },
-        kept: None,
-        note: None,
+        ..Renewing::default()
     };
     if file.reading().person.is_some() {
         return Ok((file, renewing));
     }
-    let Some(Entered { generation, opens }) = generations::entered(&node.store, dataset, renewing.renewal)??
-    else {
-        return Ok((file, renewing));
+    populations::declare(node, add, dataset, None)?;
+    let generation = match generations::entered(&node.store, dataset, renewing.renewal)?? {
+        Some(entered) => renewing.enter_later(node, entered, &file, dataset)?,
+        None => renewing.enter_first(node, super::budget(add), &file, dataset)?,
     };
-    let Some(column) = generation.id_column.clone() else {
-        return Ok((file, renewing));
+    let file = match generation {
+        Some(generation) => renewing.subset(node, &generation, &file, dataset)?,
+        None => file,
     };
-    if opens && generation.number() == 2 {
-        renewing.renewal.lacks_old_ids = !remember_first(node, &generation)?;
-    }
-    let keep = new_records(node, &generation, &roster(node, &file, &column)?)?;
-    let (home, secret) = (node.home.path(), &node.home.dataset_secret);
-    let subset = snapshots::create_subset(home, dataset, &file, (&keep, generation.number()), secret)?;
-    let left_out = file.summary().records.saturating_sub(dataset.records);
-    renewing.note =
-        (left_out > 0).then(|| format!("left out {left_out} records that have had an earlier budget"));
-    renewing.kept = Some((generation, roster(node, &subset, &column)?));
-    Ok((subset, renewing))
+    Ok((file, renewing))
 }
 
 impl Renewing {
@@ -77,16 +80,22 @@ impl Renewing {
     ) -> Result<(bool, Vec<String>), Failure> {
         let (renewal, node) = (self.renewal, handle.clone());
         let prepare = move || {
-            if let Some((generation, ids)) = &self.kept {
-                let addition = Addition {
-                    dataset: &dataset,
-                    sketch: &sketch,
-                    budget,
-                    renewal,
-                };
-                // The records of a refused version must still count as new in the next generation.
-                addition.check(&node.store)??;
-                remember_ids(&node, ids, generation.first_source(), generation.number())?;
+            let addition = Addition {
+                dataset: &dataset,
+                sketch: &sketch,
+                budget,
+                renewal,
+            };
+            // The records of a refused version must still count as new in the next generation.
+            if !self.rosters.is_empty()
+                && let Some(generation) = addition.generation(&node.store)??
+            {
+                remember(
+                    &node,
+                    &self.rosters,
+                    generation.first_source(),
+                    generation.number(),
+                )?;
             }
             Ok(PrivacyCommand::AddVersion {
                 dataset,
@@ -104,48 +113,198 @@ impl Renewing {
             _ => Err(models::unexpected()),
         }
     }
-}
 
-/// Records the ids of the first generation, which only its snapshot has. Returns whether they could be read.
-fn remember_first(node: &NodeHandle, second: &Generation) -> Result<bool, Failure> {
-    let before = datasets::dataset(&node.store, &second.dataset)?;
-    let ids = before.and_then(|before| {
-        let file = DatasetFile::open_snapshot(&snapshots::path(node.home.path(), &before)?).ok()?;
-        file.roster_by(&generations::id_column(&before)?, &node.home.dataset_secret)
-    });
-    if let Some(ids) = &ids {
-        remember_ids(node, ids, second.first_source(), 1)?;
+    /// Measures and records what a later generation needs. Returns it if its snapshot is filtered.
+    fn enter_later(
+        &mut self,
+        node: &NodeHandle,
+        entered: Entered,
+        file: &DatasetFile,
+        dataset: &mut Dataset,
+    ) -> Result<Option<Generation>, Failure> {
+        let mut generation = entered.generation;
+        let has_new_columns = generation
+            .rows
+            .as_ref()
+            .is_some_and(|rows| rows.is_narrow.is_none());
+        let is_unrecorded = entered.opens && (has_new_columns || generation.number() == 2);
+        let closing = datasets::dataset(&node.store, &dataset.name)?.filter(|_| is_unrecorded);
+        if has_new_columns {
+            let entries = Entries {
+                node,
+                generation: &generation,
+            };
+            let old = closing.as_ref().and_then(|closing| open(node, closing));
+            let measured = old.iter().chain([file]).find_map(|one| entries.is_narrow(one));
+            self.renewal.is_narrow = Some(measured.unwrap_or(false));
+            generation = self.entered_again(node, dataset)?;
+        }
+        if generation.is_filtered() && dataset.snapshot.is_none() {
+            return Err(Failure::invalid(format!(
+                "dataset '{}' recognises its earlier rows in its snapshot; add a table or texts, without --in-place",
+                dataset.name
+            )));
+        }
+        if let Some(closing) = closing.as_ref().filter(|_| generation.is_filtered()) {
+            self.renewal.lacks_old_ids = !remember_closing(node, &generation, closing)?;
+            generation = self.entered_again(node, dataset)?;
+        }
+        plan(dataset, &generation, closing.iter());
+        Ok(Some(generation).filter(Generation::is_filtered))
     }
-    Ok(ids.is_some())
-}
 
-/// The records whose ids no earlier generation had. Each record's own entries decide that.
-fn new_records(node: &NodeHandle, generation: &Generation, ids: &Roster) -> Result<RecordSet, Failure> {
-    let mut kept = Vec::new();
-    in_chunks(ids, |chunk| {
-        let ids = Vec::from_iter(chunk.iter().map(|one| one.id));
-        let are_new = generation.are_new(&node.store, &ids).map_err(storage)?;
-        let new = chunk.into_iter().zip(are_new).filter(|(_, is_new)| *is_new);
-        kept.extend(new.map(|(one, _)| one.records));
-        Ok(())
-    })?;
-    if kept.is_empty() {
-        return Err(Failure::invalid(format!(
-            "the file has no id that is new to dataset '{}'. If every export is numbered anew, its numbers are not ids; register it \
-             under another name",
-            generation.dataset
-        )));
+    fn entered_again(&self, node: &NodeHandle, dataset: &Dataset) -> Result<Generation, Failure> {
+        let entered = generations::entered(&node.store, dataset, self.renewal)??;
+        Ok(entered.ok_or_else(models::unexpected)?.generation)
     }
-    Ok(RecordSet::of_persons(kept))
+
+    /// Returns the first generation that a version enters, if that leaves out the rows of other datasets. The check for copies chooses
+    /// it by the whole file, so a larger overlap still shares a budget.
+    fn enter_first(
+        &mut self,
+        node: &NodeHandle,
+        budget: SourceBudget,
+        file: &DatasetFile,
+        dataset: &mut Dataset,
+    ) -> Result<Option<Generation>, Failure> {
+        let may_leave_out = dataset.snapshot.is_some() && generations::may_leave_out(&node.store, dataset)?;
+        let Some(whole) = file.again().filter(|_| may_leave_out) else {
+            return Ok(None);
+        };
+        let secret = &node.home.dataset_secret;
+        let mut sketched = sketch::of(whole, secret)?;
+        let others = self.other_readings.insert(sketch::other_readings(file, secret)?);
+        sketch::merge(&mut sketched, others);
+        let addition = Addition {
+            dataset,
+            sketch: &sketched,
+            budget,
+            renewal: self.renewal,
+        };
+        let fits = |one: &Generation| one.rows.as_ref().is_some_and(|rows| rows.fits(dataset));
+        let Some(mut generation) = addition.generation(&node.store)??.filter(fits) else {
+            return Ok(None);
+        };
+        let mut read = Vec::new();
+        if generation
+            .rows
+            .as_ref()
+            .is_some_and(|rows| rows.is_narrow.is_none())
+        {
+            let entries = Entries {
+                node,
+                generation: &generation,
+            };
+            self.renewal.is_narrow = Some(entries.is_narrow(file).unwrap_or(false));
+            read = remember_relatives(&entries, dataset)?;
+        }
+        if let Some(rows) = &mut generation.rows {
+            rows.is_narrow = rows.is_narrow.or(self.renewal.is_narrow);
+        }
+        plan(dataset, &generation, read.iter());
+        Ok(Some(generation))
+    }
+
+    /// Writes a generation's snapshot. It does so even if nothing is left out, so that no record decides the stored options.
+    fn subset(
+        &mut self,
+        node: &NodeHandle,
+        generation: &Generation,
+        file: &DatasetFile,
+        dataset: &mut Dataset,
+    ) -> Result<DatasetFile, Failure> {
+        let selection = Entries { node, generation }.select(file)?;
+        let has_relatives = generation
+            .rows
+            .as_ref()
+            .is_some_and(|rows| !rows.apart.is_empty());
+        let elsewhere = match has_relatives {
+            true => ", here or in another dataset with the same columns",
+            false => "",
+        };
+        if selection.keep.is_empty() {
+            return Err(Failure::invalid(format!(
+                "every row of dataset '{}' has had an earlier budget{elsewhere}; export new records",
+                dataset.name
+            )));
+        }
+        let keep = RecordSet::of_persons([selection.keep]);
+        let (home, secret) = (node.home.path(), &node.home.dataset_secret);
+        let subset = snapshots::create_subset(home, dataset, file, (&keep, generation.number()), secret)?;
+        let left_out = file.summary().records.saturating_sub(dataset.records);
+        self.note = (left_out > 0)
+            .then(|| format!("left out {left_out} records that have had an earlier budget{elsewhere}"));
+        self.renewal.is_partial = selection.is_partial;
+        self.rosters = selection.rosters;
+        self.sketched = selection.first_copies;
+        self.warning = selection.warning;
+        Ok(subset)
+    }
 }
 
-fn roster(node: &NodeHandle, snapshot: &DatasetFile, column: &str) -> Result<Roster, Failure> {
-    let unreadable = || {
-        Failure::invalid(format!(
-            "cannot read the ids in column '{column}'; save them as strings or integers"
-        ))
+/// Declares the rows that registering compares: those of the file, and of the other snapshots that it has `read`.
+fn plan<'d>(dataset: &mut Dataset, generation: &Generation, read: impl Iterator<Item = &'d Dataset>) {
+    let own = dataset.declaration().rows_max;
+    let relatives = generation.rows.as_ref().map_or(0, |rows| rows.apart.len() as u64);
+    let others = read.map(|other| other.declaration().rows_max);
+    let lookups = relatives.saturating_mul(own / LOOKUPS_PER_ROW);
+    let rows = others.chain([lookups]).fold(own, u64::saturating_add);
+    dataset.compared_rows_max = dataset.snapshot.is_some().then_some(rows);
+}
+
+/// Records the snapshot of the generation before `next`. Returns whether what its records are recognised by could be read.
+fn remember_closing(node: &NodeHandle, next: &Generation, closing: &Dataset) -> Result<bool, Failure> {
+    let read = || {
+        let file = open(node, closing)?;
+        let values = Entries {
+            node,
+            generation: next,
+        }
+        .of_values(&file);
+        if next.id_column.is_none() {
+            return values;
+        }
+        let mut rosters = values.unwrap_or_default();
+        rosters.push(file.roster_by(&generations::id_column(closing)?, &node.home.dataset_secret)?);
+        Some(rosters)
     };
-    snapshot
-        .roster_by(column, &node.home.dataset_secret)
-        .ok_or_else(unreadable)
+    let Some(rosters) = read() else {
+        return Ok(false);
+    };
+    remember(
+        node,
+        &rosters,
+        next.first_source(),
+        next.number().saturating_sub(1),
+    )?;
+    Ok(true)
+}
+
+/// Records the snapshots of a new source's relatives that are not recorded yet, and returns those datasets. The rows of an unreadable
+/// one meet only the check for copies.
+fn remember_relatives(entries: &Entries<'_>, dataset: &Dataset) -> Result<Vec<Dataset>, Failure> {
+    let node = entries.node;
+    let mut relatives = generations::relatives(&node.store, dataset, &entries.generation.source)?;
+    relatives.retain(|relative| !relative.is_recorded);
+    for relative in &relatives {
+        let rosters = open(node, &relative.dataset).and_then(|file| entries.of_values(&file));
+        remember(
+            node,
+            &rosters.unwrap_or_default(),
+            &relative.first_source,
+            relative.number,
+        )?;
+    }
+    Ok(relatives.into_iter().map(|relative| relative.dataset).collect())
+}
+
+fn remember(node: &NodeHandle, rosters: &[Roster], first_source: &str, number: u32) -> Result<(), Failure> {
+    for roster in rosters {
+        remember_ids(node, roster, first_source, number)?;
+    }
+    Ok(())
+}
+
+fn open(node: &NodeHandle, data: &Dataset) -> Option<DatasetFile> {
+    DatasetFile::open_snapshot(&snapshots::path(node.home.path(), data)?).ok()
 }

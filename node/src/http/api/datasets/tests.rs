@@ -14,6 +14,7 @@ use crate::home::{Home, InitOptions};
 use crate::http::extract::Query;
 use crate::http::testing;
 
+mod months;
 mod publishing;
 mod renewals;
 mod units;

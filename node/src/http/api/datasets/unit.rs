@@ -34,29 +34,32 @@ pub(super) fn first_reading(
     Ok(options)
 }
 
-/// Refuses a first version with a person column that nobody has stated, if it has the rows of a source without persons. The header
-/// shows that unless the columns were renamed.
+/// Refuses a version with a person column that nobody has stated, if it has the rows of a source without persons, which it would close.
+/// For a first version, the header shows that unless the columns were renamed.
 pub(super) fn check_copies(
     store: &dyn Read,
     add: &AddDataset,
     dataset: &Dataset,
     sketch: &DatasetSketch,
 ) -> Result<(), Failure> {
-    let is_stated = add
-        .reading
-        .get("person")
-        .is_some_and(serde_json::Value::is_string);
     let Some(column) = crate::datasets::reading(dataset).person else {
         return Ok(());
     };
-    if is_stated || datasets::dataset(store, &add.name)?.is_some() {
-        return Ok(());
+    let mut sources = datasets::overlapping_sources(store, sketch)?;
+    let mut advice = choice(add, &column);
+    if datasets::dataset(store, &add.name)?.is_some() {
+        // Matching rows never close these.
+        let in_series = consent::series_sources(store)?;
+        sources.retain(|source| !in_series.contains(source));
+        advice = format!(
+            "to move its spending to these persons, run `fieldmark data add` again with {}",
+            advised("--person", &column)
+        );
     }
-    for source in datasets::overlapping_sources(store, sketch)? {
+    for source in sources {
         if covers_rows(store, &source)? {
             let doubt = format!(
-                "source '{source}' seems to have the same records, and its budget covers single rows; {}",
-                choice(add, &column)
+                "source '{source}' seems to have the same records, and its budget covers single rows; {advice}"
             );
             return Err(refusal(&column, &doubt));
         }

@@ -102,7 +102,7 @@ fn renews(handle: &NodeHandle, name: &str, asked: &EnrolRelease) -> Result<bool,
     let renewal = Renewal {
         opens: asked.new_budget,
         is_distinct: asked.distinct_records,
-        lacks_old_ids: false,
+        ..Renewal::default()
     };
     Ok(renewal.opens && generations::next(&handle.store, name, renewal)??.is_some())
 }

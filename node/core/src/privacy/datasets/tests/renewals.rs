@@ -9,6 +9,8 @@ const PLAIN: Renewal = Renewal {
     opens: false,
     is_distinct: false,
     lacks_old_ids: false,
+    is_narrow: None,
+    is_partial: false,
 };
 const BY_ID: Renewal = Renewal { opens: true, ..PLAIN };
 const STATED: Renewal = Renewal {
@@ -23,12 +25,23 @@ fn export(
     generation: Option<u32>,
     renewal: Renewal,
 ) -> Result<Vec<String>, CommandError> {
+    export_with(store, &["id", "input"], rows, generation, renewal)
+}
+
+/// The same with one column for each of these roles.
+fn export_with(
+    store: &mut MemoryStore,
+    roles: &[&str],
+    rows: std::ops::Range<u32>,
+    generation: Option<u32>,
+    renewal: Renewal,
+) -> Result<Vec<String>, CommandError> {
     let mut sketch = DatasetSketch::default();
     rows.clone()
         .for_each(|row| sketch.records.insert(&row.to_le_bytes()));
-    let id = DatasetColumn {
-        name: "id".into(),
-        role: "id".into(),
+    let column = |role: &&str| DatasetColumn {
+        name: (*role).into(),
+        role: (*role).into(),
         kind: "string".into(),
     };
     let dataset = Dataset {
@@ -36,7 +49,7 @@ fn export(
         source: "ward".into(),
         version: format!("{rows:?}"),
         reading: serde_json::json!({ "generation": generation }).to_string(),
-        schema: vec![id],
+        schema: roles.iter().map(column).collect(),
         snapshot: Some(DatasetSnapshot::default()),
         ..Dataset::default()
     };
@@ -75,12 +88,59 @@ fn a_generation_has_its_own_budget_and_closes_the_earlier_one() {
 fn old_rows_under_new_ids_are_refused_unless_the_owner_states_that_they_are_others() {
     let mut store = MemoryStore::default();
     export(&mut store, 0..100, None, PLAIN).unwrap();
-    assert!(is_unproven(export(&mut store, 50..200, Some(2), BY_ID)));
-    let warnings = export(&mut store, 50..200, Some(2), STATED).unwrap();
+    assert!(is_unproven(export(&mut store, 70..200, Some(2), BY_ID)));
+    let error = export(&mut store, 50..200, Some(2), STATED).unwrap_err();
+    assert!(
+        error.message.starts_with("50% of the data equals"),
+        "{}",
+        error.message
+    );
+    let warnings = export(&mut store, 70..200, Some(2), STATED).unwrap();
     assert!(
         warnings.concat().contains("rows of an earlier version"),
         "{warnings:?}"
     );
+}
+
+#[test]
+fn no_statement_excuses_old_rows_whose_values_cannot_be_compared() {
+    let mut store = MemoryStore::default();
+    export_with(&mut store, &[], 0..100, None, PLAIN).unwrap();
+    assert!(is_unproven(export_with(&mut store, &[], 100..200, None, BY_ID)));
+    let error = export_with(&mut store, &[], 90..200, None, STATED).unwrap_err();
+    assert!(
+        error.message.starts_with("10% of the data equals"),
+        "{}",
+        error.message
+    );
+    export_with(&mut store, &[], 100..200, None, STATED).unwrap();
+}
+
+#[test]
+fn a_later_generation_of_0_6_0_without_ids_still_needs_the_statement() {
+    let mut store = MemoryStore::default();
+    export_with(&mut store, &["input"], 0..100, None, PLAIN).unwrap();
+    export_with(&mut store, &["input"], 100..200, Some(2), BY_ID).unwrap();
+    assert!(generations::next(&store, "ward", BY_ID).unwrap().is_ok());
+    let content = ContentHash::of(br#"100..200 {"generation":2}"#.as_slice());
+    let stored = serde_json::json!({
+        "source": "ward.2", "dataset": "ward", "earlier": ["ward"], "has_all_ids": false, "content": content,
+    });
+    let mut writes = Batch::new();
+    Table::<serde_json::Value>::new(Column::Meta, b"persons/g/").put(&mut writes, b"ward.2", &stored);
+    store.commit(&writes).unwrap();
+    assert!(is_unproven(export_with(
+        &mut store,
+        &["input"],
+        200..300,
+        Some(3),
+        BY_ID
+    )));
+    let next = generations::next(&store, "ward", STATED)
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    assert_eq!(next.rows.map(|rows| rows.since), Some(2));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::months::{Asked, row};
 use super::*;
 
 impl Ward {
@@ -64,4 +65,32 @@ async fn a_name_keeps_rows_as_its_unit_until_its_owner_states_persons() {
         .await
         .unwrap_err();
     assert!(refusal.contains("--person none"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refresh_closes_no_source_whose_rows_it_has_gained() {
+    let ward = Ward::empty();
+    let header = "patient_id,label,a,b,ward";
+    let patients =
+        |records: std::ops::Range<usize>| Vec::from_iter(records.map(|at| format!("p{at},{}", row(at))));
+    let before = ward
+        .put("stays", header, &patients(0..100), Asked::Nothing)
+        .await
+        .unwrap();
+    let old = Vec::from_iter((200..300).map(row));
+    let added = ward
+        .put("old", "label,x,y,plan", &old, Asked::Nothing)
+        .await
+        .unwrap();
+    assert_eq!(added.dataset.source, "old");
+    ward.write_export("stays", header, &patients(0..300));
+    let refusal = ward.read_again("stays").await.unwrap_err();
+    assert!(
+        refusal.contains("source 'old'") && refusal.contains("--person patient_id"),
+        "{refusal}"
+    );
+    assert_eq!(
+        crate::private_eval::find(&ward.node, "stays").unwrap(),
+        before.dataset
+    );
 }
