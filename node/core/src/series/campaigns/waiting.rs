@@ -1,7 +1,7 @@
 //! A campaign whose last step had too few reports: who is ready, and when its author repeats the step.
 //!
 //! A company signs that it is ready with a Participation whose `returns_in` is the next window, so nothing else is stored. The author
-//! repeats the step once the minimum batch is ready. Nodes of 0.6.0 never sign that, so it also repeats the step at growing intervals.
+//! repeats the step once the minimum batch is ready. It also repeats the step at growing intervals, in case a company is ready without saying so.
 //! Nothing here depends on a dataset's records.
 
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};

@@ -63,7 +63,7 @@ pub(super) fn filter(
         None => renewing.enter_first(node, super::budget(add), &file, dataset)?,
     };
     let file = match generation {
-        Some(generation) => renewing.subset(node, &generation, &file, dataset)?,
+        Some(generation) => renewing.subset(node, &generation, file, dataset)?,
         None => file,
     };
     Ok((file, renewing))
@@ -205,15 +205,19 @@ impl Renewing {
         Ok(Some(generation))
     }
 
-    /// Writes a generation's snapshot. It does so even if nothing is left out, so that no record decides the stored options.
+    /// Writes a generation's snapshot. A first generation that leaves nothing out stays an ordinary dataset, whose file can be reopened.
     fn subset(
         &mut self,
         node: &NodeHandle,
         generation: &Generation,
-        file: &DatasetFile,
+        file: DatasetFile,
         dataset: &mut Dataset,
     ) -> Result<DatasetFile, Failure> {
-        let selection = Entries { node, generation }.select(file)?;
+        let selection = Entries { node, generation }.select(&file)?;
+        if generation.number() == 1 && selection.keep.len() as u64 == file.summary().records {
+            self.rosters = selection.rosters;
+            return Ok(file);
+        }
         let has_relatives = generation
             .rows
             .as_ref()
@@ -230,7 +234,7 @@ impl Renewing {
         }
         let keep = RecordSet::of_persons([selection.keep]);
         let (home, secret) = (node.home.path(), &node.home.dataset_secret);
-        let subset = snapshots::create_subset(home, dataset, file, (&keep, generation.number()), secret)?;
+        let subset = snapshots::create_subset(home, dataset, &file, (&keep, generation.number()), secret)?;
         let left_out = file.summary().records.saturating_sub(dataset.records);
         self.note = (left_out > 0)
             .then(|| format!("left out {left_out} records that have had an earlier budget{elsewhere}"));
