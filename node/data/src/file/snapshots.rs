@@ -104,7 +104,7 @@ impl DatasetFile {
     /// it is not a snapshot, lacks a column or cannot be read.
     #[must_use]
     pub fn roster_of_id_values(&self, columns: &[String], secret: &[u8; 32]) -> Option<Roster> {
-        self.values(columns)?
+        self.compared_values(columns)?
             .roster_with_ids(&self.path, secret, self.options.sort_bytes())
     }
 
@@ -112,17 +112,17 @@ impl DatasetFile {
     /// with equal values, the `new` ones come last. `None` as for [`Self::roster_of_id_values`].
     #[must_use]
     pub fn roster_of_values(&self, columns: &[String], new: &RecordSet, secret: &[u8; 32]) -> Option<Roster> {
-        self.values(columns)?
+        self.compared_values(columns)?
             .roster_of_copies(&self.path, new, secret, self.options.sort_bytes())
     }
 
     /// Passes those values of each record to `visit`, as numbers that are equal if the values are. `None` as for
     /// [`Self::roster_of_id_values`].
     pub fn visit_values(&self, columns: &[String], visit: impl FnMut(&[f64])) -> Option<()> {
-        self.values(columns)?.visit(visit)
+        self.compared_values(columns)?.visit(visit)
     }
 
-    fn values(&self, columns: &[String]) -> Option<Values> {
+    fn compared_values(&self, columns: &[String]) -> Option<Values> {
         let rows = self.snapshot.as_ref()?.rows(&self.options.used).ok()?;
         Values::new(Box::new(rows), columns)
     }
