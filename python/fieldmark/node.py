@@ -676,6 +676,8 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
     def leaderboard(self, challenge: str, *, wait: int | None = None, latest: bool = False) -> Scores:
         """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.
 
+        A wait raises `FieldmarkError` if the window is aborted.
+
         A series' name means its first window. `latest` selects the last window that has a result. Reasons to doubt the
         result are printed, and are in the table's `warnings` and its column `warning`. `conclusion` says what the scores mean.
 

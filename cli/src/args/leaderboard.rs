@@ -10,7 +10,7 @@ use super::series::Reference;
 pub(crate) struct Leaderboard {
     #[command(flatten)]
     pub(crate) challenge: Reference,
-    /// Wait up to this long for the result
+    /// Wait up to this long for the result, and fail if the window is aborted
     #[arg(long, value_name = "SECONDS")]
     pub(crate) wait: Option<u64>,
     /// Also write the leaderboard as a single HTML file

@@ -92,7 +92,39 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         return trend_of(&reader, args, out);
     }
     let query = query_of(args.weights.as_deref(), args.speed);
-    let mut board = wait(&reader, &format!("board{query}"), args.wait, out)?;
+    let board = wait(&reader, &format!("board{query}"), args.wait, out)?;
+    let failure = match args.wait {
+        Some(_) => abort_of(&Answer::<Board>::parse(&board)?.into_read()),
+        None => None,
+    };
+    let printed = print_board(global, &reader, board, is_latest, args, out);
+    // The abort is also why an export of the result would fail.
+    failure.map_or(printed, |failure| Err(failure.into()))
+}
+
+/// The failure of a wait for a window that has ended without a result.
+fn abort_of(board: &Board) -> Option<Failure> {
+    let cause = match board.phase.as_str() {
+        "aborted" => board.abort.as_deref().unwrap_or("no reason was given"),
+        "disagreement" => "the aggregators' transcripts differ",
+        _ => return None,
+    };
+    Some(Failure::new(
+        "failed",
+        format!("the window was aborted: {}", text::plain(cause)),
+    ))
+}
+
+/// Writes the files that were asked for, and prints the leaderboard, whose JSON is `board`.
+fn print_board(
+    global: &Global,
+    reader: &Reader,
+    mut board: String,
+    is_latest: bool,
+    args: &Leaderboard,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let query = query_of(args.weights.as_deref(), args.speed);
     if let Some(file) = &args.html {
         write(file, &reader.bytes(&format!("board.html{query}"))?, out)?;
     }
@@ -122,9 +154,9 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         }
         // The node's own bytes, which are the same on every node with the same records.
         None if out.is_json() => return out.raw(&board),
-        None => return show(&reader, is_latest, args, out),
+        None => return show(reader, is_latest, args, out),
     };
-    export(&reader, &format!("{path}{query}"), args, out)
+    export(reader, &format!("{path}{query}"), args, out)
 }
 
 /// On a private network, reports the names in a proof: in the leaderboard's JSON if that is printed, or else on standard error.

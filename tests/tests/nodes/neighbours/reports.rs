@@ -511,6 +511,8 @@ fn a_version_window_without_one_company_is_not_released() -> Result<()> {
     let file = harness.network.path("series.toml");
     fs::write(&file, plan["file"].as_str().context("no file")?)?;
     super::set_key(&file, "window_seconds = 60")?;
+    // Two reports are then enough for a result, so only the rule on windows withholds it.
+    super::set_key(&file, "min_batch = 2")?;
     harness.known(OPERATOR, &format!("challenge create {}", file.display()))?;
     together(&THREE, |company| {
         let data = Data {
@@ -547,7 +549,12 @@ fn a_version_window_without_one_company_is_not_released() -> Result<()> {
             "{terms}"
         );
     }
-    let board = harness.ask(OPERATOR, "leaderboard sign-in-use-v1 --wait 200")?;
+    let waited = harness.run(OPERATOR, "leaderboard sign-in-use-v1 --wait 200")?;
+    ensure!(
+        waited.code == Some(1) && format!("{waited:?}").contains("the window was aborted: it differs"),
+        "{waited:?}"
+    );
+    let board = harness.ask(OPERATOR, "leaderboard sign-in-use-v1")?;
     ensure!(
         board["phase"] == "aborted" && board["abort"].to_string().contains("subtracting the results"),
         "{board}"
