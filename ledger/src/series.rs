@@ -33,6 +33,14 @@ pub struct Window {
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn windows(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Window>, StoreError> {
+    every_window(store, challenge).map(newest)
+}
+
+/// As [`windows`], but in no order and also beyond [`WINDOWS_READ_MAX`].
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn every_window(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Window>, StoreError> {
     let Some(own) = tasks::challenge(store, challenge)? else {
         return Ok(Vec::new());
     };
@@ -40,7 +48,7 @@ pub fn windows(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Window>, St
     challenges.retain(|other| other.author == own.author);
     let has_own = |windows: &Vec<Window>| windows.iter().any(|window| window.challenge.id == own.id);
     let found = group(store, challenges)?.into_iter().find(has_own);
-    Ok(found.map(newest).unwrap_or_default())
+    Ok(found.unwrap_or_default())
 }
 
 /// The last `limit` windows that were signed on the schedule of a recurring task, in the order of signing. Reads no others.

@@ -84,6 +84,25 @@ pub struct Challenge {
 }
 
 impl Challenge {
+    /// The first window of a series, for a task like [`Task::example`](crate::task::Task::example). For tests and benches.
+    #[must_use]
+    pub fn example(task: RecordId) -> Self {
+        Self {
+            name: "field".into(),
+            scenario: String::new(),
+            task,
+            slices: vec![Slice {
+                name: "clean".into(),
+                description: String::new(),
+            }],
+            clean_slice: "clean".into(),
+            metric: "accuracy".into(),
+            previous: None,
+            witnesses: Vec::new(),
+            submissions: Rule::default(),
+        }
+    }
+
     /// Decodes and checks a payload.
     ///
     /// # Errors

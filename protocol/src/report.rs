@@ -2,6 +2,7 @@
 //! leader gets all of them, each helper its own with the digests of the others.
 
 use prost::Message;
+use serde::{Deserialize, Serialize};
 
 use crate::aggregation::BatchId;
 use crate::id::ContentHash;
@@ -35,6 +36,25 @@ pub enum ReportError {
     Signature(#[from] BadSignature),
 }
 
+/// Which of a company's successive exports a report covers, by its owner's statements. It never follows from a record.
+///
+/// After the first, it is the time of the statement in milliseconds since 1970.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Edition(pub u64);
+
+impl Edition {
+    /// The edition until the owner states that the records are new.
+    pub const FIRST: Self = Self(0);
+    /// Served or logged requests, which are new in every window.
+    pub const TRAFFIC: Self = Self(u64::MAX);
+
+    /// Whether two reports of one company have the same records, and so cancel in the difference of their results.
+    #[must_use]
+    pub fn cancels(self, other: Self) -> bool {
+        self == other && self != Self::TRAFFIC
+    }
+}
+
 /// What a report is about and whose it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Metadata {
@@ -46,6 +66,8 @@ pub struct Metadata {
     pub contributor: PublicKey,
     /// The certified node key that signs it.
     pub node_key: PublicKey,
+    /// Which records it covers.
+    pub edition: Edition,
 }
 
 impl Metadata {
@@ -56,6 +78,7 @@ impl Metadata {
             report_id: self.report_id.to_vec(),
             contributor: self.contributor.to_vec(),
             node_key: self.node_key.to_vec(),
+            edition: self.edition.0,
         }
     }
 
@@ -67,6 +90,7 @@ impl Metadata {
             contributor: PublicKey::from_slice(&wire.contributor)
                 .map_err(|_| ReportError::Field("contributor"))?,
             node_key: PublicKey::from_slice(&wire.node_key).map_err(|_| ReportError::Field("node key"))?,
+            edition: Edition(wire.edition),
         })
     }
 
@@ -98,6 +122,10 @@ fn signed_bytes(metadata: &Metadata, public_share: &[u8], digests: &[ContentHash
     bytes.extend(metadata.node_key.as_bytes());
     for digest in digests {
         bytes.extend(digest.as_bytes());
+    }
+    // Stored reports were signed without an edition. It is shorter than a digest, so the bytes are unambiguous.
+    if metadata.edition != Edition::FIRST {
+        bytes.extend(metadata.edition.0.to_be_bytes());
     }
     bytes
 }
@@ -355,6 +383,7 @@ mod tests {
             report_id: ReportId::new([2; 16]),
             contributor: PublicKey::new([3; 32]),
             node_key: node.public(),
+            edition: Edition::FIRST,
         };
         Report::sign(&node, metadata, vec![7; 10], vec![vec![1], vec![2], vec![3]])
     }
@@ -393,6 +422,30 @@ mod tests {
             let mut wire = sample().to_wire();
             change(wire.metadata.as_mut().unwrap());
             assert!(matches!(Report::check(wire), Err(ReportError::Signature(_))));
+        }
+    }
+
+    #[test]
+    fn a_changed_edition_fails_the_signature_at_every_seat() {
+        let editions = [Edition::FIRST, Edition(7), Edition::TRAFFIC];
+        for edition in editions {
+            let metadata = Metadata {
+                edition,
+                ..sample().metadata
+            };
+            let report = Report::sign(
+                &SecretKey::from_seed(&[4; 32]),
+                metadata,
+                Vec::new(),
+                vec![vec![1], vec![2]],
+            );
+            for claimed in editions {
+                let mut shown = report.clone();
+                shown.metadata.edition = claimed;
+                let at_helper = SeatReport::check(shown.for_seat(1).unwrap().to_wire(), 1);
+                assert_eq!(at_helper.is_ok(), claimed == edition);
+                assert_eq!(Report::check(shown.to_wire()).is_ok(), claimed == edition);
+            }
         }
     }
 

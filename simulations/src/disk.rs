@@ -168,6 +168,8 @@ fn budget_violation(before: &[u8], after: &[u8]) -> Option<String> {
                 (before, now) if before == now => {}
                 (ChargeState::Reserved, ChargeState::Committed | ChargeState::Refunded)
                 | (ChargeState::Refunded, ChargeState::ChargedAgain) => {}
+                // The result lacks the report. The checker of budgets confirms that at the end.
+                (ChargeState::Committed, ChargeState::Refunded) => {}
                 (before, now) => {
                     return Some(format!(
                         "a budget made of a charge that was {before:?} one {now:?}"

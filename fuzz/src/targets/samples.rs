@@ -13,7 +13,7 @@ use fieldmark_protocol::fork::EquivocationProof;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named, Offer, PrivateNetwork, Ticket};
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::report::{Metadata, Receipt, Report};
+use fieldmark_protocol::report::{Edition, Metadata, Receipt, Report};
 use fieldmark_protocol::submission::{Admission, Decision, Rule, Submission};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::wire::{announcement, rpc_request, rpc_response};
@@ -314,6 +314,7 @@ fn a_report() -> Report {
         report_id: ReportId::new([2; 16]),
         contributor: key(3).public(),
         node_key: node.public(),
+        edition: Edition::FIRST,
     };
     Report::sign(
         &node,

@@ -17,7 +17,8 @@ use fieldmark_node_core::views::simulated::Signer;
 use fieldmark_node_core::{NodeOptions, aggregation::params};
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::report::{Metadata, Report};
+use fieldmark_protocol::challenge::Challenge;
+use fieldmark_protocol::report::{Edition, Metadata, Report};
 use fieldmark_protocol::task::{Aggregator, PATIENCE_MS_RANGE, Statistic, Task};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, ReportId, SecretKey, wire};
 use prost::Message;
@@ -99,13 +100,22 @@ impl Workload {
             task: record.id(),
             window: 0,
         };
+        let payload = Challenge::example(batch.task).encode();
+        let challenge = Record::sign(
+            &operator,
+            operator.public(),
+            Some((0, batch.task)),
+            Kind::Challenge,
+            payload,
+            now,
+        );
         let certificates = (0..options.reports).map(|number| certificate(number, now));
         Self {
             shape: params::shape(&task),
             committee: certified(&task),
             task,
             batch,
-            records: std::iter::once(record).chain(certificates).collect(),
+            records: [record, challenge].into_iter().chain(certificates).collect(),
             reports: options.reports,
         }
     }
@@ -268,6 +278,7 @@ fn report(workload: &Workload, number: usize, values: Vec<u64>) -> (PublicKey, V
         report_id: ReportId::from_slice(&seed("report", number)[..16]).expect("16 bytes"),
         contributor: identity.public(),
         node_key: node.public(),
+        edition: Edition::FIRST,
     };
     let job = Job::Shares(ShareJob::Shard {
         shape: workload.shape,

@@ -58,6 +58,7 @@ impl Order {
             report_id: ReportId::new(id),
             contributor: keys.identity.public(),
             node_key: keys.node.public(),
+            edition: self.metadata.edition,
         };
         let seed = *blake3::keyed_hash(&self.seed, &id).as_bytes();
         Self {

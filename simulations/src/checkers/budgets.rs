@@ -1,4 +1,4 @@
-//! Budgets: never overspent, charged exactly once by who took part, and given back only for an abort.
+//! Budgets: never overspent, charged exactly once by who took part, and given back only for an abort or a result without the report.
 
 use fieldmark_fl::budget::{Charge, ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
@@ -8,7 +8,9 @@ use fieldmark_node_core::privacy::budgets;
 use fieldmark_node_core::series::contributor::{Contribution, State, charge_id, contributions, kept};
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
+use fieldmark_protocol::{PublicKey, ReportId};
 
+use super::aggregation::concluded;
 use super::{Evidence, Violations, Witness};
 use crate::participant::Role;
 
@@ -23,6 +25,7 @@ pub(super) fn are_kept(evidence: &Evidence, task: &Task, view: &BatchView) -> Re
     for company in evidence.with(|role| matches!(role, Role::Company(_))) {
         let identity = company.participant.identity();
         let reported = evidence.reported.contains(&(view.batch, identity));
+        let spent = spent && !is_left_out(evidence, view, &identity)?;
         let mut found = company_violations(company, view, cost, (reported, spent), batches)?;
         found.extend(time_violation(company, task, view)?);
         violations.extend(
@@ -64,6 +67,17 @@ fn is_spent(evidence: &Evidence, view: &BatchView) -> Result<bool, StoreError> {
         .partition(|(seat, _)| evidence.is_adversary(&seat.identity));
     let keepers = if honest.is_empty() { liars } else { honest };
     Ok(!keepers.is_empty() && keepers.iter().all(|(_, ending)| *ending == Ending::Published))
+}
+
+/// Whether the batch was released without any report of a company, by the conclusion of an honest aggregator if there is one.
+fn is_left_out(evidence: &Evidence, view: &BatchView, company: &PublicKey) -> Result<bool, StoreError> {
+    let aggregator = evidence.all(|role| matches!(role, Role::Aggregator(_))).next();
+    let Some(aggregator) = aggregator.filter(|_| view.phase == Phase::Released) else {
+        return Ok(false);
+    };
+    let is_of_others = |id: ReportId| evidence.uploads.get(&id) != Some(company);
+    let conclusion = concluded(&aggregator.store, view.batch)?;
+    Ok(conclusion.is_some_and(|[accepted, _]| accepted.into_iter().all(is_of_others)))
 }
 
 fn company_violations(

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::aggregation::{BatchId, RejectionReason};
-use fieldmark_protocol::machine::{Batch, Read, StoreError};
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{PublicKey, ReportId, wire};
@@ -429,6 +429,25 @@ fn conclude(
             return invalid("the conclusion rejects a report that this node never received");
         }
     }
-    member::save(ctx, batch, member::CONCLUDED, message.encode_to_vec());
+    let mut writes = drop_omitted(&ctx.view, batch, &concluded)?;
+    member::put(
+        &mut writes,
+        batch,
+        member::CONCLUDED,
+        &[],
+        message.encode_to_vec(),
+    );
+    ctx.persist(writes);
     Ok(done)
+}
+
+/// The writes that delete this node's shares of the reports that a conclusion omits.
+fn drop_omitted(store: &dyn Read, batch: BatchId, concluded: &Concluded) -> Result<Batch, StoreError> {
+    let mut writes = Batch::new();
+    let shown = store.scan_all(Column::Aggregation, &member::key(batch, member::FIRST, &[]))?;
+    let ids = shown.iter().filter_map(|(_, id)| ReportId::from_slice(id).ok());
+    for id in ids.filter(|id| concluded.omits(id)) {
+        member::drop_share(&mut writes, batch, &id);
+    }
+    Ok(writes)
 }

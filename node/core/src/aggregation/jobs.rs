@@ -348,7 +348,7 @@ fn read_sum(vdaf: &Vdaf, sum: &[u8]) -> Result<AggregateShare, String> {
 mod tests {
     use super::*;
     use fieldmark_fl::seal;
-    use fieldmark_protocol::report::Report;
+    use fieldmark_protocol::report::{Edition, Report};
     use fieldmark_protocol::{PublicKey, RecordId, ReportId, SecretKey};
 
     const SEATS: u8 = 3;
@@ -368,6 +368,7 @@ mod tests {
             report_id: ReportId::new([2; 16]),
             contributor: PublicKey::new([3; 32]),
             node_key: node.public(),
+            edition: Edition::FIRST,
         };
         let keys: Vec<_> = (1..=SEATS).map(|seat| seal::keypair(&[seat; 32])).collect();
         let values = vec![0; shape.vdaf().unwrap().schema().unwrap().len()];

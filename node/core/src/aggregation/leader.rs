@@ -2,11 +2,12 @@
 //! the helpers and concludes the batch.
 //!
 //! This file routes uploads, time and answers; [`led`] is one batch with its stages, [`verify`] its joint
-//! verification, [`inbox`] the stored reports. Reports, the closing, each chunk's verdicts and the
+//! verification, [`conclusion`] its end, [`inbox`] the stored reports. Reports, the closing, each chunk's verdicts and the
 //! conclusion are durable; everything in between is repeated after a restart, and helpers answer repeated
 //! requests alike. Reports are verified in chunks, several under way at a time so that every core of every
 //! aggregator has work; both are bounded, so memory does not grow with the number of reports.
 
+mod conclusion;
 pub(super) mod inbox;
 mod keys;
 mod led;

@@ -8,6 +8,7 @@
 //! report id ‖ verdict (leader), `F` ‖ identity → first report id seen (helper),
 //! `S` ‖ report id → verification state and verifier share, until it is finished (helper),
 //! `J` ‖ report id → why it was rejected here (helper), `O` ‖ report id → output share,
+//! `E` ‖ report id → its edition, unless that is the first,
 //! `D` the batch as concluded, `M` what the replicate groups were drawn from, `A` number of output shares
 //! added up ‖ their sum (of one group after the other), `N` noisy share ‖ nonce. Where a task has groups, `K`
 //! is the nonce whose digest is the share of the key, and the leader keeps `G`, too.
@@ -16,13 +17,13 @@
 //! Beside the batches stand the ids of all reports ever taken, `report-id/` ‖ id → task id ‖ window ‖
 //! contributor: a report is unique by its id for ever.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use fieldmark_ledger::identity;
 use fieldmark_protocol::aggregation::{BatchId, RejectionReason, Transcript};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
-use fieldmark_protocol::report::Metadata;
+use fieldmark_protocol::report::{Edition, Metadata};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{PublicKey, ReportId, groups, merkle, wire};
 use prost::Message;
@@ -47,6 +48,10 @@ pub(crate) const GROUP_SEED: u8 = b'M';
 pub(crate) const NOISY: u8 = b'N';
 pub(crate) const UPLOADS: u8 = b'U';
 pub(crate) const ADDED: u8 = b'A';
+const EDITION: u8 = b'E';
+
+/// The companies of a batch, each with the edition of its report.
+pub(crate) type Reporters = BTreeMap<PublicKey, Edition>;
 
 pub(crate) fn key(batch: BatchId, tag: u8, rest: &[u8]) -> Vec<u8> {
     let mut key = batch.key();
@@ -96,10 +101,15 @@ pub(crate) fn drop_used(writes: &mut Batch, batch: BatchId, concluded: &Conclude
         delete(writes, batch, OUTPUT, id.as_bytes());
     }
     for id in concluded.rejected.keys() {
-        delete(writes, batch, OUTPUT, id.as_bytes());
-        delete(writes, batch, STATE, id.as_bytes());
+        drop_share(writes, batch, id);
     }
     delete(writes, batch, ADDED, &[]);
+}
+
+/// Deletes this member's share of a report that is not counted.
+pub(crate) fn drop_share(writes: &mut Batch, batch: BatchId, id: &ReportId) {
+    delete(writes, batch, OUTPUT, id.as_bytes());
+    delete(writes, batch, STATE, id.as_bytes());
 }
 
 /// A 32-byte value.
@@ -178,13 +188,40 @@ fn id_value(metadata: &Metadata) -> Vec<u8> {
     [metadata.batch.key().as_slice(), metadata.contributor.as_bytes()].concat()
 }
 
-/// Takes note that a report id is used.
+/// Takes note that a report id is used, by whom and for which edition.
 pub(crate) fn note_id(writes: &mut Batch, metadata: &Metadata) {
     writes.put(
         Column::Aggregation,
         id_key(&metadata.report_id),
         id_value(metadata),
     );
+    if metadata.edition != Edition::FIRST {
+        let edition = metadata.edition.0.to_be_bytes();
+        put(
+            writes,
+            metadata.batch,
+            EDITION,
+            metadata.report_id.as_bytes(),
+            edition,
+        );
+    }
+}
+
+/// The company that sent a report.
+pub(crate) fn contributor(store: &dyn Read, id: &ReportId) -> Result<Option<PublicKey>, StoreError> {
+    let noted = store.get(Column::Aggregation, &id_key(id))?;
+    Ok(noted
+        .and_then(|value| value.last_chunk().copied())
+        .map(PublicKey::new))
+}
+
+fn edition(store: &dyn Read, batch: BatchId, id: &ReportId) -> Result<Edition, StoreError> {
+    let Some(bytes) = get(store, batch, EDITION, id.as_bytes())? else {
+        return Ok(Edition::FIRST);
+    };
+    let number = <[u8; 8]>::try_from(bytes.as_slice());
+    let number = number.map_err(|_| damaged(batch, EDITION, id.as_bytes(), "not an edition"))?;
+    Ok(Edition(u64::from_be_bytes(number)))
 }
 
 /// Whether a report id was used before, in another window or by another contributor.
@@ -258,18 +295,20 @@ impl Concluded {
         Ok(Some(Self::from_wire(&wire).ok_or_else(damaged)?))
     }
 
-    /// The identities whose reports were accepted.
-    pub(crate) fn contributors(&self, store: &dyn Read) -> Result<BTreeSet<PublicKey>, StoreError> {
-        let mut found = BTreeSet::new();
+    /// The companies whose reports were accepted.
+    pub(crate) fn reporters(&self, store: &dyn Read, batch: BatchId) -> Result<Reporters, StoreError> {
+        let mut found = Reporters::new();
         for id in &self.accepted {
-            let noted = store.get(Column::Aggregation, &id_key(id))?;
-            found.extend(
-                noted
-                    .and_then(|value| value.last_chunk().copied())
-                    .map(PublicKey::new),
-            );
+            if let Some(company) = contributor(store, id)? {
+                found.insert(company, edition(store, batch, id)?);
+            }
         }
         Ok(found)
+    }
+
+    /// Whether a report is neither accepted nor rejected.
+    pub(crate) fn omits(&self, id: &ReportId) -> bool {
+        self.accepted.binary_search(id).is_err() && !self.rejected.contains_key(id)
     }
 
     /// The accepted reports in the order of the Transcript's root: sorted, or as they were drawn into groups.
@@ -354,6 +393,7 @@ mod tests {
             report_id: id(7),
             contributor: PublicKey::new([contributor; 32]),
             node_key: PublicKey::new([9; 32]),
+            edition: Edition::FIRST,
         }
     }
 

@@ -11,7 +11,7 @@
 //! seconds an abort that came in time: whichever of them a contributor trusts, it finds that one's word. An
 //! aggregator that aborted never publishes its share afterwards, which is what makes a refund sound.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Ending, Phase};
@@ -48,7 +48,7 @@ pub const ADD_MAX: usize = 256;
 pub const ADD_BYTES_MAX: usize = 4 << 20;
 /// Time that a node needs to hear from the others: after it starts, and for the leader's abort.
 const GRACE_MS: u64 = 5_000;
-/// Time between two comparisons of a waiting version window, each of which reads its whole series.
+/// Time between two searches for the series of a concluded window.
 const COMPARE_MS: u64 = 2_000;
 /// Longest label of a member. Five must fit into the 512 bytes of an abort's detail, or a long name could prevent the abort.
 const LABEL_BYTES_MAX: usize = 90;
@@ -58,8 +58,10 @@ const LABEL_BYTES_MAX: usize = 90;
 pub(crate) struct Reveal {
     /// Batches this node aggregates that have not ended, with when it took them up and when they are due.
     active: BTreeMap<BatchId, (u64, u64)>,
-    /// When the version windows that wait for an earlier window are compared with it again.
+    /// When the windows whose series is not known here are checked again.
     compare_at: BTreeMap<BatchId, u64>,
+    /// The windows that have passed the [`overlap`] rule. One that is concluded later is compared with them in its own check.
+    compared: BTreeSet<BatchId>,
 }
 
 impl Machine for Reveal {
@@ -122,6 +124,7 @@ impl Reveal {
         if over {
             self.active.remove(&batch);
             self.compare_at.remove(&batch);
+            self.compared.remove(&batch);
             let reports = view.transcript().map_or(0, |t| t.count);
             member::notify(ctx, batch, phase_name(&view.phase), reports);
         }
@@ -138,14 +141,17 @@ impl Reveal {
         concluded: &Concluded,
     ) -> Result<bool, StoreError> {
         let own = task.seat(&ctx.node_key()).and_then(|seat| view.seats.get(seat));
-        if own.is_none_or(|own| own.commitment.is_some()) {
+        if own.is_none_or(|own| own.commitment.is_some()) || self.compared.contains(&view.batch) {
             return Ok(true);
         }
         if self.compare_at.get(&view.batch).is_some_and(|at| ctx.now < *at) {
             return Ok(false);
         }
-        match overlap::check(&ctx.view, (view.batch, task), concluded)? {
-            Overlap::Safe => return Ok(true),
+        match overlap::check(&ctx.view, &ctx.node_key(), view.batch, task, concluded)? {
+            Overlap::Safe => {
+                self.compared.insert(view.batch);
+                return Ok(true);
+            }
             Overlap::Undecided => drop(
                 self.compare_at
                     .insert(view.batch, ctx.now.saturating_add(COMPARE_MS)),

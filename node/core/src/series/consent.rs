@@ -15,6 +15,7 @@ use fieldmark_ledger::series::{self, Series, SeriesKind};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
+use fieldmark_protocol::report::Edition;
 use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,7 @@ mod archive;
 mod basis;
 mod dataset;
 mod earlier;
+mod edition;
 mod history;
 mod listing;
 mod machine;
@@ -138,6 +140,9 @@ pub(super) struct Consent {
     /// Whether a feedback series allowed logged predictions when its trusted mode ended. That pauses it in the same way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_mode: bool,
+    /// The edition of its next report of a dataset.
+    #[serde(default)]
+    edition: Edition,
     pub(super) choice: Choice,
     is_ended: bool,
     /// Excludes archived windows, unless they were loaded.
@@ -209,6 +214,7 @@ impl Consent {
             earlier_terms: None,
             awaits_population: None,
             awaits_mode: false,
+            edition: Edition::FIRST,
             choice,
             is_ended: false,
             windows: Vec::new(),
@@ -220,6 +226,7 @@ impl Consent {
         for mut earlier in of_series(store, &agreed.id)? {
             earlier.load_archived(store, None)?;
             consent.replaces.push(earlier.series);
+            consent.edition = consent.edition.max(earlier.edition);
             if earlier.enrolment().is_some() {
                 consent.earlier_terms = Some(earlier.terms_of(consent.window.saturating_sub(1)));
             }

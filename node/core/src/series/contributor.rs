@@ -3,7 +3,7 @@
 //! Order: the models pass their public samples, the budget is reserved, then the first record is read. The
 //! report is durable before it is uploaded, and leaves at a time that was fixed with the charge
 //! ([`Schedule`]), or at a noisy earlier one ([`send_time`]).
-//! A charge is given back only for the aborts that [`refund`] asks for, or if the report never left.
+//! A charge is given back only for the aborts and omissions that [`refund`] asks for, or if the report never left.
 //! A crash at any point repeats work, never a charge. In trusted mode the records are scored before the node is asked, and their
 //! sums are stored in the same write as the charge.
 
@@ -33,7 +33,7 @@ use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
-use fieldmark_protocol::report::{Metadata, Report};
+use fieldmark_protocol::report::{Edition, Metadata, Report};
 use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::wire::rpc_response;
@@ -102,12 +102,11 @@ pub enum State {
         /// The leader's time of receipt.
         received_at_ms: u64,
     },
-    /// The leader refused the report. The leader holds it all the same, so the charge stays until the batch
-    /// ends: aborts give it back.
+    /// The leader refused the report. The leader holds it all the same, so the charge stays until the batch ends.
     Refused,
     /// The batch was released with this report, and that is proven.
     Counted,
-    /// The batch was aborted before any share was public, and the charge was given back.
+    /// The batch was aborted before any share was public, or released without the report, and the charge was given back.
     Refunded,
     /// It ended without a report.
     Failed,
@@ -142,6 +141,12 @@ pub struct Contribution {
     /// The campaign that the task is a step of; absent in contributions of earlier versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub campaign: Option<RecordId>,
+    /// Which of the company's records it covers.
+    #[serde(default)]
+    pub edition: Edition,
+    /// Whether it was refunded because the batch was released without it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_left_out: bool,
     /// How far it has come.
     #[serde(flatten)]
     pub state: State,
@@ -209,6 +214,8 @@ impl Contribution {
             version: String::new(),
             epsilon_max: None,
             campaign: None,
+            edition: Edition::FIRST,
+            is_left_out: false,
             state: State::Lost,
             schedule: Schedule::default(),
             detail: detail.to_owned(),
@@ -313,6 +320,7 @@ impl Contribution {
             State::Uploaded { .. } => "the leader received the report",
             State::Refused => "the leader rejected the report",
             State::Counted => "the report was counted",
+            State::Refunded if self.is_left_out => "the report was not counted, and the budget was refunded",
             State::Refunded => "the task was aborted and the budget was refunded",
             State::Failed => "the contribution ended without a report",
             State::Lost => return format!("you already took part in '{challenge}': {}", self.detail),
@@ -501,6 +509,8 @@ impl Contributor {
                 TaskKind::Challenge | TaskKind::Feedback(_) => None,
             },
             campaign: view.task.campaign_id(),
+            edition: consent.edition_for(ctx, view, dataset)?,
+            is_left_out: false,
             state: State::Joined,
             schedule: Schedule::default(),
             detail: String::new(),
@@ -599,7 +609,7 @@ impl Contributor {
             State::Charged { values } => {
                 // Dropping the report here would start the next task at a time that depends on the records.
                 if let Ok(recipients) = upload::recheck(ctx, &view, &contribution)? {
-                    shard(ctx, &view.task, batch, recipients, values.clone());
+                    shard(ctx, &view.task, &contribution, recipients, values.clone());
                 }
                 Ok(())
             }
@@ -675,15 +685,17 @@ fn is_sharding(ctx: &Context<'_>, batch: BatchId) -> bool {
 fn shard(
     ctx: &mut Context<'_>,
     task: &Task,
-    batch: BatchId,
+    contribution: &Contribution,
     recipients: CertifiedCommittee,
     values: Vec<u64>,
 ) {
+    let batch = contribution.batch();
     let metadata = Metadata {
         batch,
         report_id: inclusion::draw_report_id(ctx, batch),
         contributor: ctx.identity(),
         node_key: ctx.node_key(),
+        edition: contribution.edition,
     };
     let job = ShareJob::Shard {
         shape: params::shape(task),

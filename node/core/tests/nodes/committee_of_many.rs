@@ -29,8 +29,9 @@ use fieldmark_node_core::views::simulated::Signer;
 use fieldmark_node_core::{NodeCore, NodeOptions, aggregation::params, aggregation::reveal};
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Column, Read, Store};
-use fieldmark_protocol::report::{Metadata, Report};
+use fieldmark_protocol::report::{Edition, Metadata, Report};
 use fieldmark_protocol::task::{Aggregator, Task};
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, ReportId, SecretKey, wire};
@@ -132,6 +133,16 @@ impl World {
             window: 0,
         };
         take(&mut store, &record);
+        let payload = Challenge::example(batch.task).encode();
+        let challenge = Record::sign(
+            operator,
+            operator.public(),
+            Some((0, batch.task)),
+            Kind::Challenge,
+            payload,
+            NOW,
+        );
+        take(&mut store, &challenge);
         for number in 0..reports {
             let (identity, node) = contributor(number);
             let hpke = PublicKey::new([7; 32]);
@@ -318,6 +329,7 @@ fn report(world: &World, number: usize) -> (PublicKey, Report) {
         report_id: ReportId::from_slice(&seed("report", number)[..16]).unwrap(),
         contributor: identity.public(),
         node_key: node.public(),
+        edition: Edition::FIRST,
     };
     let job = Job::Shares(ShareJob::Shard {
         shape: params::shape(&world.task),

@@ -184,6 +184,9 @@ pub(super) fn report(name: &str, own: &Contribution) -> Option<HealthProblem> {
     Some(match own.state {
         State::Refused => REFUSED.problem(format!("the report to '{name}' was refused: {cause}")),
         State::Failed => FAILED.problem(format!("the report to '{name}' failed: {cause}")),
+        State::Refunded if own.is_left_out => {
+            FAILED.problem(format!("the report to '{name}' was not counted: {cause}"))
+        }
         State::Refunded => FAILED.problem(format!("a window of '{name}' was aborted: {cause}")),
         // Any earlier, the start of the condition would reveal how long the records took to evaluate.
         State::Uploaded { .. } | State::Counted if is_empty => {

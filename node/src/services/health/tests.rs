@@ -113,6 +113,16 @@ fn a_report_has_a_condition_only_once_it_is_sent_or_has_ended() {
 }
 
 #[test]
+fn a_report_that_was_left_out_is_not_called_aborted() {
+    let own = json!({
+        "task": RecordId::new([1; 32]), "window": 0, "dataset": "d", "source": "d", "state": "refunded",
+        "is_left_out": true, "detail": "the cause",
+    });
+    let problem = checks::report("live", &serde_json::from_value(own).unwrap()).unwrap();
+    assert!(format!("{problem:?}").contains("the report to 'live' was not counted: the cause"));
+}
+
+#[test]
 fn changed_terms_and_a_skipped_window_are_reported() {
     let mut store = MemoryStore::new();
     let task = Task::example();

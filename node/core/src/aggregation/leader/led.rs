@@ -10,9 +10,7 @@ use fieldmark_protocol::report::Report;
 use fieldmark_protocol::task::{REPORTS_MAX, Task};
 use fieldmark_protocol::wire::rpc_request;
 use fieldmark_protocol::{PublicKey, ReportId, groups, wire};
-use prost::Message;
 
-use super::inbox::{self, Body};
 use super::keys::{Keys, Said};
 use super::verifying::Verifying;
 use super::{CHUNK, CHUNK_BYTES_MAX, RETRY_MS};
@@ -85,6 +83,8 @@ pub(super) struct Led {
     pub(super) reports: u64,
     /// Of them, rejected when the batch was verified before the deadline.
     pub(super) rejected: u64,
+    /// The reports at the last verification before the deadline. Only a further one can close the window early.
+    pub(super) verified: u64,
     /// How many reports were one from every eligible company, at the last [`Self::recount`].
     complete_at: Option<u64>,
     /// Contributors, for progress queries.
@@ -102,6 +102,7 @@ impl Led {
             stage: Stage::Collecting,
             reports,
             rejected: 0,
+            verified: 0,
             complete_at: task.closes_when_complete().then(|| task.reports_needed()),
             listed: Vec::new(),
             sizes: Sizes::of(task)?,
@@ -137,13 +138,14 @@ impl Led {
     }
 
     /// How many reports close the window before its deadline.
-    fn closes_with(&self) -> Option<u64> {
+    pub(super) fn closes_with(&self) -> Option<u64> {
         let stated = (self.task.reports_expected != 0).then_some(u64::from(self.task.reports_expected));
         stated.into_iter().chain(self.complete_at).min()
     }
 
     pub(super) fn is_over(&self, now: u64) -> bool {
-        now >= self.task.closes_at_ms || self.closes_with().is_some_and(|count| self.may_count() >= count)
+        let is_complete = self.closes_with().is_some_and(|count| self.may_count() >= count);
+        now >= self.task.closes_at_ms || is_complete && self.reports > self.verified
     }
 
     /// Counts the eligible companies again if the window seems complete, so that it also waits for those admitted meanwhile.
@@ -430,35 +432,5 @@ impl Led {
         member::put(&mut writes, batch, member::COMMITMENTS, &[], commitments);
         ctx.persist(writes);
         self.stage = Stage::Verifying(Box::new(Verifying::new(key, key_shares)));
-    }
-
-    /// Every report is decided.
-    fn conclude(&mut self, ctx: &mut Context<'_>, batch: BatchId) -> Result<(), StoreError> {
-        let mut concluded = Concluded::default();
-        inbox::each(&ctx.view, batch, self.sizes.chunk(), |taken| match taken.body {
-            Body::Decided(id, Ok(())) => concluded.accepted.push(id),
-            Body::Decided(id, Err(reason)) => {
-                concluded.rejected.insert(id, reason);
-            }
-            Body::Waiting(_) => {}
-        })?;
-        concluded.accepted.sort_unstable();
-        let accepted = u64::try_from(concluded.accepted.len()).unwrap_or(u64::MAX);
-        self.recount(&ctx.view, batch)?;
-        if ctx.now < self.task.closes_at_ms && self.closes_with().is_some_and(|count| accepted < count) {
-            // Too few of them count: the window goes on until enough do, or until its deadline.
-            self.rejected = self.reports.saturating_sub(accepted);
-            self.stage = Stage::Collecting;
-            let mut writes = Batch::new();
-            member::delete(&mut writes, batch, member::CLOSED, &[]);
-            ctx.persist(writes);
-            return Ok(());
-        }
-        let value = concluded.to_wire(batch).encode_to_vec();
-        member::save(ctx, batch, member::CONCLUDED, value);
-        member::notify(ctx, batch, "concluded", accepted);
-        self.stage = Stage::Concluding(BTreeMap::new());
-        self.ask_helpers(ctx.now, Ask::Conclude);
-        Ok(())
     }
 }

@@ -245,3 +245,22 @@ fn after_a_refund_persons_still_pay_for_the_send_time_and_may_enter_another_wind
     };
     assert_eq!(books.charge(&second, &[1, 2]), [1, 2]);
 }
+
+#[test]
+fn persons_who_were_left_out_of_a_result_pay_nothing_and_may_enter_another_window() {
+    let mut books = Books::new(None);
+    let first = Terms {
+        windows_max: Some(1),
+        ..books.terms(1, 10)
+    };
+    let second = Terms {
+        key: ContentHash::new([2; 32]),
+        ..first.clone()
+    };
+    assert_eq!(books.charge(&first, &[1, 2]), [1, 2]);
+    books.change(|population, _, _| {
+        population.filter.commit(&[1; 32]).unwrap();
+        population.filter.refund(&[1; 32]).unwrap();
+    });
+    assert_eq!(books.charge(&second, &[1, 2]), [1, 2]);
+}

@@ -183,7 +183,8 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
         .max()
         .unwrap_or(0);
     let mut first_early_window = before.iter().map(Consent::first_early_window).max().unwrap_or(0);
-    if join.is_new(&ctx.view, view)? {
+    let is_new = join.is_new(&ctx.view, view)?;
+    if is_new {
         for (_, other) in own_reports(&ctx.view, view)? {
             match (
                 other.task.statistics.extra.version_window,
@@ -208,9 +209,11 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
         epsilon_max: Some(join.epsilon_max),
         label_map: join.label_map.clone(),
     };
-    Ok(Ok(
-        Consent::new(&ctx.view, view, choice)?.previewed(join.is_dry_run)
-    ))
+    let mut consent = Consent::new(&ctx.view, view, choice)?.previewed(join.is_dry_run);
+    if is_new {
+        consent.state_new_records(ctx)?;
+    }
+    Ok(Ok(consent))
 }
 
 /// Whether a consent that is given now covers an open version window or early window that lacks this node's report.
@@ -366,10 +369,11 @@ impl Consent {
         }
         let releases = |view: &TaskView| BTreeSet::from_iter(view.task.statistics.releases.iter().copied());
         let mut found = Earlier::Absent;
-        for (_, other) in own_reports(store, view)? {
+        for (own, other) in own_reports(store, view)? {
             if self.has_same_records(&other.task) && (is_early || releases(&other) == releases(view)) {
                 match batch::batch(store, other.batch())?.phase {
-                    Phase::Released => return Ok(Earlier::Released),
+                    // Until the aggregators have responded, the result may lack the report.
+                    Phase::Released if own.state.ended() => return Ok(Earlier::Released),
                     Phase::Aborted => {}
                     _ => found = Earlier::Pending,
                 }

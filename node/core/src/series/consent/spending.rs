@@ -37,8 +37,8 @@ impl Consent {
 
     /// The total cost of the windows that count, and their tasks.
     ///
-    /// A window counts from the write that joins it, and stops counting only if its report provably never left: a refund after
-    /// an abort can be charged again. A campaign repeats aborted rounds, so its steps count while they are charged.
+    /// A window counts from the write that joins it, until its report provably never left, or a standing consent's dataset is
+    /// refunded. A campaign repeats aborted rounds, so its steps count while they are charged.
     /// A noisy send time always counts.
     pub(super) fn spent(&self, store: &dyn Read) -> Result<(Rho, BTreeSet<RecordId>), StoreError> {
         let filters = budgets::closed(budgets::filters(store))?;
@@ -58,8 +58,10 @@ impl Consent {
             false => Vec::new(),
         };
         for own in contributor::contributions(store)? {
-            // The limit is that of one dataset, which is reported again after every window with too few companies.
-            let is_repeated = self.reports_dataset() && own.state == State::Refunded;
+            // A dataset is reported again after every window without a result for it, which must not use up the limit.
+            let is_repeated = own.state == State::Refunded
+                && (self.reports_dataset() || matches!(self.choice.scope, Scope::Challenge(_)));
+            // The limit of a feedback series is that of one dataset.
             if self.reports_dataset() && (own.dataset != self.choice.dataset || earlier.contains(&own.source))
             {
                 continue;

@@ -258,10 +258,25 @@ fn windows_that_open_together_share_the_limit() {
 }
 
 #[test]
-fn a_refunded_report_counts_and_one_that_never_left_does_not() {
+fn refunded_reports_do_not_use_up_the_limit_unless_they_are_charged_again() {
     let mut series = Series::new();
     series.follow(series.first, TWO_WINDOWS).unwrap();
-    series.sent(0, State::Refunded, true);
+    for window in 0..3 {
+        series.sent(window, State::Refunded, true);
+        series.next(&[], |_| ());
+        assert!(series.open(window + 1).is_empty());
+    }
+    assert_eq!(series.joined(), [0, 1, 2, 3]);
+    assert_eq!(series.standing().unwrap().windows_joined, 1);
+    series.sent(0, State::Outbox, true);
+    assert_eq!(series.standing().unwrap().windows_joined, 2);
+}
+
+#[test]
+fn a_report_that_was_sent_counts_and_one_that_never_left_does_not() {
+    let mut series = Series::new();
+    series.follow(series.first, TWO_WINDOWS).unwrap();
+    series.sent(0, State::Counted, false);
     for _ in 0..3 {
         series.next(&[], |_| ());
     }

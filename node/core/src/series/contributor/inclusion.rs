@@ -2,8 +2,8 @@
 //! that all k Transcripts of the batch state.
 //!
 //! The leader is asked first and then the others in turn: any aggregator can prove it. A report with a
-//! receipt that no aggregator finds among the accepted ones was dropped by the leader, and the receipt shows
-//! that. Whoever knows a report's id may ask: ids are random, and known to the contributor and the committee.
+//! receipt that no aggregator finds among the accepted ones was omitted by the leader, which the rule on windows
+//! can require. Whoever knows a report's id may ask: ids are random, and known to the contributor and the committee.
 //!
 //! Neither a receipt nor a path names the contributor. A report's id is therefore a hash of its contributor's identity and a
 //! secret opening, which the contributor reveals to prove that the report is its own.

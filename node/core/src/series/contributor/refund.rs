@@ -8,10 +8,14 @@
 //!
 //! If all of them publish after all, the charge was spent: it is charged again, whatever remains of the budget.
 //! Every record about a refunded batch is looked at for that, however late it comes.
+//!
+//! A dataset's charge also returns if every aggregator states that a released batch lacks its report. An honest one states that only
+//! after it has concluded the batch, and never adds its share of that report to any sum.
 
 use fieldmark_fl::budget::{ChargeState, Filter};
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Ending, Phase};
-use fieldmark_ledger::{identity, tasks};
+use fieldmark_ledger::identity;
+use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::{Abort, BatchId};
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
 use fieldmark_protocol::{PublicKey, RecordId};
@@ -22,6 +26,7 @@ use super::{Contribution, Contributor, State, charge_id, kept, uploaded_id};
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::Reply;
 use crate::privacy::budgets;
+use crate::series::feedback;
 
 /// Parts what was known of a contribution from what its charge waits for.
 const SINCE: &str = "; since then ";
@@ -154,6 +159,39 @@ impl Contributor {
         Ok(())
     }
 
+    /// Refunds a report that every aggregator has denied counting, and returns whether it did. Later windows rely on a charge of traffic,
+    /// and a campaign's comparison on those of its rounds, so these stay.
+    pub(super) fn refund_left_out(
+        &mut self,
+        ctx: &mut Context<'_>,
+        view: &TaskView,
+        contribution: &Contribution,
+        cause: &str,
+    ) -> Result<bool, StoreError> {
+        let batch = contribution.batch();
+        let is_relied_on =
+            view.task.campaign_id().is_some() || feedback::is_served(&view.task, &contribution.dataset);
+        // Without the report's id, no aggregator was asked.
+        if is_relied_on || uploaded_id(&ctx.view, batch)?.is_none() {
+            return Ok(false);
+        }
+        let Ok(Some((mut filter, ChargeState::Committed))) = charged(ctx, contribution)? else {
+            return Ok(false);
+        };
+        if filter.refund(&charge_id(batch)).is_err() {
+            return Ok(false);
+        }
+        let mut writes = Batch::new();
+        budgets::put_filter(&mut writes, &contribution.source, &filter);
+        let left_out = Contribution {
+            is_left_out: true,
+            ..contribution.clone()
+        };
+        let detail = format!("{cause}; the charge was refunded");
+        self.end(ctx, &left_out, State::Refunded, detail, writes);
+        Ok(true)
+    }
+
     /// Looks at an ended contribution whose batch may have gone on after an abort.
     pub(super) fn look_back(&mut self, ctx: &mut Context<'_>, batch: BatchId) -> Result<(), StoreError> {
         // Without a report there was nothing to spend or to count.
@@ -164,7 +202,7 @@ impl Contributor {
             return Ok(());
         }
         match contribution.state {
-            State::Refunded => self.charge_again(ctx, contribution),
+            State::Refunded if !contribution.is_left_out => self.charge_again(ctx, contribution),
             State::Failed if contribution.detail.starts_with(ABORTED_LATE) => self.resume(ctx, contribution),
             _ => Ok(()),
         }

@@ -1,5 +1,5 @@
-//! How a contribution ends. Once a share of the batch is public the charge is final, whatever
-//! follows. Before that, aborts give it back: [`refund`](super::refund) says whose.
+//! How a contribution ends. Once a share of the batch is public the charge is final, unless the result turns out to lack the
+//! report. Before that, aborts give it back. [`refund`](super::refund) has both rules.
 
 use fieldmark_fl::budget::ChargeState;
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Ending, Phase};
@@ -14,6 +14,11 @@ use crate::{privacy::budgets, series::feedback};
 
 /// How a contribution begins its account of an abort that came too late.
 pub(super) const ABORTED_LATE: &str = "aborted after a share was public";
+
+/// Why a report with a receipt is not in a result.
+const LEFT_OUT: &str = "the batch was released without this report. A leader omits a report if the result would otherwise differ from an \
+    earlier one in too few companies, which can repeat until others join, leave or export new records. It also does so if this node's \
+    endorsement was revoked meanwhile";
 
 impl Contributor {
     /// Looks whether the batch ended; returns whether nothing else is to be done for the contribution now.
@@ -58,12 +63,13 @@ impl Contributor {
                 "the batch was released with this report".to_owned(),
             ),
             (Found::Open, _) => return Ok(true),
-            (Found::Denied, State::Uploaded { .. }) => (
+            (Found::Denied, State::Uploaded { .. }) if contribution.campaign.is_some() => (
                 State::Failed,
                 "the leader signed a receipt for this report and left it out of the batch. It does so if this node's endorsement \
                  was revoked meanwhile; otherwise the receipt proves its fault"
                     .to_owned(),
             ),
+            (Found::Denied, State::Uploaded { .. }) => (State::Failed, LEFT_OUT.to_owned()),
             (Found::Denied, State::Refused) => (
                 State::Failed,
                 format!(
@@ -79,6 +85,9 @@ impl Contributor {
                 ),
             ),
         };
+        if sent && found == Found::Denied && self.refund_left_out(ctx, view, contribution, &detail)? {
+            return Ok(true);
+        }
         if let Ok(Some((_, ChargeState::ChargedAgain))) = refund::charged(ctx, contribution)? {
             detail.push_str(
                 "; every aggregator that you trust had aborted it, so the charge was refunded and then charged again",

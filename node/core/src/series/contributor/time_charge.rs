@@ -88,6 +88,8 @@ pub(super) fn decide(
         && let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &own.source))?
         && let Ok(organisation) = budgets::closed(budgets::organisation_promise(store))?
         && let Some(consent) = consent::of_task(store, &view.id)?
+        // No refund returns this charge, so a dataset that waits for a result would pay it in every window.
+        && !consent.follows_refund(store, own)?
         && let Ok(report) = cost(view, own.is_sampled)
     {
         let is_payable = match filter.charge(charge.id.as_bytes()) {

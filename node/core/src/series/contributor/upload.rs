@@ -199,7 +199,7 @@ impl Contributor {
                     state: State::Refused,
                     detail: format!(
                         "the leader rejected the report: {detail}; the leader still has the report, so the charge stays \
-                         unless every aggregator that you trust aborts the batch"
+                         at least until the batch ends"
                     ),
                     ..contribution
                 };

@@ -10,7 +10,7 @@ use fieldmark_protocol::aggregation::{
 };
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Column, Store, Topic};
-use fieldmark_protocol::report::{Metadata, Report};
+use fieldmark_protocol::report::{Edition, Metadata, Report};
 use fieldmark_protocol::task::{Aggregator, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, Record, ReportId, SecretKey, wire};
@@ -21,6 +21,7 @@ use super::*;
 use crate::driver::Driver;
 use crate::io::{Command, CommandError, Input, Output, SeriesCommand};
 use crate::kernel::context::{Keys, Policy};
+use crate::kernel::rpc::RefusalCode;
 use crate::testing::Signer;
 use crate::{NodeCore, NodeOptions};
 
@@ -150,6 +151,32 @@ impl Field {
         self.hears(id);
     }
 
+    /// For a minute, these seats are connected and deny that the report was counted.
+    fn deny(&mut self, seats: &[usize]) {
+        let peers = seats.iter().map(|seat| self.seats[*seat].key.public());
+        let mut inputs = Vec::from_iter(peers.map(|peer| Input::Connected { peer }));
+        let body = Some(wire::rpc_response::Body::Refusal(wire::Refusal {
+            code: RefusalCode::Rejected.number(),
+            detail: String::new(),
+        }));
+        let denial = wire::RpcResponse { body }.encode_to_vec();
+        for second in 0..60 {
+            inputs.push(Input::Timer);
+            while let Some(input) = inputs.pop() {
+                for output in self.company.step([(NOW + second * 1_000, input)]).unwrap() {
+                    if let Output::Send { request, data, .. } = output
+                        && let Ok(wire::rpc_request::Body::Inclusion(query)) =
+                            crate::kernel::rpc::request(&data)
+                        && !query.report_id.is_empty()
+                    {
+                        let result = Ok(denial.clone());
+                        inputs.push(Input::Response { request, result });
+                    }
+                }
+            }
+        }
+    }
+
     fn trust(&mut self, seats: &[usize]) {
         let aggregators = seats.iter().map(|seat| self.identities[*seat].author).collect();
         self.options.policy.trust = TrustPolicy {
@@ -259,6 +286,8 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
         version: String::new(),
         epsilon_max: None,
         campaign: None,
+        edition: Edition::FIRST,
+        is_left_out: false,
         state: State::Uploaded { received_at_ms: 1 },
         schedule: super::super::Schedule::default(),
         detail: String::new(),
@@ -271,6 +300,7 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
         report_id: ReportId::new([8; 16]),
         contributor: options.keys.identity.public(),
         node_key: options.keys.node.public(),
+        edition: Edition::FIRST,
     };
     let report = Report::sign(&options.keys.node, metadata, Vec::new(), Vec::new());
     let mut writes = Batch::new();
@@ -396,6 +426,31 @@ fn a_refunded_charge_counts_again_when_everybody_publishes_after_all() {
     assert!(filter.spent() > filter.limit());
     field.restart();
     assert_eq!(field.filter(), filter);
+}
+
+#[test]
+fn a_report_that_every_seat_denies_is_refunded_for_good_with_or_without_a_receipt() {
+    for state in [
+        State::Uploaded { received_at_ms: 1 },
+        State::Outbox,
+        State::Refused,
+    ] {
+        for (seats, expected) in [(&[0, 1][..], Committed), (&[0, 1, 2][..], Refunded)] {
+            let mut field = Field::new(&[0]);
+            let mut own = field.contribution();
+            own.state = state.clone();
+            let mut writes = Batch::new();
+            own.put(&mut writes);
+            field.put(&writes);
+            field.commit();
+            (0..3).for_each(|seat| field.publish(seat));
+            field.deny(seats);
+            field.restart();
+            assert_eq!(field.charge(), expected, "{state:?}");
+            assert_eq!(field.contribution().is_left_out, expected == Refunded);
+            assert!(!field.contribution().describe("field").contains("aborted"));
+        }
+    }
 }
 
 #[test]

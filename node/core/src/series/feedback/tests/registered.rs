@@ -8,6 +8,7 @@ use crate::io::{PrivacyCommand, RegistryCommand};
 use crate::series::consent::DatasetJoin;
 
 mod early;
+mod editions;
 mod versions;
 
 /// A node that opens four windows, at seconds 100, 160, 220 and 280, and has the dataset `cats`.
