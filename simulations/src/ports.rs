@@ -11,6 +11,7 @@ use fieldmark_fl::synthetic;
 use fieldmark_node_core::aggregation::jobs::Shape;
 use fieldmark_node_core::compute::{self, Job, JobResult, Measured, ModelJob, ShareJob};
 use fieldmark_node_core::io::{Dataset, WorkPlan, Workload};
+use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
@@ -62,6 +63,8 @@ pub(crate) struct Ports {
     /// What a campaign trains on.
     lessons: BTreeMap<HostId, Vec<Labelled>>,
     slices: Vec<String>,
+    /// If set, companies score the records of [`export`] instead. It lists the data that each has scored so far.
+    pub(crate) exports: Option<BTreeMap<HostId, Vec<String>>>,
     pub(crate) truth: Truth,
 }
 
@@ -91,6 +94,7 @@ impl Ports {
             draws,
             outcomes,
             slices,
+            exports: None,
             truth: Truth::default(),
         }
     }
@@ -141,11 +145,12 @@ impl Ports {
             Job::Model(ModelJob::Trial { .. }) => Some(JobResult::Tried(Ok(WORK_MS.into()))),
             Job::Model(ModelJob::Evaluate {
                 batch,
+                dataset,
                 schema,
                 is_held_out,
                 ..
             }) => {
-                let measured = self.evaluate((host, identity), *batch, schema, *is_held_out);
+                let measured = self.evaluate((host, identity), *batch, dataset, schema, *is_held_out);
                 let workload = Some(Workload {
                     plan: SIZED_PLAN,
                     used_ms: WORK_MS,
@@ -183,11 +188,18 @@ impl Ports {
         &mut self,
         (host, identity): (HostId, PublicKey),
         batch: BatchId,
+        dataset: &Pinned,
         params: &SchemaParams,
         is_held_out: bool,
     ) -> Result<Vec<u64>, String> {
         let schema = Schema::new(params).map_err(|e| e.to_string())?;
-        let outcomes = self.outcomes.get(&host).ok_or("this host has no data")?;
+        let scored = self
+            .exports
+            .as_mut()
+            .map(|exports| exports.entry(host).or_default());
+        let exported = scored.map(|scored| export(host + data_number(scored, batch, dataset), params));
+        let outcomes = exported.as_ref().or_else(|| self.outcomes.get(&host));
+        let outcomes = outcomes.ok_or("this host has no data")?;
         // One record in five never trains.
         let held_out: Vec<RecordOutcome> = outcomes.iter().step_by(5).cloned().collect();
         let outcomes = if is_held_out { &held_out } else { outcomes };
@@ -240,6 +252,35 @@ impl Ports {
                 .push(format!("the noise of n{host}: {error}")),
         }
     }
+}
+
+/// The position of a dataset's version, or of a window's traffic, among the data that a company has scored.
+fn data_number(scored: &mut Vec<String>, batch: BatchId, dataset: &Pinned) -> usize {
+    let data = match dataset.name.starts_with("served.") {
+        true => batch.task.to_string(),
+        false => dataset.version.clone(),
+    };
+    let number = scored.iter().take_while(|other| **other != data).count();
+    if number == scored.len() {
+        scored.push(data);
+    }
+    number
+}
+
+/// Records of two classes, whose count, score and confusion table are different for each `number`. All releases predict alike, which
+/// is the worst case for the difference of two results.
+fn export(number: usize, params: &SchemaParams) -> Vec<RecordOutcome> {
+    let models = usize::from(params.models);
+    let slices = usize::from(params.slices);
+    let record = |index: usize| {
+        let outcome = RecordOutcome {
+            correct: vec![vec![index.is_multiple_of(2); slices]; models],
+            confidence: vec![vec![0.9; slices]; models],
+            details: None,
+        };
+        synthetic::two_classes(&outcome, u16::from(index.is_multiple_of(3)), 0)
+    };
+    (0..100 + 2 * number).map(record).collect()
 }
 
 /// The noise that a job adds, whatever it adds it to, by replicate group: the same job over sums of zero.

@@ -44,16 +44,19 @@ impl Consents {
         let first = |id: &RecordId| series(id).map_or(*id, |series| series.id);
         let own = first(&task.campaign_id().unwrap_or(view.id));
         // Whether a command gives or withdraws the consent to this task; `None` if it does neither.
-        let gives = |command: &Command| match command {
-            Command::Series(SeriesCommand::Join { task, .. }) if *task == view.id => Some(true),
-            Command::Series(SeriesCommand::Enrol { task, .. }) if first(task) == own => Some(true),
-            Command::Series(SeriesCommand::Leave { task }) if first(task) == own => Some(false),
-            Command::Consent(consent::Request::Give { challenge, .. }) if first(challenge) == own => {
-                Some(true)
-            }
-            Command::Campaign(campaigns::Request::Join(join)) if join.campaign == own => Some(true),
-            _ => None,
-        };
+        let gives =
+            |command: &Command| match command {
+                Command::Series(SeriesCommand::Join { task, .. }) if *task == view.id => Some(true),
+                Command::Series(
+                    SeriesCommand::Enrol { task, .. } | SeriesCommand::EnrolDataset { task, .. },
+                ) if first(task) == own => Some(true),
+                Command::Series(SeriesCommand::Leave { task }) if first(task) == own => Some(false),
+                Command::Consent(consent::Request::Give { challenge, .. }) if first(challenge) == own => {
+                    Some(true)
+                }
+                Command::Campaign(campaigns::Request::Join(join)) if join.campaign == own => Some(true),
+                _ => None,
+            };
         let is_pending = self.pending.values().any(|command| gives(command) == Some(true));
         if !is_pending && self.accepted.iter().rev().find_map(gives) != Some(true) {
             return Some("its owner's consent");

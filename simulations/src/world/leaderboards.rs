@@ -4,6 +4,7 @@
 //! out a setting, by deleting the records that it relies on from a copy of the reader's store, or by forging them.
 
 mod aggregator;
+mod companies;
 mod consent_tests;
 mod entrants;
 mod operator;

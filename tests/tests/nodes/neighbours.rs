@@ -2,6 +2,8 @@
 //!
 //! `neighbours/commands.txt` classifies every command, and every route that changes something. A test fails unless it has run each
 //! command of its rule.
+//!
+//! Neighbouring companies are compared in virtual time, by `simulations/src/world/leaderboards/companies.rs`.
 
 #![expect(clippy::indexing_slicing, reason = "a missing field of JSON reads as null")]
 
