@@ -573,6 +573,9 @@ pub struct JoinCampaign {
     /// Run every check, but do not join.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
+    /// Accepts that anyone may report, which joining needs if the campaign is open to anyone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub open: bool,
     /// The classes of each label, separated by `|`; none for a label that is not scored. Default: the map of
     /// an earlier join with this data, if it fits.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -30,8 +30,8 @@ pub use plan::{
     Similarity, SiteFlaw, SiteSpec, SmallestGap, StatisticRow, Verdict,
 };
 pub use preview::{
-    JoinPreview, JoinStep, PreviewWith, PreviewedModel, PreviewedSeat, PrivacyLoss, ReportPart, ReportSize,
-    Revealed,
+    CampaignFacts, JoinPreview, JoinStep, PreviewWith, PreviewedModel, PreviewedSeat, PrivacyLoss,
+    ReportPart, ReportSize, Revealed, SeriesFacts,
 };
 pub use receipt::{Included, Proof, ShownReceipt};
 pub use sites::{OwnSite, PerSite};
@@ -395,6 +395,9 @@ pub struct JoinChallenge {
     /// Also join every later window on the same terms, in isolated mode, while the series' total ε per record stays within this bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epsilon_max: Option<f64>,
+    /// Accepts that anyone may report, which `epsilon_max` needs if the challenge is open to anyone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub open: bool,
     /// The classes of each label, separated by `|`; none for a label that is not scored. Default: the map of
     /// an earlier join with this data, if it fits.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -253,6 +253,9 @@ pub struct EnrolRelease {
     /// Join even if no window can be expected to show a score.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// Accepts that anyone may report, which joining needs if the series is open to anyone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub open: bool,
     /// The population whose persons are charged. Default: the one that the series was joined with before, or the node's only
     /// one. Unless the series or the policy requires persons, requests count separately if the node has no population or most stored
     /// requests name no person. A series that has been charged that way moves only to a population that is named here.
@@ -436,6 +439,19 @@ pub enum DatasetPlan {
     },
     /// The first with other releases, because this node has reported a dataset on the current ones.
     Reported,
+    /// As `reported`, but that report has not been sent yet.
+    Pending {
+        /// When it is sent at the latest, in Unix milliseconds; absent if that is not scheduled yet.
+        sends_at_ms: Option<u64>,
+    },
+}
+
+impl DatasetPlan {
+    /// Whether this node has a report on the current releases, sent or not.
+    #[must_use]
+    pub const fn has_report(self) -> bool {
+        matches!(self, Self::Reported | Self::Pending { .. })
+    }
 }
 
 /// A feedback series that a node has joined with a dataset.

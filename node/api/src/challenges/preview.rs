@@ -64,7 +64,7 @@ pub struct JoinPreview {
     /// What registering the dataset found: known persons, dropped rows and warnings. For its owner only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub registration: Vec<String>,
-    /// Why the node would refuse to join a challenge. The other kinds report that in the dry run of their join request.
+    /// Why the node would refuse to join. A campaign's own preview route leaves it out.
     pub refused: Option<Refusal>,
     /// The report that would leave this node.
     pub leaves: ReportSize,
@@ -122,62 +122,52 @@ pub struct JoinPreview {
     /// Warnings that depend on no data: a model is withdrawn or worse than its parent, or the budgets are not reconciled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
+    /// What else the terms state about the series; absent before version 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub series: Option<Box<SeriesFacts>>,
 }
 
-impl JoinPreview {
-    /// The limit on a report's positives as a sentence, if there is one.
-    #[must_use]
-    pub fn positives_limit(&self) -> Option<String> {
-        let unit = if self.per_person {
-            "persons with a positive record"
-        } else {
-            "positive records"
-        };
-        self.positives_max.map(|most| {
-            format!("The ranking metric counts at most {most} {unit} (positives_max); if you have more, some are left out at random, at no further cost.")
-        })
-    }
+/// Facts about a series from which its terms are worded. They are stored in approvals, so every field has a default.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct SeriesFacts {
+    /// The purpose, in the operator's words.
+    pub purpose: Option<String>,
+    /// How to reach the operator, in the operator's words.
+    pub contact: Option<String>,
+    /// Most records or persons in a report; 0 if unknown.
+    pub records_max: u32,
+    /// Whether a report reads several rows of a person, rather than one.
+    pub reads_all_rows: bool,
+    /// The last day of a feedback series, in UTC.
+    pub ends_on: Option<String>,
+    /// Whether later windows evaluate newer releases of the models.
+    pub follows_releases: bool,
+    /// ε of an improvement campaign, and of the budget that a dataset needs for that campaign and its reports.
+    pub loop_budget: Option<[f64; 2]>,
+    /// Whether the node compares a dataset's labels with the models' classes before it joins. This is not a task's
+    /// `checks_labels`, which is a statistic of served requests.
+    pub checks_labels: bool,
+    /// Present for a campaign.
+    pub campaign: Option<CampaignFacts>,
+}
 
-    /// The method of the attacker's bound, and how the privacy loss adds up, as sentences.
-    #[must_use]
-    pub fn accounting(&self) -> Vec<String> {
-        let reveals = &self.reveals;
-        let mut lines = vec![match reveals.rho {
-            Some(rho) => format!(
-                "Method: the Rényi divergence bound for the charged ρ = {:.4} of zero-concentrated differential privacy (zCDP).",
-                (rho * 1e4).ceil() / 1e4
-            ),
-            None => "Method: the general bound for (ε, δ)-differential privacy.".to_owned(),
-        }];
-        if let Some(series) = reveals.series {
-            lines.push(format!("For everything that these terms allow: {series}."));
-        }
-        match (reveals.earlier, reveals.with_earlier) {
-            (Some(earlier), Some(total)) if earlier.rho > 0.0 => {
-                let payer = if self.per_person {
-                    "the most affected person"
-                } else {
-                    "each record"
-                };
-                lines.push(format!(
-                    "Earlier spending: ε = {} for {payer}.",
-                    format_epsilon(earlier.epsilon)
-                ));
-                lines.push(format!(
-                    "Including earlier spending: {total}. If tasks were chosen because of earlier results, only the budget's limit is guaranteed."
-                ));
-            }
-            (Some(_), _) => lines.push("Earlier spending: none.".to_owned()),
-            (None, _) => {}
-        }
-        if self.costs.as_ref().is_some_and(|price| price.period.is_some()) {
-            lines.push(
-                "The budget starts again in each period, but the losses of different periods add up."
-                    .to_owned(),
-            );
-        }
-        lines
-    }
+/// Facts about a campaign from which its terms are worded.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct CampaignFacts {
+    /// Number of rounds.
+    pub rounds: u32,
+    /// Whether it trains a model, rather than only publishing statistics.
+    pub trains_model: bool,
+    /// The licence of that model.
+    pub license: String,
+    /// Whether it publishes statistics of each column.
+    pub publishes_statistics: bool,
+    /// ε of all steps for a dataset that is sampled, if that costs more.
+    pub sampled_epsilon: Option<f64>,
+    /// Whether a dataset with a stated bound is thinned instead, at no further cost.
+    pub may_thin: bool,
 }
 
 /// Size and contents of a report.
@@ -283,7 +273,18 @@ pub struct PreviewedModel {
     pub author_name: Option<String>,
     /// Runtime that runs the model.
     pub runtime: Option<String>,
+    /// What the model does, in its author's words; may be empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub summary: String,
     /// Reason for the withdrawal, if the author withdrew the release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn_reason: Option<String>,
+}
+
+impl PreviewedModel {
+    /// Whether Fieldmark runs the model. An external one has a name and no vendor.
+    #[must_use]
+    pub const fn is_release(&self) -> bool {
+        self.author.is_some() || self.name.is_none()
+    }
 }
