@@ -67,7 +67,7 @@ pub use simulation::{Comparison, HalfWidth, SimulationPage, simulation};
 pub use site::{Links, Paths};
 pub use status::{ambiguous, not_found, status};
 pub use task::{task, tasks};
-pub use text::{count as thousands, quantity, query_value, ranks};
+pub use text::{count as thousands, quantity, query_value, ranks, utc};
 pub use traffic::{
     SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings, traffic_metrics,
 };

@@ -135,7 +135,8 @@ pub(crate) fn day(at_ms: u64) -> Markup {
 }
 
 /// Date and time of day in UTC.
-pub(crate) fn utc(at_ms: u64) -> (String, String) {
+#[must_use]
+pub fn utc(at_ms: u64) -> (String, String) {
     let at = i64::try_from(at_ms)
         .ok()
         .and_then(DateTime::from_timestamp_millis);
