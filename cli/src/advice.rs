@@ -21,6 +21,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         }
         Remedy::SeeReleases => "`fieldmark search` lists the known releases",
         Remedy::SeeSubmissions { challenge } => &format!("see `fieldmark challenge submissions {challenge}`"),
+        Remedy::AcceptOpen => "to accept that, pass --open",
         Remedy::AddModel => "add one with --add",
         Remedy::AvoidQueue => {
             "if you trust the models of a challenge, join it with --trust-models; `fieldmark challenge leave` ends the other task"

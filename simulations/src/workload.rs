@@ -12,7 +12,7 @@ use fieldmark_node_core::io::{
     Command, CommandError, CommandId, DatasetSketch, PrivacyCommand, RegistryCommand, Reply, SeriesCommand,
     SourceBudget,
 };
-use fieldmark_node_core::series::campaigns::{Enrolment, Request};
+use fieldmark_node_core::series::join::{Join, Target};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -288,22 +288,12 @@ impl Workload {
             }
             (Action::Create, _) => self.create(now, user, hosts, ports)?,
             (Action::Join, _) => self.posed.map(|posed| {
-                let dataset = "field".to_owned();
-                match posed.task {
-                    Some(task) => Command::Series(SeriesCommand::Join {
-                        task,
-                        dataset,
-                        label_map: Default::default(),
-                    }),
-                    None => Command::Campaign(Request::Join(Enrolment {
-                        campaign: posed.challenge,
-                        dataset,
-                        epsilon_max: self.plan.budget_epsilon,
-                        mode: Default::default(),
-                        vendor_trust: false,
-                        label_map: Default::default(),
-                    })),
-                }
+                Command::from(match posed.task {
+                    Some(task) => Join::with_dataset(Target::Window(task), "field"),
+                    None => Join::with_dataset(Target::Campaign(posed.challenge), "field")
+                        .limited(self.plan.budget_epsilon)
+                        .open(),
+                })
             }),
             (Action::Stop, _) => self.posed.map(|posed| {
                 Command::Series(SeriesCommand::Stop {

@@ -500,7 +500,7 @@ fn command_name(command: &fieldmark_node_core::io::Command) -> &'static str {
         Command::Registry(RegistryCommand::Publish(_)) => "publish",
         Command::Series(SeriesCommand::CreateChallenge { .. }) => "create a challenge",
         Command::Privacy(PrivacyCommand::AddDataset { .. }) => "add a dataset",
-        Command::Series(SeriesCommand::Join { .. }) => "join",
+        Command::Join(_) => "join",
         Command::Access(_) => "access",
         Command::Pull { .. } => "pull",
         _ => "other",

@@ -11,6 +11,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::compute::{Job, JobResult};
 use crate::series::campaigns;
+use crate::series::join::Join;
 
 mod publication;
 
@@ -130,8 +131,8 @@ pub enum Command {
     Series(SeriesCommand),
     /// Submit a model to a challenge's next window, or decide on a submission.
     Submission(crate::specs::challenges::submissions::Request),
-    /// Give standing consent to the windows of a challenge.
-    Consent(crate::series::consent::Request),
+    /// Join a window or a series, or check that join. Replies with [`crate::series::join::Joined`].
+    Join(Box<Join>),
     /// Sign and announce a word on another identity.
     Endorse(Endorsement),
     /// End the certificate of another node of this identity.
@@ -179,6 +180,12 @@ pub enum Command {
     Progress(fieldmark_ledger::tasks::TaskView),
     /// Dial these nodes, without waiting for them.
     Reach(Vec<PublicKey>),
+}
+
+impl From<Join> for Command {
+    fn from(join: Join) -> Self {
+        Self::Join(Box::new(join))
+    }
 }
 
 /// Converts the commands of each layer into a [`Command`].

@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::driver::Driver;
 use crate::io::{Command, CommandError, Input, Output, RegistryCommand, Reply, ServedCommand};
 use crate::kernel::context::{Keys, Policy};
+use crate::series::join::{Join, Joined};
 use crate::served::draw::Rate;
 use crate::served::{Keeping, NewRequest, Prediction, view};
 use crate::{NodeCore, NodeOptions};
@@ -84,6 +85,10 @@ impl Node {
             _ => None,
         });
         replies.next().unwrap()
+    }
+
+    pub(crate) fn join(&mut self, join: Join) -> Result<Joined, CommandError> {
+        self.command(join.into()).map(|reply| reply.value().unwrap())
     }
 
     pub(crate) fn serve(&mut self, probabilities: &[f32]) -> ServedId {

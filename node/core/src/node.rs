@@ -47,6 +47,7 @@ use crate::replication::sync::Sync;
 use crate::series::campaigns;
 use crate::series::consent::{self, Consents};
 use crate::series::contributor::{self, Contributor};
+use crate::series::join;
 use crate::series::monitor::Monitor;
 use crate::series::restore::probe::Probe;
 use crate::series::scheduler::Scheduler;
@@ -500,6 +501,14 @@ impl Machines {
         handled
     }
 
+    const fn joining(&mut self) -> join::Machines<'_> {
+        join::Machines {
+            consents: &mut self.consents,
+            contributor: &mut self.contributor,
+            blobs: &mut self.blobs,
+        }
+    }
+
     // One line per command.
     #[rustfmt::skip]
     fn command(&mut self, ctx: &mut Context<'_>, id: CommandId, command: Command) -> Result<(), StoreError> {
@@ -514,10 +523,10 @@ impl Machines {
             Command::Privacy(command) => command.run(ctx, consent::series_sources)?,
             Command::Served(command) => command.run(ctx, self.consents.windows(ctx.confirmed_now()))?,
             Command::News(command) => command.run(ctx, &mut self.subscriptions)?,
-            Command::Series(command) => command.run(ctx, &mut self.consents, &mut self.contributor, &mut self.blobs)?,
+            Command::Series(command) => command.run(ctx, &mut self.joining())?,
             Command::Remove { release, force } => inventory::remove(ctx, &release, force, &running(&ctx.view)?)?,
             Command::Submission(request) => submissions::request(ctx, request)?,
-            Command::Consent(request) => self.consents.request(ctx, &mut self.contributor, request)?,
+            Command::Join(request) => join::run(ctx, &mut self.joining(), &request)?.map(Reply::of),
             Command::Endorse(endorsement) => author::endorse(ctx, &endorsement)?,
             Command::Revoke { node_key, records, reason } => author::revoke(ctx, node_key, records, &reason)?,
             Command::Membership(request) => return self.membership.command(ctx, id, request),

@@ -1,5 +1,6 @@
 //! Datasets and their budgets.
 
+pub mod assumed;
 pub mod attack;
 pub mod budgets;
 pub mod datasets;

@@ -7,14 +7,12 @@ pub mod contributor;
 pub mod feedback;
 pub mod invitations;
 pub mod jobs;
+pub mod join;
 pub mod monitor;
 pub mod restore;
 pub mod scheduler;
 pub(crate) mod witness;
 
-use std::collections::BTreeMap;
-
-use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::task::Task;
@@ -22,11 +20,9 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::aggregation::signing;
 use crate::kernel::context::{CommandResult, Context};
-use crate::registry::blobs::Blobs;
-use consent::Consents;
-use contributor::Contributor;
+use join::Machines;
 
-/// Commands of operators, contributors and witnesses.
+/// Commands of operators, contributors and witnesses, except [`join::Join`].
 #[derive(Debug, Clone)]
 #[expect(clippy::large_enum_variant, reason = "inputs carry commands in a box")]
 pub enum SeriesCommand {
@@ -50,28 +46,8 @@ pub enum SeriesCommand {
         /// What the owner states; nothing is given back without it.
         one_that_aborted_is_honest: bool,
     },
-    /// Take part in a task with a dataset. If the node already does, replies with its [`contributor::Contribution`].
-    Join {
-        task: RecordId,
-        /// Name of the dataset.
-        dataset: String,
-        label_map: BTreeMap<String, String>,
-    },
     /// End the consent to the series of a Task or Campaign record, and stop its unsent reports at no cost.
     Leave { task: RecordId },
-    /// Take part in a task in trusted mode, with the sums of records that are already scored.
-    JoinScored {
-        /// Name of the dataset.
-        dataset: String,
-        scored: ScoredSums,
-    },
-    /// Tell what taking part in a task with a dataset would come to, and do nothing. Replies with a [`contributor::Preview`].
-    Preview {
-        task: RecordId,
-        /// Name of the dataset.
-        dataset: String,
-        mode: Mode,
-    },
     /// Trusted mode: hold the cost of a Task or Campaign record for the persons of a dataset. Replies with the number of the
     /// admission.
     Hold { task: RecordId, dataset: String },
@@ -83,19 +59,6 @@ pub enum SeriesCommand {
     Reconcile(fieldmark_api::budgets::Reconcile),
     /// Everything that was spooled while this node was stopped has been stored.
     CaughtUp,
-    /// Report served requests to a feedback series, from its next window on. Replies with the [`feedback::Enrolment`], the
-    /// time at which that window opens, and its [`contributor::Price`].
-    Enrol {
-        /// The Task record of any window of the series.
-        task: RecordId,
-        joining: feedback::Joining,
-    },
-    /// Report a registered dataset to a feedback series. Replies with a `DatasetPlan`.
-    EnrolDataset {
-        /// The Task record of the latest window of the series.
-        task: RecordId,
-        join: consent::DatasetJoin,
-    },
     /// Report to the first window of a series that starts with history, without waiting for its schedule. Replies with the time of the
     /// report.
     ReportHistory {
@@ -105,13 +68,7 @@ pub enum SeriesCommand {
 }
 
 impl SeriesCommand {
-    pub(crate) fn run(
-        self,
-        ctx: &mut Context<'_>,
-        consents: &mut Consents,
-        contributor: &mut Contributor,
-        blobs: &mut Blobs,
-    ) -> CommandResult {
+    pub(crate) fn run(self, ctx: &mut Context<'_>, machines: &mut Machines<'_>) -> CommandResult {
         match self {
             Self::CreateChallenge { task, challenge } => signing::create_challenge(ctx, &task, &challenge),
             Self::Abort { batch, detail } => signing::abort(ctx, batch, &detail),
@@ -121,39 +78,18 @@ impl SeriesCommand {
             Self::Refund {
                 task,
                 one_that_aborted_is_honest,
-            } => contributor.refund(ctx, task, one_that_aborted_is_honest),
-            Self::Join {
-                task,
-                dataset,
-                label_map,
-            } => contributor.join(ctx, blobs, (task, &dataset, label_map), None),
-            Self::Leave { task } => approval::leave(ctx, (consents, contributor), task, None),
-            Self::RequestApproval(application) => approval::request(ctx, *application),
-            Self::DecideApproval(verdict) => approval::decide(ctx, (consents, contributor, blobs), &verdict),
-            Self::JoinScored { dataset, scored } => contributor.join(
-                ctx,
-                blobs,
-                (scored.task, &dataset, scored.label_map.clone()),
-                Some(scored),
-            ),
-            Self::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode),
+            } => machines.contributor.refund(ctx, task, one_that_aborted_is_honest),
+            Self::Leave { task } => approval::leave(ctx, machines, task, None),
+            Self::RequestApproval(application) => approval::request(ctx, machines, *application),
+            Self::DecideApproval(verdict) => approval::decide(ctx, machines, &verdict),
             Self::Hold { task, dataset } => contributor::persons::hold(ctx, task, &dataset),
             Self::Reconcile(request) => {
-                Ok(restore::reconcile(ctx, &request)?.inspect(|_| consents.changed()))
+                Ok(restore::reconcile(ctx, &request)?.inspect(|_| machines.consents.changed()))
             }
             Self::ReportHistory { task } => {
-                Ok(consent::report_history(ctx, task)?.inspect(|_| consents.changed()))
+                Ok(consent::report_history(ctx, task)?.inspect(|_| machines.consents.changed()))
             }
-            Self::CaughtUp => Ok(Ok(consents.caught_up())),
-            Self::EnrolDataset { task, join } => {
-                Ok(
-                    consent::join_with_dataset(ctx, contributor, task, &join)?
-                        .inspect(|_| consents.changed()),
-                )
-            }
-            Self::Enrol { task, joining } => {
-                Ok(feedback::enrol(ctx, task, joining)?.inspect(|_| consents.changed()))
-            }
+            Self::CaughtUp => Ok(Ok(machines.consents.caught_up())),
         }
     }
 }

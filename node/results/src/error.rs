@@ -67,6 +67,8 @@ pub enum Remedy {
     },
 
     // Repeat the request with another setting.
+    /// State that the series may be open to anyone.
+    AcceptOpen,
     AddModel,
     AddPersons,
     AgreeToChallenge {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_node_core::io::{Command, CommandId, SeriesCommand};
-use fieldmark_node_core::series::{campaigns, consent};
+use fieldmark_node_core::series::join::Target;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -45,13 +45,12 @@ impl Consents {
         let own = first(&task.campaign_id().unwrap_or(view.id));
         // Whether a command gives or withdraws the consent to this task; `None` if it does neither.
         let gives = |command: &Command| match command {
-            Command::Series(SeriesCommand::Join { task, .. }) if *task == view.id => Some(true),
-            Command::Series(SeriesCommand::Enrol { task, .. }) if first(task) == own => Some(true),
-            Command::Series(SeriesCommand::Leave { task }) if first(task) == own => Some(false),
-            Command::Consent(consent::Request::Give { challenge, .. }) if first(challenge) == own => {
-                Some(true)
+            Command::Join(join) if !join.is_dry_run => match join.target {
+                Target::Window(task) => task == view.id,
+                Target::Following(id) | Target::Feedback(id) | Target::Campaign(id) => first(&id) == own,
             }
-            Command::Campaign(campaigns::Request::Join(join)) if join.campaign == own => Some(true),
+            .then_some(true),
+            Command::Series(SeriesCommand::Leave { task }) if first(task) == own => Some(false),
             _ => None,
         };
         let is_pending = self.pending.values().any(|command| gives(command) == Some(true));

@@ -9,6 +9,7 @@ use fieldmark_api::budgets::{OTHER_SERIES, Reconcile, Reconciliation};
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::io::{Command, CommandError, CommandId, Reply, SeriesCommand};
 use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_core::series::join::{Join, Target, TrafficChoice};
 use fieldmark_node_core::series::{contributor, feedback, restore};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_protocol::PublicKey;
@@ -76,7 +77,7 @@ impl Owners {
         }
     }
 
-    fn contribute(&mut self, now: u64, company: &Host) -> Result<Vec<SeriesCommand>, StoreError> {
+    fn contribute(&mut self, now: u64, company: &Host) -> Result<Vec<Command>, StoreError> {
         let store = company.disk();
         let (windows, challenges): (Vec<_>, Vec<_>) = tasks::tasks(store)?
             .into_iter()
@@ -85,24 +86,18 @@ impl Owners {
         if let Some(latest) = windows.first()
             && feedback::enrolments(store)?.is_empty()
         {
-            commands.push(SeriesCommand::Enrol {
-                task: latest.id,
-                joining: feedback::Joining::default(),
-            });
+            commands.push(Join::with_traffic(latest.id, TrafficChoice::default()).open().into());
         }
         if restore::reconciled(store)?.is_err() {
-            commands.push(SeriesCommand::Reconcile(self.reconcile(company)));
+            commands.push(SeriesCommand::Reconcile(self.reconcile(company)).into());
         }
         for view in challenges
             .iter()
             .filter(|view| company.clock(now) < view.task.closes_at_ms)
         {
             if contributor::kept(store, view.batch())?.is_none() {
-                commands.push(SeriesCommand::Join {
-                    task: view.id,
-                    dataset: dataset_for(&view.task.name).to_owned(),
-                    label_map: Default::default(),
-                });
+                let join = Join::with_dataset(Target::Window(view.id), dataset_for(&view.task.name));
+                commands.push(join.into());
             }
         }
         Ok(commands)
@@ -128,12 +123,7 @@ impl Workload {
                 Role::Company(_) if datasets::dataset(user.disk(), "field")?.is_none() => {
                     Vec::from_iter(self.command(now, Action::AddDataset, user, hosts, ports)?)
                 }
-                Role::Company(_) => self
-                    .owners
-                    .contribute(now, user)?
-                    .into_iter()
-                    .map(Command::Series)
-                    .collect(),
+                Role::Company(_) => self.owners.contribute(now, user)?,
                 _ => Vec::new(),
             };
             for command in commands {

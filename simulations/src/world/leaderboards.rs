@@ -17,6 +17,7 @@ use fieldmark_node_core::io::{
     Command, CommandError, DatasetSketch, Input, Output, PrivacyCommand, RegistryCommand, Reply,
     SeriesCommand, SourceBudget,
 };
+use fieldmark_node_core::series::join::{Join, Target};
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, SliceSpec};
 use fieldmark_node_core::specs::spec_file::Spec as _;
 use fieldmark_node_core::views::board::{self, Board};
@@ -185,14 +186,10 @@ impl World {
             .unwrap()
             .unwrap();
         for company in COMPANIES {
-            let (task, dataset) = (view.challenge.task, "field".to_owned());
+            let task = view.challenge.task;
             self.command(
                 company,
-                Command::Series(SeriesCommand::Join {
-                    task,
-                    dataset,
-                    label_map: Default::default(),
-                }),
+                Command::from(Join::with_dataset(Target::Window(task), "field")),
             );
         }
         self.advance(WINDOW_SECONDS * 1_000 + 4 * SPREAD_MS);

@@ -11,7 +11,7 @@ use fieldmark_protocol::task::Task;
 use super::{Command, RegistryCommand, SeriesCommand};
 use crate::registry::access;
 use crate::replication::{admission, membership};
-use crate::series::{campaigns, consent};
+use crate::series::campaigns;
 use crate::specs::challenges::submissions;
 
 /// What a command would disclose of its owner's making.
@@ -42,7 +42,7 @@ impl Command {
             Self::Admission(admission::Request::Decide(decision)) => text(&decision.reason),
             // These sign only ids, keys, times and a domain name.
             Self::Submission(submissions::Request::Submit { .. })
-            | Self::Campaign(campaigns::Request::Join(_) | campaigns::Request::Check(_))
+            | Self::Join(_)
             | Self::Admission(admission::Request::Ask { .. } | admission::Request::Publish(_))
             | Self::Membership(
                 membership::Request::Verify { .. }
@@ -52,7 +52,6 @@ impl Command {
                 | membership::Request::Decide { .. },
             )
             // These sign nothing.
-            | Self::Consent(consent::Request::Give { .. })
             | Self::Privacy(_)
             | Self::Served(_)
             | Self::News(_)
@@ -95,17 +94,12 @@ fn of_series(command: &SeriesCommand) -> Option<Publication<'_>> {
         SeriesCommand::Cosign { .. }
         | SeriesCommand::BindName { .. }
         | SeriesCommand::Refund { .. }
-        | SeriesCommand::Join { .. }
         | SeriesCommand::Leave { .. }
-        | SeriesCommand::JoinScored { .. }
-        | SeriesCommand::Preview { .. }
         | SeriesCommand::Hold { .. }
         | SeriesCommand::RequestApproval(_)
         | SeriesCommand::DecideApproval(_)
         | SeriesCommand::Reconcile(_)
         | SeriesCommand::CaughtUp
-        | SeriesCommand::Enrol { .. }
-        | SeriesCommand::EnrolDataset { .. }
         | SeriesCommand::ReportHistory { .. } => None,
     }
 }

@@ -232,8 +232,6 @@ pub enum Reply {
     Feedback(Box<FeedbackOutcome>),
     /// Requests were erased.
     Erased(ErasedRequests),
-    /// The node takes part.
-    Joined,
     /// The blobs that releases of this node need; the others may go.
     Kept(BTreeSet<ContentHash>),
     /// Every artifact is here.

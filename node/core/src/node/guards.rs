@@ -11,7 +11,7 @@ use crate::registry::announce::{self, Introduction};
 use crate::replication::membership;
 use crate::series::contributor::Contributor;
 use crate::series::restore::probe;
-use crate::series::{campaigns, witness};
+use crate::series::witness;
 
 /// How often a paused node is called, in milliseconds.
 pub(super) const PAUSED_TICK_MS: u64 = 250;
@@ -133,20 +133,9 @@ pub(super) fn refusal(ctx: &Context<'_>, command: &Command) -> Option<CommandErr
         Command::Series(SeriesCommand::Reconcile(request)) => request.confirm,
         Command::Series(command) => matches!(
             command,
-            SeriesCommand::CreateChallenge { .. }
-                | SeriesCommand::Enrol { .. }
-                | SeriesCommand::Hold { .. }
-                | SeriesCommand::Join { .. }
-                | SeriesCommand::JoinScored { .. }
-                | SeriesCommand::Preview { .. }
+            SeriesCommand::CreateChallenge { .. } | SeriesCommand::Hold { .. }
         ),
-        Command::Campaign(request) => matches!(
-            request,
-            campaigns::Request::Create(_)
-                | campaigns::Request::CreateWithBasis(..)
-                | campaigns::Request::Join(_)
-        ),
-        command => matches!(command, Command::Consent(_)),
+        command => matches!(command, Command::Campaign(_) | Command::Join(_)),
     };
     needs_clock.then(|| doubt.into())
 }

@@ -119,7 +119,7 @@ pub(crate) fn split_key(data: &Declaration) -> ContentHash {
     ContentHash::of(format!("{} {} {}{bound}{map}", data.name, data.version, data.reading).as_bytes())
 }
 
-const DATASETS: Table<Dataset> = Table::new(Column::Datasets, b"");
+pub(super) const DATASETS: Table<Dataset> = Table::new(Column::Datasets, b"");
 
 /// The datasets, by name.
 ///

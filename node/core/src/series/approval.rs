@@ -3,19 +3,23 @@
 //! A request is identified by its terms, and the join is built from those terms, in the same write as the approval. The shell
 //! authenticates approvers. Layout in `Column::Meta`: `approvals/` ‖ id → JSON.
 
+use std::collections::BTreeSet;
+
 use fieldmark_api::approvals::{ApprovalRequest, ApprovalState, ApprovalTerms};
 use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_api::consents::TrustBasis;
+use fieldmark_api::joins::JoinOptions;
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Column, Read, StoreError};
+use fieldmark_results::isolation::IsolationLevel;
 use serde::{Deserialize, Serialize};
 
 use super::campaigns::{self, Stage};
-use super::consent::{self, Consent, Occasion};
+use super::consent::{self, CONSENTS, Consent, Occasion};
 use super::contributor::{self, State};
 use crate::kernel::company_policy::REFUSED;
 use crate::kernel::context::{Checked, Context, refuse};
@@ -37,6 +41,9 @@ struct Row {
     request: ApprovalRequest,
     /// Trusted mode: the exact sums, while the request waits. They are never shown.
     scored: Option<ScoredSums>,
+    /// What the owner stated, including what is outside the digest. Absent if a release up to 0.6.0 filed the request.
+    #[serde(default)]
+    options: Option<JoinOptions>,
 }
 
 impl Row {
@@ -62,8 +69,7 @@ impl Row {
         let own = own.filter(|own| (&own.version, own.mode) == (&terms.data.version, terms.mode));
         let consents = consent::of_series(store, &terms.record)?;
         let is_in_force = consents.iter().any(|one| is_standing(terms, one, u64::MAX));
-        let is_current = Sealed::current(store, &terms.data.name)?
-            .is_some_and(|data| data.is_approved(&terms.data.label_map, &terms.data));
+        let is_current = has_current_data(store, terms)?;
         match own {
             _ if is_in_force && is_current => {
                 let failed = own.filter(|own| own.state == State::Failed);
@@ -109,6 +115,32 @@ impl Row {
         let is_stopped = Series::of(store, &terms.record)?.is_some_and(|series| series.stopped.is_some());
         Ok(is_stopped || expires_at_ms.is_some_and(|at| at <= now))
     }
+}
+
+/// Whether the registered version of the dataset is the approved one.
+fn has_current_data(store: &dyn Read, terms: &ApprovalTerms) -> Result<bool, StoreError> {
+    let data = Sealed::current(store, &terms.data.name)?;
+    Ok(data.is_some_and(|data| data.is_approved(&terms.data.label_map, &terms.data)))
+}
+
+/// The series whose standing consents no approval covers, with their current data and at this isolation level. They get no report
+/// while the policy requires approval.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn unapproved(store: &dyn Read, level: IsolationLevel) -> Result<BTreeSet<RecordId>, StoreError> {
+    let mut consents = CONSENTS.all(store)?;
+    consents.retain(Consent::follows);
+    for Row { request, .. } in REQUESTS.all(store)? {
+        let terms = &request.terms;
+        if request.state == ApprovalState::Approved
+            && terms.isolation <= Some(level)
+            && has_current_data(store, terms)?
+        {
+            consents.retain(|consent| !is_standing(terms, consent, u64::MAX));
+        }
+    }
+    Ok(consents.iter().map(|consent| consent.series).collect())
 }
 
 /// Whether these are the terms on which a standing consent joins a window.

@@ -37,7 +37,7 @@ pub(super) use cost::is_parallel;
 pub use cost::{Cost, epsilon, held_out_needed, is_sampled};
 pub use draft::{Trained, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
-pub(super) use enrolment::{announce, consent_to, is_over, reserve, returned, unable};
+pub(super) use enrolment::{announce, as_task, is_over, join, reserve, returned, unable};
 pub use improve::{Improvable, ImprovedPart, ModelSeries};
 pub(crate) use lead::next_step;
 pub use measures::comparison_metric;
@@ -45,17 +45,13 @@ pub use selection::with_selection;
 pub use summary::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant, origin, summary};
 pub use table::table_contract;
 
-/// What a user asks for.
+/// What a campaign's author asks for.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request {
     /// Sign and announce a campaign.
     Create(Box<Campaign>),
     /// The same for a campaign on a last layer, with the encoded basis that it names.
     CreateWithBasis(Box<Campaign>, Vec<u8>),
-    /// Take part in a campaign with a dataset, in every step from now on.
-    Join(Enrolment),
-    /// Run every check of [`Self::Join`], without joining.
-    Check(Enrolment),
 }
 
 /// Handles a user's request.
@@ -63,7 +59,5 @@ pub(crate) fn request(ctx: &mut Context<'_>, request: Request) -> CommandResult 
     match request {
         Request::Create(campaign) => lead::create(ctx, &campaign, &[]),
         Request::CreateWithBasis(campaign, basis) => lead::create(ctx, &campaign, &basis),
-        Request::Join(wish) => enrolment::join(ctx, &wish, false),
-        Request::Check(wish) => enrolment::join(ctx, &wish, true),
     }
 }

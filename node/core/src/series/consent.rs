@@ -23,6 +23,7 @@ use crate::aggregation::params;
 use crate::kernel::audit::{self, Action, Entry};
 use crate::kernel::context::Context;
 use crate::kernel::table::Table;
+use crate::series::join::Join;
 use crate::series::{campaigns, contributor, feedback};
 
 mod archive;
@@ -33,35 +34,25 @@ mod history;
 mod listing;
 mod machine;
 mod migration;
+mod pause;
 mod spending;
 mod terms;
 
+pub(super) use super::join::Choice;
+pub use dataset::dataset_series;
 pub(super) use dataset::join_with_dataset;
 pub(crate) use dataset::series_sources;
-pub use dataset::{DatasetJoin, dataset_series};
 pub use earlier::{EarlierChoice, earlier_choice};
 pub(super) use history::report_history;
 pub use listing::{ConsentHealth, health, list, skipped, standing};
 pub(crate) use machine::Consents;
-pub(super) use machine::{following, stage};
+pub(super) use machine::{follow, stage};
 pub(crate) use migration::migrate;
+pub use pause::Confirmation;
 
 /// The start of the keys of the table and its archive in `Column::Meta`.
 pub const PREFIX: &[u8] = b"consents";
 pub(super) const CONSENTS: Table<Consent> = Table::new(Column::Meta, b"consents/");
-
-/// What the local user asks for.
-#[derive(Debug, Clone)]
-pub enum Request {
-    /// Agree to this window's terms for it and all later windows, and join it if it is open.
-    Give {
-        challenge: RecordId,
-        dataset: String,
-        /// Upper bound on the total ε of the series per record.
-        epsilon_max: f64,
-        label_map: BTreeMap<String, String>,
-    },
-}
 
 /// Which windows a consent joins automatically, and with which records.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -103,22 +94,6 @@ pub(super) enum Occasion {
     Preview,
 }
 
-/// What the owner chooses when joining.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Choice {
-    pub(super) scope: Scope,
-    pub(super) dataset: String,
-    pub(super) mode: Mode,
-    /// What trusted mode rests on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) basis: Option<TrustBasis>,
-    /// Upper bound on the total ε of the series per record.
-    pub(super) epsilon_max: Option<f64>,
-    /// What the labels mean in every window or round.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) label_map: BTreeMap<String, String>,
-}
-
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Consent {
     /// The first record of the series, with its author and name.
@@ -138,6 +113,9 @@ pub(super) struct Consent {
     /// Whether a feedback series allowed logged predictions when its trusted mode ended. That pauses it in the same way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_mode: bool,
+    /// False if a release up to 0.6.0 stored it. It then pauses if its terms allow what today's defaults forbid.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_confirmed: bool,
     pub(super) choice: Choice,
     is_ended: bool,
     /// Excludes archived windows, unless they were loaded.
@@ -209,6 +187,7 @@ impl Consent {
             earlier_terms: None,
             awaits_population: None,
             awaits_mode: false,
+            is_confirmed: false,
             choice,
             is_ended: false,
             windows: Vec::new(),
@@ -226,6 +205,18 @@ impl Consent {
             consent.inherit(earlier.windows);
         }
         Ok(consent)
+    }
+
+    /// The unsaved standing consent that a join gives.
+    pub(super) fn of_join(
+        store: &dyn Read,
+        agreed: &TaskView,
+        join: &Join,
+        scope: Scope,
+    ) -> Result<Self, StoreError> {
+        let mut consent = Self::new(store, agreed, join.choice(scope, &agreed.task))?;
+        consent.is_confirmed = join.is_confirmed;
+        Ok(consent.previewed(join.is_dry_run))
     }
 
     /// The unsaved consent under which the owner joins one window: the standing one, or else one of length one.
@@ -251,12 +242,13 @@ impl Consent {
         Ok(consent)
     }
 
-    /// The same consent to one window, with its label map. A standing consent keeps its own for later windows.
-    pub(super) fn with_label_map(mut self, map: BTreeMap<String, String>) -> Self {
+    /// The same consent to one window, with the label map of its join. A standing consent keeps its own for later windows.
+    pub(super) fn with_label_map(mut self, join: &Join) -> Self {
         if !self.follows() {
-            self.choice.label_map.clone_from(&map);
+            self.choice.label_map.clone_from(&join.label_map);
+            self.choice.label_map_stated = join.options.label_map_stated;
         }
-        self.window_map = Some(map);
+        self.window_map = Some(join.label_map.clone());
         self
     }
 

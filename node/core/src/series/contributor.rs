@@ -47,25 +47,25 @@ use crate::aggregation::committee::CertifiedCommittee;
 use crate::aggregation::jobs::ShareJob;
 use crate::aggregation::params;
 use crate::kernel::audit::{self, Cause};
-use crate::kernel::context::{CommandResult, Context, Work, not_found, or_refuse};
-use crate::kernel::output::{CommandError, Event, Reply};
+use crate::kernel::context::{Checked, Context, Work, not_found, or_refuse, refuse};
+use crate::kernel::output::{CommandError, Event};
 use crate::kernel::table::Table;
 use crate::privacy::datasets::Sealed;
 use crate::privacy::own_sums;
 use crate::registry::blobs::Blobs;
-use crate::series::consent::Consent;
+use crate::series::consent::{Consent, Occasion};
+use crate::series::join::{Join, Joined};
 
 pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
-pub(super) use admission::{may_report, permitted, suited};
+pub(super) use admission::{may_report, offered, permitted, suited};
 pub use charge::cost;
 pub(super) use charge::{Payer, due, is_paid};
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use index::of_charge;
 pub use index::under_way;
 pub use persons::Sample;
-pub(crate) use preview::preview;
 pub(super) use preview::price_of;
-pub use preview::{Preview, Price, prices};
+pub use preview::{Price, prices, window_prices};
 pub use schedule::{Schedule, available_ms, free_at};
 pub use send_time::{WorkPlan, Workload};
 pub(super) use time_charge::TimeCharge;
@@ -449,45 +449,57 @@ impl Contributor {
         &mut self,
         ctx: &mut Context<'_>,
         blobs: &mut Blobs,
-        (task, dataset, label_map): (RecordId, &str, BTreeMap<String, String>),
-        scored: Option<ScoredSums>,
-    ) -> CommandResult {
+        task: RecordId,
+        join: &Join,
+    ) -> Checked<Joined> {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
             return not_found("task", task.short());
         };
-        let mode = scored.as_ref().map_or(Mode::Isolated, |_| Mode::Trusted);
-        if let (Some(_), Err(error)) = (&scored, supports(&view.task, mode)) {
-            return Ok(Err(error));
+        let mode = match &join.scored {
+            Some(scored) if scored.task != task => return refuse("invalid", "the sums are for another window"),
+            Some(_) => or_refuse!(supports(&view.task, Mode::Trusted).map(|()| Mode::Trusted)),
+            None if join.is_dry_run => join.mode,
+            None => Mode::Isolated,
+        };
+        let consent = Consent::single(&ctx.view, &view, join.dataset(), mode)?;
+        let mut consent = consent.with_label_map(join).previewed(join.is_dry_run);
+        if join.is_unchosen() {
+            return offered(ctx, consent, &view, mode, join);
         }
-        let mut consent = Consent::single(&ctx.view, &view, dataset, mode)?.with_label_map(label_map);
-        if scored.as_ref().is_some_and(|scored| scored.vendor_trust) {
+        if join.scored.as_ref().is_some_and(|scored| scored.vendor_trust) {
             consent.rest_on(&task, Some(TrustBasis::Vendors));
         }
-        let reply = self.join_under(ctx, &mut consent, (&view, dataset), (mode, scored))?;
-        self.advance(ctx, blobs, view.batch())?;
-        Ok(reply)
+        let joined = self.join_under(ctx, &mut consent, (&view, join.dataset()), (mode, join.scored.clone()))?;
+        if !join.is_dry_run {
+            self.advance(ctx, blobs, view.batch())?;
+        }
+        Ok(joined)
     }
 
-    /// Joins a window after every check that needs no data, and saves the consent with it. The next tick starts the work.
+    /// Joins a window after every check that needs no data, and saves the consent with it. The next tick starts the work. The consent
+    /// of a dry run stops it before any write.
     pub(super) fn join_under(
         &mut self,
         ctx: &mut Context<'_>,
         consent: &mut Consent,
         (view, dataset): (&TaskView, &str),
         (mode, scored): (Mode, Option<ScoredSums>),
-    ) -> CommandResult {
+    ) -> Checked<Joined> {
         let (task, batch) = (view.id, view.batch());
         let before = kept(&ctx.view, batch)?.filter(|own| !matches!(own.state, State::Failed | State::Lost));
         if let Some(before) = before.filter(|own| own.dataset == dataset) {
             if before.is_unsent() && before.label_map != *consent.label_map() {
                 let message = "this window was joined with another label map; leave it before its report is sent, and join again";
-                return Ok(Err(CommandError::new("conflict", message)));
+                return refuse("conflict", message);
             }
-            return Ok(Ok(Reply::of(before)));
+            return Ok(Ok(Joined::Before(Box::new(before))));
         }
         let data = or_refuse!(admission::admissible(ctx, consent, (view, dataset), mode)?);
         let payer = Payer::of(&ctx.view, view, &data, mode)?;
         let cost = or_refuse!(cost(view, payer.is_sampled));
+        if consent.occasion == Occasion::Preview {
+            return Ok(Ok(Joined::Accepted));
+        }
         let trusted = ctx.shared.policy.trust.trusted(&view.task);
         let contribution = Contribution {
             task,
@@ -531,7 +543,7 @@ impl Contributor {
         if let Some(leader) = view.task.leader() {
             ctx.reach(&leader.node_key)?;
         }
-        Ok(Ok(Reply::Joined))
+        Ok(Ok(Joined::Accepted))
     }
 
     /// Writes a contribution's new state, with whatever belongs to the same step.

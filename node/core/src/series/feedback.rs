@@ -9,10 +9,7 @@
 //! Layout in `Column::Served`: `b` ‖ batch → members; `b` ‖ batch ‖ `u` → the unlabelled requests of its label check;
 //! `u` ‖ batch → the terms of their admission, if they are persons.
 
-use std::collections::BTreeMap;
-
 use fieldmark_api::challenges::Mode;
-use fieldmark_api::consents::TrustBasis;
 pub use fieldmark_api::feedback::Enrolment;
 use fieldmark_api::persons::{DatasetPersons, Period};
 use fieldmark_fl::budget::Filter;
@@ -26,8 +23,8 @@ use fieldmark_protocol::task::{Task, TaskKind};
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::Remedy;
 
-use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
-use crate::kernel::output::{CommandError, Reply};
+use crate::kernel::context::{Checked, Context, not_found, or_refuse, refuse, refuse_with};
+use crate::kernel::output::CommandError;
 use crate::privacy::budgets::SourceBudget;
 use crate::privacy::datasets::{Dataset, DatasetSketch};
 use crate::privacy::persons::Population;
@@ -35,6 +32,7 @@ use crate::privacy::populations::Entering;
 pub use crate::series::consent::skipped;
 use crate::series::consent::{self, CONSENTS, Choice, Consent, Scope};
 use crate::series::contributor;
+use crate::series::join::{Join, Joined};
 use crate::served::entry;
 use crate::served::{self, view};
 use crate::{aggregation::params, privacy::budgets, privacy::datasets};
@@ -102,18 +100,13 @@ pub(super) fn has_reported(store: &dyn Read, batch: BatchId) -> Result<bool, Sto
     Ok(own.is_some_and(|own| own.state != contributor::State::Failed) || members(store, batch)?.is_some())
 }
 
-/// How a company joins a series.
+/// Which served requests a company reports to a series, and which budget pays.
 #[derive(Debug, Clone, Default)]
-pub struct Joining {
+pub struct TrafficChoice {
     /// The budget for the served requests.
     pub budget: SourceBudget,
-    pub mode: Mode,
-    /// Whether trusted mode rests on the trust in the models' vendors.
-    pub vendor_trust: bool,
     /// Names of the models whose traffic is reported; empty for those of the series.
     pub traffic: Vec<String>,
-    /// Only check, and store nothing.
-    pub is_dry_run: bool,
     /// The population whose persons are charged. Default: the one that it had, or the node's only one.
     pub population: Option<String>,
     /// Count every request separately, even if it names a person.
@@ -124,8 +117,6 @@ pub struct Joining {
     pub period: Option<Period>,
     /// The data source, or one of its datasets, whose records overlap with the requests. They then share its budget.
     pub source: Option<String>,
-    /// What the stored labels mean in every window.
-    pub label_map: BTreeMap<String, String>,
 }
 
 /// The predictions that entered a window, in the order in which they were served; nothing for a batch that is no
@@ -150,12 +141,17 @@ fn unlabelled_key(batch: BatchId) -> Vec<u8> {
 }
 
 /// Joins the series of a task, once everything that would refuse its windows has been checked.
-pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> CommandResult {
+pub(super) fn enrol(
+    ctx: &mut Context<'_>,
+    task: RecordId,
+    join: &Join,
+    joining: &TrafficChoice,
+) -> Checked<Joined> {
     let Some(view) = tasks::task(&ctx.view, &task)? else {
         return not_found("task", task.short());
     };
     let name = &view.task.name;
-    let enrolment = new_enrolment(ctx, &view, &joining)?;
+    let enrolment = new_enrolment(ctx, &view, join.mode, joining)?;
     let Some(series) = Series::of(&view.task, &enrolment, None) else {
         return refuse_with(
             "invalid",
@@ -171,10 +167,9 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
             format!("the series '{name}' has no further window for requests that are served now"),
         );
     };
-    let mut consent = consent_to(&ctx.view, &view, enrolment.clone())?.previewed(joining.is_dry_run);
-    consent.choice.basis = TrustBasis::of(joining.mode, joining.vendor_trust);
-    consent.choice.label_map.clone_from(&joining.label_map);
-    let population = or_refuse!(population::choose(ctx, &view.task, &enrolment, &joining)?);
+    let scope = Scope::Feedback(Box::new(enrolment.clone()));
+    let consent = Consent::of_join(&ctx.view, &view, join, scope)?;
+    let population = or_refuse!(population::choose(ctx, &view.task, &enrolment, joining)?);
     let stand_in = Dataset {
         no_population: enrolment.no_population,
         ..stand_in(&view, &enrolment.dataset, population)
@@ -196,7 +191,8 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         None => or_refuse!(budgets::of_source(&ctx.view, &stand_in.source, &joining.budget)?),
     };
     or_refuse!(joinable(ctx, &view, &consent, &filter)?);
-    if !joining.is_dry_run {
+    or_refuse!(join.check_open(&view.task));
+    if !join.is_dry_run {
         or_refuse!(population::assign(ctx, &entering)?);
         or_refuse!(source::assign(ctx, &stand_in)?);
         or_refuse!(datasets::add(ctx, &stand_in, &sketch, &joining.budget)?);
@@ -211,11 +207,20 @@ pub(crate) fn enrol(ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> 
         (&filter, period),
         contributor::with_time(&view, or_refuse!(contributor::cost(&view, false))),
     );
-    Ok(Ok(Reply::of((enrolment, opens_at_ms, price))))
+    Ok(Ok(Joined::Traffic {
+        enrolment: Box::new(enrolment),
+        opens_at_ms,
+        price: Box::new(price),
+    }))
 }
 
 /// The enrolment that a join asks for. A repeated join keeps its start and, where it can, stays out of populations.
-fn new_enrolment(ctx: &Context<'_>, view: &TaskView, joining: &Joining) -> Result<Enrolment, StoreError> {
+fn new_enrolment(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    mode: Mode,
+    joining: &TrafficChoice,
+) -> Result<Enrolment, StoreError> {
     let before = enrolment(&ctx.view, view)?;
     let stays_out = before.as_ref().is_some_and(|before| before.no_population)
         && joining.population.is_none()
@@ -233,27 +238,10 @@ fn new_enrolment(ctx: &Context<'_>, view: &TaskView, joining: &Joining) -> Resul
         dataset: format!("{STAND_IN_PREFIX}{}", view.task.name),
         since_ms: before.map_or(ctx.now, |before| before.since_ms),
         traffic: traffic(&ctx.view, &view.task, joining.traffic.clone())?,
-        mode: joining.mode,
+        mode,
         task: Some(view.id),
         no_population: joining.no_population || stays_out,
     })
-}
-
-/// The unsaved consent of an enrolment.
-pub(super) fn consent_to(
-    store: &dyn Read,
-    view: &TaskView,
-    enrolment: Enrolment,
-) -> Result<Consent, StoreError> {
-    let choice = Choice {
-        dataset: enrolment.dataset.clone(),
-        mode: enrolment.mode,
-        basis: None,
-        epsilon_max: None,
-        scope: Scope::Feedback(Box::new(enrolment)),
-        label_map: BTreeMap::new(),
-    };
-    Consent::new(store, view, choice)
 }
 
 /// The names of the models whose traffic a series takes. Ratings belong to exactly the model that responded.

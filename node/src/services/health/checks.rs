@@ -7,13 +7,14 @@ use fieldmark_api::approvals::ApprovalState;
 use fieldmark_api::budgets::BudgetView;
 use fieldmark_api::health::HealthProblem;
 use fieldmark_api::marketplace::trust_command;
+use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::series::Series;
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::aggregation::committee::{self, KeyError};
 use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::kernel::own_log;
 use fieldmark_node_core::privacy::{datasets, populations, spending};
-use fieldmark_node_core::series::consent::{self, ConsentHealth};
+use fieldmark_node_core::series::consent::{self, Confirmation, ConsentHealth};
 use fieldmark_node_core::series::contributor::{self, Contribution, State};
 use fieldmark_node_core::series::{approval, restore};
 use fieldmark_node_data::named_person;
@@ -298,8 +299,11 @@ impl<'a> Findings<'a> {
         }
         let objection = consent.objection.as_ref().map(|why| format!("'{name}': {why}"));
         let waiting = objection.or_else(|| consent.blocked.clone());
-        self.problems
-            .extend(waiting.map(|detail| CONSENT.problem(detail)));
+        let mut problem = waiting.map(|detail| CONSENT.problem(detail));
+        if let (Some(problem), Some(join)) = (&mut problem, consent.confirmation) {
+            problem.remedy = confirming(name, join);
+        }
+        self.problems.extend(problem);
         self.problems.extend(latest_outcome(self.store, consent)?);
         Ok(())
     }
@@ -322,6 +326,17 @@ impl<'a> Findings<'a> {
         }
         Ok(())
     }
+}
+
+/// The remedy for a consent that is paused until its owner confirms it.
+fn confirming(name: &str, join: Confirmation) -> String {
+    let name = shell_quoted(name);
+    let command = match join.kind {
+        JoinKind::Challenge => format!("challenge join {name} --follow"),
+        JoinKind::Feedback | JoinKind::Campaign => format!("feedback join {name}"),
+    };
+    let open = if join.needs_open { " --open" } else { "" };
+    format!("to keep reporting on these terms, run `fieldmark {command}{open}`; otherwise leave the series")
 }
 
 /// The problem of the newest window that has an outcome. A report in progress does not clear that of its predecessor.

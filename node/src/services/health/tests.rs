@@ -8,7 +8,7 @@ use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::aggregation::params::schema_params;
 use fieldmark_node_core::kernel::own_log;
-use fieldmark_node_core::series::consent::ConsentHealth;
+use fieldmark_node_core::series::consent::{Confirmation, ConsentHealth};
 use fieldmark_node_core::views::simulated::{Signer, publish};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Store as _};
@@ -126,6 +126,7 @@ fn changed_terms_and_a_skipped_window_are_reported() {
         decided: vec![(batch, Some("the node was down".to_owned()))],
         objection: Some("the terms changed".to_owned()),
         blocked: None,
+        confirmation: None,
     };
     let check = |consent: &ConsentHealth| {
         let mut found = Findings::of_contributor(&store, PublicKey::new([9; 32]), now_ms());
@@ -139,6 +140,12 @@ fn changed_terms_and_a_skipped_window_are_reported() {
             .into_keys()
             .eq([task.committee[0].node_key])
     );
+    consent.confirmation = Some(Confirmation {
+        kind: fieldmark_api::series::JoinKind::Challenge,
+        needs_open: true,
+    });
+    let remedy = check(&consent).problems.remove(0).remedy;
+    assert!(remedy.contains("`fieldmark challenge join live --follow --open`"), "{remedy}");
     consent.follows = false;
     assert_eq!(names(check(&consent).problems), "");
 }

@@ -1,7 +1,6 @@
 //! A company withdraws its consent or its trust while its report is being made.
 
 use fieldmark_node_core::io::SeriesCommand;
-use fieldmark_node_core::series::consent::Request;
 use fieldmark_node_core::specs::challenges::next;
 use fieldmark_protocol::trust::TrustPolicy;
 
@@ -26,14 +25,9 @@ fn joined(elapsed_ms: u64) -> (World, RecordId) {
     let view = tasks::challenge(world.host(READER).disk(), &challenge).unwrap();
     let task = view.unwrap().challenge.task;
     for company in COMPANIES {
-        let dataset = "field".to_owned();
         world.command(
             company,
-            Command::Series(SeriesCommand::Join {
-                task,
-                dataset,
-                label_map: Default::default(),
-            }),
+            Command::from(Join::with_dataset(Target::Window(task), "field")),
         );
     }
     if elapsed_ms > 0 {
@@ -101,24 +95,15 @@ fn only_a_company_that_still_follows_consents_to_the_next_window() {
         let view = tasks::challenge(world.host(OPERATOR).disk(), &id).unwrap();
         view.unwrap().challenge.task
     };
-    let (task, dataset) = (task_of(&world, first), "field".to_owned());
+    let task = task_of(&world, first);
     let [follower, leaver, single] = COMPANIES;
     for company in [follower, leaver] {
-        let request = Request::Give {
-            challenge: first,
-            dataset: dataset.clone(),
-            epsilon_max: 15.0,
-            label_map: Default::default(),
-        };
-        world.command(company, Command::Consent(request));
+        let join = Join::with_dataset(Target::Following(first), "field");
+        world.command(company, join.limited(15.0).open().into());
     }
     world.command(
         single,
-        Command::Series(SeriesCommand::Join {
-            task,
-            dataset,
-            label_map: Default::default(),
-        }),
+        Command::from(Join::with_dataset(Target::Window(task), "field")),
     );
     world.advance(WINDOW_SECONDS * 1_000 + 4 * SPREAD_MS);
     assert_eq!(world.uploads.len(), 3);

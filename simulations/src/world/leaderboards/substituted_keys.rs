@@ -1,7 +1,6 @@
 //! An operator who lists the trusted aggregators' identities beside its own keys, to read every report without noise.
 
 use fieldmark_node_core::aggregation::committee::UNCERTIFIED;
-use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::machine::Topic;
 use fieldmark_protocol::{SecretKey, wire};
@@ -44,14 +43,9 @@ impl World {
         let key = operator.participant.keys.identity.clone();
         let task = self.inject(&key, Kind::Task, task.encode());
         let replies = COMPANIES.map(|company| {
-            let dataset = "field".to_owned();
             self.try_command(
                 company,
-                Command::Series(SeriesCommand::Join {
-                    task,
-                    dataset,
-                    label_map: Default::default(),
-                }),
+                Command::from(Join::with_dataset(Target::Window(task), "field")),
             )
         });
         self.run_for(WINDOW_SECONDS * 1_000);

@@ -111,6 +111,15 @@ impl Network {
         Ok(())
     }
 
+    /// Checks that no consent of a company is paused. Its series list exactly two companies, so they may release two.
+    fn has_nothing_paused(&self, name: &str) -> Result<()> {
+        let listed = self.ask(name, "consents")?;
+        let consents = at(&listed, "/consents")?.as_array().context("no consents")?;
+        let is_running = |consent: &Value| consent.get("blocked").is_none_or(Value::is_null);
+        ensure!(!consents.is_empty() && consents.iter().all(is_running), "{listed}");
+        Ok(())
+    }
+
     /// Checks a window's leaderboard. Its noise has a standard deviation of a few hundredths.
     fn scores(&self, window: &str, expected: f64) -> Result<()> {
         let board = self.ask("lab", &format!("leaderboard {window} --wait {}", LIMIT.as_secs()))?;
@@ -129,6 +138,7 @@ fn an_unfinished_campaign_finishes_and_its_dataset_keeps_its_unit_and_budget() -
     network.start("stopped", &PARTIES[..3])?;
     network.shows_the_same("lab")?;
     network.shows_the_same("acme")?;
+    network.has_nothing_paused("acme")?;
     network.add(&["globex"])?;
 
     let campaign = until("the campaign's result", LIMIT, || {
@@ -185,6 +195,11 @@ fn series_on_a_prompt_on_ratings_and_on_entities_continue() -> Result<()> {
     network.start("stopped", &["lab", "acme"])?;
     network.shows_the_same("lab")?;
     network.shows_the_same("acme")?;
+    network.has_nothing_paused("acme")?;
+    // The command that confirms a paused series keeps the stored choice and requests. These series were forced too.
+    for series in ["assistant-in-use", "tagger-in-use"] {
+        network.ask("acme", &format!("feedback join {series} --force"))?;
+    }
 
     network.start("next_window", &PARTIES)?;
     network.ask("lab", "challenge next tickets")?;

@@ -5,6 +5,7 @@ use fieldmark_api::approvals::{
     DecideApproval,
 };
 use fieldmark_api::challenges::{Mode, ScoredSums, Stage};
+use fieldmark_api::joins::JoinOptions;
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
@@ -16,11 +17,8 @@ use crate::kernel::company_policy::REFUSED;
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse};
 use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::own_log;
-use crate::privacy::budgets::SourceBudget;
-use crate::registry::blobs::Blobs;
-use crate::series::consent::{self, Consents, Occasion};
-use crate::series::contributor::{self, Contributor, Preview};
-use crate::series::{campaigns, feedback, restore};
+use crate::series::join::{self, Join, Joined, Machines, Target};
+use crate::series::{campaigns, consent, contributor, restore};
 
 /// Digits of a digest that are a request's ID.
 const ID_DIGITS: usize = 16;
@@ -33,6 +31,8 @@ pub struct Application {
     pub form: ConsentForm,
     /// For a challenge in trusted mode, unless scoring itself has to wait.
     pub scored: Option<ScoredSums>,
+    /// The options of the join. Those that are not terms, such as `open`, stay outside the digest.
+    pub options: JoinOptions,
 }
 
 /// A decision on the request `id`.
@@ -119,9 +119,18 @@ impl Row {
 }
 
 /// Files a request, unless one with these terms is waiting or approved. Replies with the [`ApprovalRequest`].
-pub(in crate::series) fn request(ctx: &mut Context<'_>, application: Application) -> CommandResult {
-    let expires_at_ms = or_refuse!(deadline(ctx, &application)?);
-    let Application { terms, form, scored } = application;
+pub(in crate::series) fn request(
+    ctx: &mut Context<'_>,
+    machines: &mut Machines<'_>,
+    application: Application,
+) -> CommandResult {
+    let expires_at_ms = or_refuse!(deadline(ctx, machines, &application)?);
+    let Application {
+        terms,
+        form,
+        scored,
+        options,
+    } = application;
     let digest = terms.digest();
     let id: String = digest.chars().take(ID_DIGITS).collect();
     let mut before = REQUESTS
@@ -131,6 +140,7 @@ pub(in crate::series) fn request(ctx: &mut Context<'_>, application: Application
         let shown = row.view(&ctx.view, ctx.now)?;
         if shown.state == ApprovalState::Waiting {
             row.scored = scored;
+            row.options = Some(options);
             row.request.form.preview.vendor_trust = form.preview.vendor_trust;
             row.save(ctx);
             return Ok(Ok(Reply::of(shown)));
@@ -156,7 +166,11 @@ pub(in crate::series) fn request(ctx: &mut Context<'_>, application: Application
         expires_at_ms,
         decisions: before.map(|row| row.request.decisions).unwrap_or_default(),
     };
-    let row = Row { request, scored };
+    let row = Row {
+        request,
+        scored,
+        options: Some(options),
+    };
     row.save(ctx);
     ctx.audit(row.entry(Action::ApprovalRequest, "submitted for approval"));
     Ok(Ok(Reply::of(row.request)))
@@ -195,35 +209,34 @@ pub(in crate::series) fn release_expired(ctx: &mut Context<'_>) -> Result<(), St
 }
 
 /// When a request expires, or why its challenge cannot be joined. The other kinds have their own dry runs.
-fn deadline(ctx: &Context<'_>, Application { terms, form, .. }: &Application) -> Checked<Option<u64>> {
+fn deadline(
+    ctx: &mut Context<'_>,
+    machines: &mut Machines<'_>,
+    application: &Application,
+) -> Checked<Option<u64>> {
+    let terms = &application.terms;
     let Some(view) = tasks::task(&ctx.view, &terms.record)? else {
         return Ok(Ok(None));
     };
-    let (task, dataset) = (&view.task, terms.data.name.as_str());
+    let task = &view.task;
     if terms.kind == JoinKind::Feedback && JoinKind::of(task) == terms.kind {
         return Ok(Ok(Some(task.series_closes_at_ms())));
     }
-    if let Some(limit) = terms.epsilon_max {
-        or_refuse!(consent::following(
-            ctx,
-            (form.preview.challenge, dataset, limit),
-            terms.data.label_map.clone(),
-            Occasion::Preview
-        )?);
-    }
-    let stage = consent::stage(ctx, &view)?;
-    let preview = or_refuse!(contributor::preview(ctx, view.id, dataset, terms.mode)?).value::<Preview>();
-    Ok(match preview.and_then(|preview| preview.refusal) {
+    let check = Join::approved(terms, &application.form.preview, application.options.clone()).dry_run();
+    match or_refuse!(join::run(ctx, machines, &check)?) {
         // A consent to later windows can be given without joining this one.
-        Some(error) if !terms.follows || stage == Stage::Open && error.code != "conflict" => Err(error),
-        _ => Ok((stage <= Stage::Open).then_some(task.closes_at_ms)),
-    })
+        Joined::Before(own) if !terms.follows => Ok(Err(own.conflict(&task.name))),
+        _ => {
+            let can_open = consent::stage(ctx, &view)? <= Stage::Open;
+            Ok(Ok(can_open.then_some(task.closes_at_ms)))
+        }
+    }
 }
 
 /// Applies a decision. A join that fails leaves the approval in place, with the reason.
 pub(in crate::series) fn decide(
     ctx: &mut Context<'_>,
-    (consents, contributor, blobs): (&mut Consents, &mut Contributor, &mut Blobs),
+    machines: &mut Machines<'_>,
     verdict: &Verdict,
 ) -> CommandResult {
     let (id, approver, decision) = (&verdict.id, &verdict.approver, &verdict.decision);
@@ -268,14 +281,14 @@ pub(in crate::series) fn decide(
             row.conclude(ctx, target, Some(verdict))?;
             let joined = match &verdict.obstacle {
                 Some(error) => Err(error.clone()),
-                None => join(ctx, (consents, contributor, blobs), &shown, scored)?,
+                None => carry_out(ctx, machines, &row, scored)?,
             };
             row.request.detail = joined.err().map(|error| error.message).unwrap_or_default();
             row.save(ctx);
         }
         (ApprovalState::Waiting, _) => row.conclude(ctx, target, Some(verdict))?,
         (_, ApprovalState::Withdrawn) if shown.can_withdraw => {
-            return leave(ctx, (consents, contributor), shown.terms.record, Some(verdict));
+            return leave(ctx, machines, shown.terms.record, Some(verdict));
         }
         (ApprovalState::Approved, ApprovalState::Withdrawn) => {
             return refuse(
@@ -297,86 +310,34 @@ pub(in crate::series) fn decide(
 }
 
 /// Joins on the terms of a request.
-fn join(
+fn carry_out(
     ctx: &mut Context<'_>,
-    (consents, contributor, blobs): (&mut Consents, &mut Contributor, &mut Blobs),
-    ApprovalRequest { terms, form, .. }: &ApprovalRequest,
+    machines: &mut Machines<'_>,
+    row: &Row,
     scored: Option<ScoredSums>,
-) -> CommandResult {
-    let (dataset, mode) = (terms.data.name.clone(), terms.mode);
-    let label_map = terms.data.label_map.clone();
-    consents.changed();
-    match (terms.kind, terms.epsilon_max) {
-        (JoinKind::Feedback, Some(epsilon_max)) => {
-            let join = consent::DatasetJoin {
-                dataset,
-                epsilon_max,
-                has_new_records: terms.new_records,
-                has_new_budget: terms.new_budget,
-                version_windows: terms.version_windows.unwrap_or(0),
-                is_dry_run: false,
-                is_renewal: false,
-                label_map,
-            };
-            consent::join_with_dataset(ctx, contributor, terms.record, &join)
-        }
-        (JoinKind::Feedback, None) => {
-            let (epsilon, delta) = terms.source_budget.map(<(f64, f64)>::from).unzip();
-            let order = None;
-            let joining = feedback::Joining {
-                budget: SourceBudget {
-                    epsilon,
-                    delta,
-                    order,
-                },
-                mode,
-                vendor_trust: form.preview.vendor_trust,
-                traffic: terms.traffic.clone(),
-                is_dry_run: false,
-                population: terms.data.persons.map(|_| terms.data.source.clone()),
-                no_population: terms.data.no_population,
-                lacks_persons: terms.data.persons.is_none(),
-                period: terms.period,
-                source: terms.data.persons.is_none().then(|| terms.data.source.clone()),
-                label_map,
-            };
-            feedback::enrol(ctx, terms.record, joining)
-        }
-        (JoinKind::Campaign, Some(epsilon_max)) => {
-            let wish = campaigns::Enrolment {
-                campaign: terms.record,
-                dataset,
-                epsilon_max,
-                mode,
-                vendor_trust: form.preview.vendor_trust,
-                label_map,
-            };
-            campaigns::request(ctx, campaigns::Request::Join(wish))
-        }
-        (_, Some(epsilon_max)) => {
-            let challenge = form.preview.challenge;
-            let request = consent::Request::Give {
-                challenge,
-                dataset,
-                epsilon_max,
-                label_map,
-            };
-            consents.request(ctx, contributor, request)
-        }
+) -> Checked<Joined> {
+    let ApprovalRequest { terms, form, .. } = &row.request;
+    let approved = Join {
+        scored,
+        is_confirmed: row.options.is_some(),
+        ..Join::approved(terms, &form.preview, row.options.clone().unwrap_or_default())
+    };
+    machines.consents.changed();
+    match approved.target {
         // Only the command has the credentials of its model servers.
-        _ if mode == Mode::Trusted && scored.is_none() => Ok(Ok(Reply::Joined)),
-        _ => contributor.join(ctx, blobs, (terms.record, &dataset, label_map), scored),
+        Target::Window(_) if approved.mode == Mode::Trusted && approved.scored.is_none() => Ok(Ok(Joined::Later)),
+        _ => join::run(ctx, machines, &approved),
     }
 }
 
 /// Ends the consent to the series of any record, stops its unsent reports, and withdraws its requests and approvals.
 pub(in crate::series) fn leave(
     ctx: &mut Context<'_>,
-    (consents, contributor): (&mut Consents, &mut Contributor),
+    machines: &mut Machines<'_>,
     record: RecordId,
     verdict: Option<&Verdict>,
 ) -> CommandResult {
-    let mut left = consents.leave(ctx, contributor, record)?;
+    let mut left = machines.consents.leave(ctx, machines.contributor, record)?;
     for mut row in rows(&ctx.view, Some(&record))? {
         if row.view(&ctx.view, ctx.now)?.can_withdraw {
             row.conclude(ctx, ApprovalState::Withdrawn, verdict)?;

@@ -21,12 +21,13 @@ use crate::aggregation::course::{self, Stage};
 use crate::aggregation::params;
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
-use crate::kernel::output::{CommandError, Event, Reply};
+use crate::kernel::output::{CommandError, Event};
 use crate::kernel::own_log;
 use crate::privacy::budgets;
 use crate::privacy::datasets::{self, Declaration};
-use crate::series::consent::{CONSENTS, Choice, Consent, Scope};
-use crate::series::contributor::{Contribution, Schedule, State, charge_id, contributions, suited};
+use crate::series::consent::{CONSENTS, Consent, Scope};
+use crate::series::contributor::{Contribution, Schedule, State, charge_id, contributions, offered, suited};
+use crate::series::join::{Join, Joined};
 
 /// What the owner of a dataset allowed a campaign.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -105,47 +106,20 @@ pub fn spent(charges: &[Charged]) -> Rho {
 }
 
 /// Takes part in a campaign from now on. A dry run makes every check, and writes nothing.
-pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) -> CommandResult {
-    let Some(view) = ledger::campaign(&ctx.view, &wish.campaign)? else {
-        return not_found("campaign", wish.campaign.short());
+pub(in crate::series) fn join(ctx: &mut Context<'_>, campaign: RecordId, join: &Join) -> Checked<Joined> {
+    let Some(view) = ledger::campaign(&ctx.view, &campaign)? else {
+        return not_found("campaign", campaign.short());
     };
     let name = view.campaign.name().to_owned();
     // If no model runs, there is none to trust.
     let mode = if view.campaign.runs_model() {
-        wish.mode
+        join.mode
     } else {
         Mode::Isolated
     };
-    let wish = &Enrolment { mode, ..wish.clone() };
-    if let Some(before) = enrolment(&ctx.view, &wish.campaign)? {
-        let has_same_map = before.label_map == wish.label_map;
-        if has_same_map
-            && (&before.dataset, before.epsilon_max, before.mode) == (&wish.dataset, wish.epsilon_max, mode)
-        {
-            // An explicit choice replaces the trust in the vendor, but never the reverse.
-            if before.vendor_trust
-                && !wish.vendor_trust
-                && !is_dry_run
-                && let Some(mut consent) = CONSENTS.get(&ctx.view, view.id.as_bytes())?
-            {
-                consent.choice.basis = Some(TrustBasis::Explicit);
-                consent.give(ctx, &view.campaign.round);
-            }
-            return Ok(Ok(Reply::Joined));
-        }
-        let message = format!(
-            "you already joined '{name}' with dataset '{}' and a limit of epsilon {}, in {} mode{}",
-            before.dataset,
-            before.epsilon_max,
-            before.mode.name(),
-            if has_same_map {
-                ""
-            } else {
-                ", with another label map"
-            }
-        );
-        let series = "campaign".into();
-        return refuse_with("conflict", message, Remedy::Leave { series });
+    let join = &Join { mode, ..join.clone() };
+    if let Some(before) = enrolment(&ctx.view, &campaign)?.filter(|_| !join.is_unchosen()) {
+        return join_again(ctx, &view, &before, join);
     }
     let course = course::progress(&ctx.view, &view)?;
     let has_rounds_left = match course.stage {
@@ -158,32 +132,63 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment, is_dry_run: bool) ->
         let message = format!("the campaign '{name}' is already {}", course.stage.name());
         return refuse("refused", message);
     }
-    if wish.mode == Mode::Trusted && !view.campaign.kind().splits_once() {
+    if mode == Mode::Trusted && !view.campaign.kind().splits_once() {
         let message =
             format!("'{name}' trains parameters inside its model, which is supported in isolated mode only");
         return refuse_with("refused", message, Remedy::IsolatedMode);
     }
-    let (consent, first) = consent_to(&ctx.view, &view, wish)?;
-    let mut consent = consent.previewed(is_dry_run);
-    consent.choice.basis = TrustBasis::of(mode, wish.vendor_trust);
-    or_refuse!(joinable(ctx, &view, wish, (&consent, &first))?);
+    let first = as_task(&view);
+    let consent = Consent::of_join(&ctx.view, &first, join, Scope::Campaign)?;
+    if join.is_unchosen() {
+        return offered(ctx, consent, &first, mode, join);
+    }
+    or_refuse!(joinable(ctx, &view, join, (&consent, &first))?);
+    or_refuse!(join.check_open(&first.task));
     if let Some(error) = own_log::silence(ctx)? {
         return Ok(Err(error));
     }
-    if !is_dry_run {
+    if !join.is_dry_run {
         or_refuse!(announce(ctx, view.id, false)?);
         consent.give(ctx, &first.task);
     }
-    Ok(Ok(Reply::Joined))
+    Ok(Ok(Joined::Accepted))
 }
 
-/// The unsaved consent of an enrolment, and the campaign's terms as a task.
-pub(in crate::series) fn consent_to(
-    store: &dyn Read,
-    view: &CampaignView,
-    wish: &Enrolment,
-) -> Result<(Consent, TaskView), StoreError> {
-    let first = TaskView {
+/// Accepts a repeated join if it makes the same choice.
+fn join_again(ctx: &mut Context<'_>, view: &CampaignView, before: &Enrolment, join: &Join) -> Checked<Joined> {
+    let has_same_map = before.label_map == join.label_map;
+    let is_same = before.dataset == join.dataset() && Some(before.epsilon_max) == join.limit;
+    if has_same_map && is_same && before.mode == join.mode {
+        // An explicit choice replaces the trust in the vendor, but never the reverse.
+        if before.vendor_trust
+            && !join.vendor_trust
+            && !join.is_dry_run
+            && let Some(mut consent) = CONSENTS.get(&ctx.view, view.id.as_bytes())?
+        {
+            consent.choice.basis = Some(TrustBasis::Explicit);
+            consent.give(ctx, &view.campaign.round);
+        }
+        return Ok(Ok(Joined::Accepted));
+    }
+    let message = format!(
+        "you already joined '{}' with dataset '{}' and a limit of epsilon {}, in {} mode{}",
+        view.campaign.name(),
+        before.dataset,
+        before.epsilon_max,
+        before.mode.name(),
+        if has_same_map {
+            ""
+        } else {
+            ", with another label map"
+        }
+    );
+    let series = "campaign".into();
+    refuse_with("conflict", message, Remedy::Leave { series })
+}
+
+/// The terms of a campaign as a task.
+pub(in crate::series) fn as_task(view: &CampaignView) -> TaskView {
+    TaskView {
         id: view.id,
         author: view.author,
         author_name: None,
@@ -191,16 +196,7 @@ pub(in crate::series) fn consent_to(
         task: view.campaign.round.clone(),
         created_at_ms: view.created_at_ms,
         author_equivocated: false,
-    };
-    let choice = Choice {
-        scope: Scope::Campaign,
-        dataset: wish.dataset.clone(),
-        mode: wish.mode,
-        basis: None,
-        epsilon_max: Some(wish.epsilon_max),
-        label_map: wish.label_map.clone(),
-    };
-    Ok((Consent::new(store, &first, choice)?, first))
+    }
 }
 
 /// Signs that this identity joins or leaves a campaign.
@@ -280,17 +276,17 @@ pub(crate) fn is_over(store: &dyn Read, step: &Task) -> Result<bool, StoreError>
 fn joinable(
     ctx: &Context<'_>,
     view: &CampaignView,
-    wish: &Enrolment,
+    join: &Join,
     (consent, first): (&Consent, &TaskView),
 ) -> Checked<()> {
     let refusal = match suited(ctx, consent, first)? {
-        Ok(data) => return payable(ctx, view, wish, &data),
+        Ok(data) => return payable(ctx, view, join, &data),
         Err(refusal) => refusal,
     };
     // In a sample, the first round alone can exceed the limit. A limit that covers only that would be refused again.
-    let data = datasets::declared(&ctx.view, &wish.dataset)?;
+    let data = datasets::declared(&ctx.view, join.dataset())?;
     if let Some(data) = data.filter(|data| refusal.code == "budget" && cost::is_sampled(&view.campaign, data))
-        && let Err(mut whole) = payable(ctx, view, wish, &data)?
+        && let Err(mut whole) = payable(ctx, view, join, &data)?
     {
         whole.code = refusal.code;
         return Ok(Err(whole));
@@ -299,16 +295,17 @@ fn joinable(
 }
 
 /// Whether the owner's limit and the source's budget are enough for the whole campaign.
-fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Declaration) -> Checked<()> {
+fn payable(ctx: &Context<'_>, view: &CampaignView, join: &Join, data: &Declaration) -> Checked<()> {
+    let limit = join.limit.unwrap_or(0.0);
     let is_sampled = cost::is_sampled(&view.campaign, data);
     let (mut cost, source) = (or_refuse!(terms(&ctx.view, view, is_sampled)?), &data.source);
-    cost.is_parallel = cost::is_parallel(&view.campaign, data, wish.mode);
+    cost.is_parallel = cost::is_parallel(&view.campaign, data, join.mode);
     let needed = cost::epsilon(&view.campaign, cost.total());
     let relation = params::relation(&view.campaign.round);
     let charged = budgets::charged(&ctx.view, source, *view.id.as_bytes(), relation, cost.total())?;
-    if needed > wish.epsilon_max {
+    if needed > limit {
         let message = format!(
-            "{} epsilon {:.2} per {}{}, but your limit is {}",
+            "{} epsilon {:.2} per {}{}, but your limit is {limit}",
             if cost.comparison == Rho::ZERO || view.campaign.kind().is_improvement() {
                 "the campaign costs"
             } else {
@@ -322,8 +319,7 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, wish: &Enrolment, data: &Decl
                 " for images in isolated mode, because the campaign states no pixels_max"
             } else {
                 ""
-            },
-            wish.epsilon_max
+            }
         );
         if is_sampled && charged.is_err() {
             let message = format!("{message}, and the privacy budget cannot pay that either");

@@ -14,10 +14,11 @@ use super::*;
 use crate::compute::{Job, JobResult, ModelJob, ShareJob};
 use crate::io::{
     Command, Dataset, DatasetSketch, Input, JobId, Output, PrivacyCommand, RegistryCommand, Reply,
-    SeriesCommand, SourceBudget,
+    SourceBudget,
 };
 use crate::lone_node::{Node, committee};
 use crate::series::contributor::{self, State};
+use crate::series::join::{Join, Target};
 
 pub(crate) mod chain;
 mod heads;
@@ -146,20 +147,19 @@ pub(crate) fn with_data() -> Node {
     node
 }
 
+/// The join of a campaign with the dataset `july`.
+fn joining(campaign: RecordId, mode: Mode, limit: f64) -> Join {
+    let join = Join::with_dataset(Target::Campaign(campaign), "july");
+    Join { mode, ..join }.limited(limit).open()
+}
+
 /// A node with data, in the campaign of somebody else, with no more ε than that costs. Its round was opened twice.
 fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
     let mut node = with_data();
     let (author, campaign) = (author(), campaign(&node));
     let id = node.learn(&author, Kind::Campaign, campaign.encode());
-    let wish = Enrolment {
-        campaign: id,
-        dataset: "july".into(),
-        epsilon_max: epsilon(&campaign, Cost::of(&campaign).unwrap().total()) + 0.01,
-        mode: Mode::Isolated,
-        vendor_trust: false,
-        label_map: Default::default(),
-    };
-    node.command(Command::Campaign(Request::Join(wish))).unwrap();
+    let limit = epsilon(&campaign, Cost::of(&campaign).unwrap().total()) + 0.01;
+    node.join(joining(id, Mode::Isolated, limit)).unwrap();
     let steps = (0..2).map(|window| {
         let position = TaskPosition {
             campaign: id,
@@ -178,11 +178,7 @@ fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
 fn join(node: &mut Node, steps: &[RecordId]) -> BTreeMap<RecordId, JobId> {
     let mut trials = BTreeMap::new();
     for task in steps {
-        let join = Command::Series(SeriesCommand::Join {
-            task: *task,
-            dataset: "july".into(),
-            label_map: Default::default(),
-        });
+        let join = Command::from(Join::with_dataset(Target::Window(*task), "july"));
         let command = Box::new(join);
         for output in node
             .driver
@@ -260,14 +256,9 @@ fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone()
         let task = campaign.compared(&position, RecordId::new([8; 32]));
         let records_max = task.statistics.records_max;
         let task = node.learn(&author(), Kind::Task, task.encode());
-        let dataset = "july".into();
         (
             records_max,
-            node.command(Command::Series(SeriesCommand::Join {
-                task,
-                dataset,
-                label_map: Default::default(),
-            })),
+            node.command(Command::from(Join::with_dataset(Target::Window(task), "july"))),
         )
     };
     let (most, refused) = join(&before, 2);
@@ -282,13 +273,14 @@ fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone()
 #[test]
 fn a_company_leaves_a_campaign_with_a_revoked_key_and_cannot_join_again() {
     let (mut node, campaign, _) = enrolled();
-    let wish = enrolment(node.store(), &campaign).unwrap().unwrap();
+    let limit = enrolment(node.store(), &campaign).unwrap().unwrap().epsilon_max;
+    let wish = joining(campaign, Mode::Isolated, limit);
     node.revoke_helper();
     node.now = OPENS_AT_MS;
     node.driver.step([(node.now, Input::Timer)]).unwrap();
     assert_eq!(contributor::contributions(node.store()).unwrap(), []);
-    for request in [Request::Check(wish.clone()), Request::Join(wish)] {
-        let refusal = node.command(Command::Campaign(request)).unwrap_err();
+    for request in [wish.clone().dry_run(), wish] {
+        let refusal = node.join(request).unwrap_err();
         assert!(refusal.message.contains("was revoked"), "{refusal:?}");
     }
 }

@@ -4,11 +4,10 @@
 //! public records, this node's earlier reports and the owner's statements, never from the data. `docs/explanation/privacy-series.md` has the
 //! argument.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use fieldmark_api::challenges::{Mode, Stage};
 use fieldmark_api::feedback::{DatasetPlan, DatasetSeries};
-use fieldmark_fl::privacy::Epsilon;
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
@@ -17,44 +16,24 @@ use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
 use fieldmark_results::Remedy;
 
 use super::machine::stage;
-use super::{CONSENTS, Choice, Consent, Scope, Tracked, of_series, series_id};
-use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
-use crate::kernel::output::Reply;
+use super::{CONSENTS, Consent, Scope, Tracked, of_series, series_id};
+use crate::kernel::context::{Checked, Context, not_found, or_refuse, refuse, refuse_with};
 use crate::privacy::datasets;
 use crate::series::contributor::{self, Contribution, Contributor, State};
 use crate::series::feedback;
+use crate::series::join::{Join, Joined, Source};
 
-/// How a company joins a feedback series with a dataset.
-#[derive(Debug, Clone, Default)]
-pub struct DatasetJoin {
-    /// The name of the dataset. A dry run also takes one that is not registered yet.
-    pub dataset: String,
-    /// Upper bound on the ε that all of its reports to the series may cost together.
-    pub epsilon_max: f64,
-    /// The owner's statement that no earlier report to the series had these records.
-    pub has_new_records: bool,
-    /// The same statement, but only until the dataset's generation is in a report, so that repeating it makes no second one.
-    pub has_new_budget: bool,
-    /// How many version windows of the series this node reports to in all.
-    pub version_windows: u32,
-    /// Only check, and store nothing.
-    pub is_dry_run: bool,
-    /// In a dry run: the dataset is about to open a generation, so what it has spent does not count.
-    pub is_renewal: bool,
-    /// What the labels mean in every window.
-    pub label_map: BTreeMap<String, String>,
-}
-
-impl DatasetJoin {
+impl Join {
     /// Whether the dataset counts as new to the series of a window.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails or is damaged.
-    pub fn is_new(&self, store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
-        if self.has_new_records || !self.has_new_budget {
-            return Ok(self.has_new_records);
+    pub fn has_new_records(&self, store: &dyn Read, view: &TaskView) -> Result<bool, StoreError> {
+        if self.options.new_records || !self.options.new_budget {
+            return Ok(self.options.new_records);
         }
-        let data = datasets::declared(store, &self.dataset)?.filter(|_| !self.is_renewal);
+        let is_renewal = matches!(self.source, Source::Renewal(_));
+        let data = datasets::declared(store, self.dataset())?.filter(|_| !is_renewal);
         let is_same = |own: &Contribution| data.as_ref().is_some_and(|data| data.source == own.source);
         Ok(!own_reports(store, view)?.iter().any(|(own, _)| is_same(own)))
     }
@@ -100,26 +79,30 @@ pub(crate) fn series_sources(store: &dyn Read) -> Result<BTreeSet<String>, Store
     Ok(sources)
 }
 
-/// Consents to the series of a task, and reports to its window if that is open. Replies with the [`DatasetPlan`].
+/// Consents to the series of a task, and reports to its window if that is open. A dry run also takes a name that is not registered.
 pub(in crate::series) fn join_with_dataset(
     ctx: &mut Context<'_>,
     contributor: &mut Contributor,
     task: RecordId,
-    join: &DatasetJoin,
-) -> CommandResult {
+    join: &Join,
+) -> Checked<Joined> {
     let Some(view) = tasks::task(&ctx.view, &task)? else {
         return not_found("task", task.short());
     };
     let mut consent = or_refuse!(unsaved(ctx, &view, join)?);
+    if join.is_unchosen() {
+        return contributor::offered(ctx, consent, &view, Mode::Isolated, join);
+    }
     let plan = or_refuse!(plan(ctx, &consent, &view)?);
     // The next tick makes the report to an unscheduled window.
-    let reply = Reply::of(match enters_unscheduled_window(ctx, &consent)? {
+    let joined = Joined::Dataset(match enters_unscheduled_window(ctx, &consent)? {
         true => DatasetPlan::OpenWindow,
         false => plan,
     });
-    let is_known = datasets::declared(&ctx.view, &join.dataset)?.is_some();
-    if join.is_dry_run && (!is_known || join.is_renewal) {
-        if join.is_renewal {
+    let is_known = datasets::declared(&ctx.view, join.dataset())?.is_some();
+    let is_renewal = matches!(join.source, Source::Renewal(_));
+    if join.is_dry_run && (!is_known || is_renewal) {
+        if is_renewal {
             consent.choice.dataset.clear();
         }
         or_refuse!(contributor::may_report(
@@ -129,33 +112,27 @@ pub(in crate::series) fn join_with_dataset(
             Mode::Isolated,
             None
         )?);
-        return Ok(Ok(reply));
+        return Ok(join.check_open(&view.task).map(|()| joined));
     }
     or_refuse!(contributor::suited(ctx, &consent, &view)?);
+    or_refuse!(join.check_open(&view.task));
     if plan == DatasetPlan::OpenWindow {
         or_refuse!(contributor::permitted(ctx, &consent, &view)?);
     }
     if join.is_dry_run {
-        return Ok(Ok(reply));
+        return Ok(Ok(joined));
     }
-    if plan == DatasetPlan::OpenWindow {
-        let report = (&view, join.dataset.as_str());
+    if plan == DatasetPlan::OpenWindow && consent.pause(&ctx.view)?.is_none() {
+        let report = (&view, join.dataset());
         or_refuse!(contributor.join_under(ctx, &mut consent, report, (Mode::Isolated, None))?);
     }
-    // Windows that ended before the consent are not reported as skipped.
-    for window in &mut consent.windows {
-        if let Some(view) = tasks::task(&ctx.view, &window.task)?
-            && !matches!(stage(ctx, &view)?, Stage::Open | Stage::Registered)
-        {
-            window.due_at_ms = None;
-        }
-    }
+    consent.skip_ended(ctx)?;
     consent.give(ctx, &view.task);
-    Ok(Ok(reply))
+    Ok(Ok(joined))
 }
 
 /// The consent that a join asks for. Leaving and joining again does not make a dataset new.
-fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Consent> {
+fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &Join) -> Checked<Consent> {
     let (task, name) = (&view.task, &view.task.name);
     if !task.is_scheduled_window() {
         let series = "challenge".into();
@@ -168,13 +145,11 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
         );
         return refuse("refused", message);
     }
-    if feedback::is_served(task, &join.dataset) {
-        let message = format!("the name '{}' is reserved for served requests", join.dataset);
+    if feedback::is_served(task, join.dataset()) {
+        let message = format!("the name '{}' is reserved for served requests", join.dataset());
         return refuse("invalid", message);
     }
-    if let Err(error) = Epsilon::new(join.epsilon_max) {
-        return refuse("invalid", format!("invalid budget: {error}"));
-    }
+    or_refuse!(join.check_limit());
     let before = of_series(&ctx.view, &view.id)?;
     let mut first_window = before.iter().map(Consent::first_window).max().unwrap_or(0);
     let mut first_version_window = before
@@ -183,7 +158,7 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
         .max()
         .unwrap_or(0);
     let mut first_early_window = before.iter().map(Consent::first_early_window).max().unwrap_or(0);
-    if join.is_new(&ctx.view, view)? {
+    if join.has_new_records(&ctx.view, view)? {
         for (_, other) in own_reports(&ctx.view, view)? {
             match (
                 other.task.statistics.extra.version_window,
@@ -195,22 +170,13 @@ fn unsaved(ctx: &Context<'_>, view: &TaskView, join: &DatasetJoin) -> Checked<Co
             }
         }
     }
-    let choice = Choice {
-        scope: Scope::Dataset {
-            first_window,
-            version_windows: join.version_windows,
-            first_version_window,
-            first_early_window,
-        },
-        dataset: join.dataset.clone(),
-        mode: Mode::Isolated,
-        basis: None,
-        epsilon_max: Some(join.epsilon_max),
-        label_map: join.label_map.clone(),
+    let scope = Scope::Dataset {
+        first_window,
+        version_windows: join.options.version_windows.unwrap_or(0),
+        first_version_window,
+        first_early_window,
     };
-    Ok(Ok(
-        Consent::new(&ctx.view, view, choice)?.previewed(join.is_dry_run)
-    ))
+    Consent::of_join(&ctx.view, view, join, scope).map(Ok)
 }
 
 /// Whether a consent that is given now covers an open version window or early window that lacks this node's report.
@@ -230,7 +196,13 @@ fn enters_unscheduled_window(ctx: &Context<'_>, consent: &Consent) -> Result<boo
 /// Which scheduled window a consent that is given now reports to first, given the latest one.
 fn plan(ctx: &Context<'_>, consent: &Consent, view: &TaskView) -> Checked<DatasetPlan> {
     if consent.earlier(&ctx.view, view)? != Earlier::Absent {
-        return Ok(Ok(DatasetPlan::Reported));
+        let mut reports = consent.standing_reports(&ctx.view, view)?.into_iter();
+        return Ok(Ok(match reports.find(|(own, _)| own.waits()) {
+            Some((own, _)) => DatasetPlan::Pending {
+                sends_at_ms: Some(own.schedule.leaves_at_ms).filter(|at_ms| *at_ms != 0),
+            },
+            None => DatasetPlan::Reported,
+        }));
     }
     let task = &view.task;
     let stage = stage(ctx, view)?;
@@ -356,25 +328,36 @@ impl Consent {
         }))
     }
 
-    /// What became of the reports on the same releases as a window's, including its own. For an early window, those on any releases
-    /// count, or it would score new versions beyond the limit on version windows.
+    /// What became of the reports that keep the dataset out of a window.
     pub(super) fn earlier(&self, store: &dyn Read, view: &TaskView) -> Result<Earlier, StoreError> {
-        let is_early = view.task.is_early_window();
         // A report under a number that was used before would pass for one of other records.
-        if is_early && !self.has_same_records(&view.task) {
+        if view.task.is_early_window() && !self.has_same_records(&view.task) {
             return Ok(Earlier::Released);
         }
+        let reports = self.standing_reports(store, view)?;
+        Ok(match reports.iter().any(|(_, phase)| *phase == Phase::Released) {
+            true => Earlier::Released,
+            false if reports.is_empty() => Earlier::Absent,
+            false => Earlier::Pending,
+        })
+    }
+
+    /// The reports on the same releases as a window's, including its own, with the phases of their windows. Aborted ones are left out.
+    /// For an early window, those on any releases count, or it would score new versions beyond the limit on version windows.
+    fn standing_reports(
+        &self,
+        store: &dyn Read,
+        view: &TaskView,
+    ) -> Result<Vec<(Contribution, Phase)>, StoreError> {
+        let is_early = view.task.is_early_window();
         let releases = |view: &TaskView| BTreeSet::from_iter(view.task.statistics.releases.iter().copied());
-        let mut found = Earlier::Absent;
-        for (_, other) in own_reports(store, view)? {
+        let mut found = Vec::new();
+        for (own, other) in own_reports(store, view)? {
             if self.has_same_records(&other.task) && (is_early || releases(&other) == releases(view)) {
-                match batch::batch(store, other.batch())?.phase {
-                    Phase::Released => return Ok(Earlier::Released),
-                    Phase::Aborted => {}
-                    _ => found = Earlier::Pending,
-                }
+                found.push((own, batch::batch(store, other.batch())?.phase));
             }
         }
+        found.retain(|(_, phase)| *phase != Phase::Aborted);
         Ok(found)
     }
 

@@ -55,7 +55,7 @@ pub(in crate::series) fn report_history(ctx: &mut Context<'_>, record: RecordId)
             format!("the first window of '{name}' is not open; this node reports to later windows by itself");
         return refuse("refused", message);
     }
-    if let Some(reason) = consent.pause() {
+    if let Some(reason) = consent.pause(&ctx.view)? {
         return refuse("refused", reason);
     }
     or_refuse!(contributor::permitted(ctx, &consent, &view)?);

@@ -11,7 +11,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
-use super::{CONSENTS, Consent, Scope, Tracked, of_series, of_task};
+use super::{CONSENTS, Confirmation, Consent, Scope, Tracked, of_series, of_task};
 use crate::aggregation::committee::{CertifiedCommittee, KeyError};
 use crate::aggregation::params;
 use crate::series::contributor;
@@ -34,6 +34,8 @@ pub struct ConsentHealth {
     pub objection: Option<String>,
     /// Why the series cannot continue.
     pub blocked: Option<String>,
+    /// The join that it waits for, if an earlier release stored it.
+    pub confirmation: Option<Confirmation>,
     /// A task of its series, if that is retired.
     pub retired: Option<Task>,
 }
@@ -80,6 +82,7 @@ impl Consent {
             decided,
             objection,
             blocked: self.blocked(store)?,
+            confirmation: self.confirmation(store)?.filter(|_| follows),
             retired: self.retired(store)?,
         })
     }
@@ -91,20 +94,6 @@ impl Consent {
             _ => tasks::task(store, &self.terms)?.map(|view| view.task),
         };
         Ok(task.filter(Task::is_retired))
-    }
-
-    /// Why a feedback series is paused.
-    pub(super) fn pause(&self) -> Option<String> {
-        if self.awaits_mode {
-            return Some(format!(
-                "'{}' is paused at no cost, because trusted mode has ended and logged predictions no longer count; join it again, in \
-                 trusted mode if you report logs without the models' inputs",
-                self.name
-            ));
-        }
-        (self.awaits_population == Some(true)).then(|| {
-            format!("'{}' is paused at no cost, because it is not in this node's population; join it again, with or without the population", self.name)
-        })
     }
 
     /// Why a series that this node follows cannot continue: its rules, the committee of its latest window, or a pause.
@@ -121,7 +110,7 @@ impl Consent {
             .filter(KeyError::is_permanent);
         let lost = error.map(|error| format!("'{}' gets no more reports: {error}", self.name));
         let retirement = self.retired(store)?.and_then(|task| task.retirement());
-        match retirement.or(lost).or_else(|| self.pause()) {
+        match retirement.or(lost).or(self.pause(store)?) {
             Some(reason) if !self.is_over(store)? => Ok(Some(reason)),
             _ => Ok(None),
         }

@@ -1,9 +1,8 @@
 //! The state machine of consents: joins each window of every kind of series when it is due.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use fieldmark_api::challenges::{Mode, Stage};
-use fieldmark_fl::privacy::Epsilon;
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::series::{Series, WINDOWS_READ_MAX};
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -12,11 +11,12 @@ use fieldmark_protocol::task::{SKEW_MS, TaskKind};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use super::dataset::Earlier;
-use super::{CONSENTS, Choice, Consent, Occasion, Request, Scope, of_series};
+use super::{CONSENTS, Choice, Consent, Scope, of_series};
 use crate::kernel::audit::Cause;
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse};
 use crate::kernel::output::{Event, Reply, Transition};
 use crate::series::contributor::{self, Contributor, State};
+use crate::series::join::{Join, Joined};
 use crate::series::{campaigns, feedback, restore};
 use crate::served::entry::{self, Windows};
 use crate::{kernel::own_log, registry::lifecycle};
@@ -210,48 +210,6 @@ impl Consents {
         Ok(())
     }
 
-    /// Gives standing consent to a challenge, unless its window is open and cannot be joined.
-    pub(crate) fn request(
-        &mut self,
-        ctx: &mut Context<'_>,
-        contributor: &mut Contributor,
-        request: Request,
-    ) -> CommandResult {
-        let Request::Give {
-            challenge,
-            dataset,
-            epsilon_max,
-            label_map,
-        } = request;
-        let (mut consent, view) = or_refuse!(following(
-            ctx,
-            (challenge, &dataset, epsilon_max),
-            label_map,
-            Occasion::InForce
-        )?);
-        let mut reply = Reply::Recorded(Vec::new());
-        let own = contributor::kept(&ctx.view, view.batch())?;
-        // A report with another dataset does not prevent a consent for later windows.
-        let is_taken = own.is_some_and(|own| own.state != State::Failed && own.dataset != dataset);
-        if stage(ctx, &view)? == Stage::Open && !is_taken {
-            match contributor.join_under(ctx, &mut consent, (&view, &dataset), (Mode::Isolated, None))? {
-                Ok(joined) => reply = joined,
-                refused => return Ok(refused),
-            }
-        }
-        // Windows that ended before the consent are not reported as skipped.
-        for window in &mut consent.windows {
-            if let Some(view) = tasks::task(&ctx.view, &window.task)?
-                && !matches!(stage(ctx, &view)?, Stage::Open | Stage::Registered)
-            {
-                window.due_at_ms = None;
-            }
-        }
-        consent.give(ctx, &view.task);
-        self.changed();
-        Ok(Ok(reply))
-    }
-
     /// Ends the consent to the series of any record, and stops its unsent reports.
     pub(crate) fn leave(
         &mut self,
@@ -282,16 +240,14 @@ impl Consents {
     }
 }
 
-/// The unsaved standing consent to a challenge and the task of its window, if the consent can be given.
-pub(in crate::series) fn following(
-    ctx: &Context<'_>,
-    (challenge, dataset, epsilon_max): (RecordId, &str, f64),
-    label_map: BTreeMap<String, String>,
-    occasion: Occasion,
-) -> Checked<(Consent, TaskView)> {
-    if let Err(error) = Epsilon::new(epsilon_max) {
-        return refuse("invalid", format!("invalid budget: {error}"));
-    }
+/// Gives standing consent to a challenge, unless its window is open and cannot be joined.
+pub(in crate::series) fn follow(
+    ctx: &mut Context<'_>,
+    contributor: &mut Contributor,
+    challenge: RecordId,
+    join: &Join,
+) -> Checked<Joined> {
+    or_refuse!(join.check_limit());
     let found = tasks::challenge(&ctx.view, &challenge)?;
     let found = found.map(|view| tasks::task(&ctx.view, &view.challenge.task));
     let Some(view) = found.transpose()?.flatten() else {
@@ -305,18 +261,39 @@ pub(in crate::series) fn following(
             return refuse("refused", message);
         }
     }
-    let choice = Choice {
-        scope: Scope::Challenge(challenge),
-        dataset: dataset.to_owned(),
-        mode: Mode::Isolated,
-        basis: None,
-        epsilon_max: Some(epsilon_max),
-        label_map,
-    };
-    let mut consent = Consent::new(&ctx.view, &view, choice)?;
-    consent.occasion = occasion;
+    let mut consent = Consent::of_join(&ctx.view, &view, join, Scope::Challenge(challenge))?;
+    if join.is_unchosen() {
+        return contributor::offered(ctx, consent, &view, Mode::Isolated, join);
+    }
     or_refuse!(contributor::suited(ctx, &consent, &view)?);
-    Ok(Ok((consent, view)))
+    or_refuse!(join.check_open(&view.task));
+    let own = contributor::kept(&ctx.view, view.batch())?;
+    // A report with another dataset does not prevent a consent for later windows.
+    let is_taken = own.is_some_and(|own| own.state != State::Failed && own.dataset != join.dataset());
+    let mut joined = Joined::Later;
+    if stage(ctx, &view)? == Stage::Open && !is_taken && consent.pause(&ctx.view)?.is_none() {
+        let report = (&view, join.dataset());
+        joined = or_refuse!(contributor.join_under(ctx, &mut consent, report, (Mode::Isolated, None))?);
+    }
+    if !join.is_dry_run {
+        consent.skip_ended(ctx)?;
+        consent.give(ctx, &view.task);
+    }
+    Ok(Ok(joined))
+}
+
+impl Consent {
+    /// Passes over the windows that ended before the consent, so that they are not reported as skipped.
+    pub(super) fn skip_ended(&mut self, ctx: &Context<'_>) -> Result<(), StoreError> {
+        for window in &mut self.windows {
+            if let Some(view) = tasks::task(&ctx.view, &window.task)?
+                && !matches!(stage(ctx, &view)?, Stage::Open | Stage::Registered)
+            {
+                window.due_at_ms = None;
+            }
+        }
+        Ok(())
+    }
 }
 
 pub(in crate::series) fn stage(ctx: &Context<'_>, view: &TaskView) -> Result<Stage, StoreError> {
@@ -397,7 +374,7 @@ fn decide(
     if let Some(window) = consent.tracked_mut(&task) {
         window.is_joined = false;
     }
-    let mut verdict = match consent.pause() {
+    let mut verdict = match consent.pause(&ctx.view)? {
         Some(reason) => refuse("refused", reason)?,
         None => contributor::permitted(ctx, consent, &view)?,
     };

@@ -63,14 +63,14 @@ pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
                 &mut writes,
                 &[old.operator.as_bytes().as_slice(), old.name.as_bytes()].concat(),
             );
-            let consent = feedback::consent_to(&ctx.view, &view, old)?;
+            let consent = Consent::new(&ctx.view, &view, traffic_choice(old))?;
             carry_over(ctx, &mut writes, consent)?;
         }
     }
     for old in CAMPAIGNS.all(&ctx.view)? {
         if let Some(view) = ledger::campaign(&ctx.view, &old.campaign)? {
             CAMPAIGNS.delete(&mut writes, old.campaign.as_bytes());
-            let (consent, _) = campaigns::consent_to(&ctx.view, &view, &old)?;
+            let consent = Consent::new(&ctx.view, &campaigns::as_task(&view), campaign_choice(old))?;
             carry_over(ctx, &mut writes, consent)?;
         }
     }
@@ -102,6 +102,26 @@ pub(crate) fn migrate(ctx: &mut Context<'_>) -> Result<(), StoreError> {
     ctx.persist(writes);
     apply_logged_leaves(ctx)?;
     super::basis::infer(ctx)
+}
+
+fn traffic_choice(old: feedback::Enrolment) -> Choice {
+    Choice {
+        dataset: old.dataset.clone(),
+        mode: old.mode,
+        scope: Scope::Feedback(Box::new(old)),
+        ..Choice::default()
+    }
+}
+
+fn campaign_choice(old: campaigns::Enrolment) -> Choice {
+    Choice {
+        scope: Scope::Campaign,
+        dataset: old.dataset,
+        mode: old.mode,
+        epsilon_max: Some(old.epsilon_max),
+        label_map: old.label_map,
+        ..Choice::default()
+    }
 }
 
 /// Ends the consents that the owner left during a rollback. Release 0.2.0 deletes its row of a feedback series or campaign on

@@ -20,6 +20,7 @@ use crate::kernel::audit::Cause;
 use crate::lone_node::{Node, committee};
 use crate::privacy::budgets;
 use crate::series::contributor::State;
+use crate::series::join::{Joined, Target};
 use crate::{kernel::audit, recovery, specs::challenges};
 
 mod kinds;
@@ -87,14 +88,9 @@ impl Series {
         Self { node, first }
     }
 
-    fn follow(&mut self, challenge: RecordId, epsilon_max: f64) -> Result<Reply, CommandError> {
-        let dataset = "july".into();
-        self.node.command(Command::Consent(Request::Give {
-            challenge,
-            dataset,
-            epsilon_max,
-            label_map: Default::default(),
-        }))
+    fn follow(&mut self, challenge: RecordId, epsilon_max: f64) -> Result<Joined, CommandError> {
+        let join = Join::with_dataset(Target::Following(challenge), "july");
+        self.node.join(join.limited(epsilon_max).open())
     }
 
     fn leave(&mut self) -> Result<Reply, CommandError> {
@@ -204,7 +200,7 @@ impl Series {
 #[test]
 fn later_windows_are_joined_when_they_open_until_the_limit_is_reached() {
     let mut series = Series::new();
-    assert_eq!(series.follow(series.first, TWO_WINDOWS), Ok(Reply::Joined));
+    assert_eq!(series.follow(series.first, TWO_WINDOWS), Ok(Joined::Accepted));
     let standing = series.standing().unwrap();
     assert_eq!((standing.windows_joined, standing.windows_left), (1, 1));
     series.sent(0, State::Counted, false);
@@ -290,7 +286,7 @@ fn leaving_ends_the_consent_and_renewing_it_does_not_reset_the_total() {
     assert!(series.open(1).is_empty());
     assert_eq!((series.standing(), series.joined()), (None, vec![0]));
     assert_eq!(series.follow(second, 1.0).unwrap_err().code, "budget");
-    assert_eq!(series.follow(second, TWO_WINDOWS), Ok(Reply::Joined));
+    assert_eq!(series.follow(second, TWO_WINDOWS), Ok(Joined::Accepted));
     assert_eq!(series.standing().unwrap().windows_left, 0);
     assert_eq!(CONSENTS.all(series.node.store()).unwrap().len(), 1);
     series.leave().unwrap();

@@ -22,6 +22,7 @@ use crate::privacy::datasets::Declaration;
 use crate::privacy::populations;
 use crate::registry::lifecycle::phase_name;
 use crate::series::consent::{Choice, Consent, Scope};
+use crate::series::join::{Join, Joined};
 use crate::series::restore;
 use crate::{aggregation::member, privacy::datasets, series::campaigns, series::feedback};
 
@@ -161,6 +162,19 @@ fn registered(ctx: &Context<'_>, consent: &Consent, dataset: &str) -> Checked<De
     let missing = CommandError::new("not-found", format!("dataset '{dataset}' not found"));
     let data = datasets::declared(&ctx.view, dataset)?.map(|data| data.with_label_map(consent.label_map()));
     Ok(data.ok_or_else(|| missing.with(Remedy::AddDataset)))
+}
+
+/// The checks of a join that need no data. Its limit is checked with the data, where the messages are right.
+pub(in crate::series) fn offered(
+    ctx: &Context<'_>,
+    mut consent: Consent,
+    view: &TaskView,
+    mode: Mode,
+    join: &Join,
+) -> Checked<Joined> {
+    consent.choice.epsilon_max = None;
+    or_refuse!(may_report(ctx, &consent, view, mode, None)?);
+    Ok(join.check_open(&view.task).map(|()| Joined::Later))
 }
 
 /// The dataset of a standing consent, if it can be given.

@@ -1,34 +1,18 @@
-//! A preview of joining a task: nothing is written, charged or sent.
+//! What a report would cost of its budgets. Nothing is written or charged.
 
 pub use fieldmark_api::budgets::Price;
-use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::{ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
-use fieldmark_ledger::tasks;
+use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
-use super::admission::admissible;
 use super::charge_id;
 use crate::aggregation::params;
-use crate::kernel::context::{CommandResult, Context, not_found};
-use crate::kernel::output::{CommandError, Reply};
 use crate::privacy::persons::{Period, Population};
 use crate::privacy::{budgets, datasets};
-use crate::series::consent::Consent;
-
-/// What joining a task with a dataset would cost, and why it would be refused.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Preview {
-    /// Why this node would not join, if it would not.
-    pub refusal: Option<CommandError>,
-    /// What it costs; nothing where no budget is there to pay.
-    pub price: Option<Price>,
-    /// What it costs of the organisation's budget, if its owner set one.
-    pub organisation: Option<Price>,
-}
 
 pub(in crate::series) fn price_of(
     source: &str,
@@ -49,31 +33,27 @@ pub(in crate::series) fn price_of(
     }
 }
 
-/// What joining a task with a dataset would cost, and why it would be refused.
-pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mode) -> CommandResult {
-    let Some(view) = tasks::task(&ctx.view, &task)? else {
-        return not_found("task", task.short());
+/// What a dataset's report to a window costs of its source's budget, and of the organisation's; `None` if no budget would pay. A noisy
+/// send time is included if it `may_spend_time` and the budgets can pay for it.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn window_prices(
+    store: &dyn Read,
+    view: &TaskView,
+    dataset: &str,
+    may_spend_time: bool,
+) -> Result<Option<(Price, Option<Price>)>, StoreError> {
+    let sample = super::Sample::of(store, view.id, &view.task)?;
+    let is_sampled = datasets::declared(store, dataset)?.is_some_and(|data| sample.displaces(&data));
+    let Ok(report) = super::cost(view, is_sampled) else {
+        return Ok(None);
     };
-    let sample = super::Sample::of(&ctx.view, view.id, &view.task)?;
-    let is_sampled = datasets::declared(&ctx.view, dataset)?.is_some_and(|data| sample.displaces(&data));
-    let (price, organisation) = match super::cost(&view, is_sampled) {
-        Ok(report) => {
-            let price = |rho| prices(&ctx.view, (view.id, &view.task), dataset, rho);
-            let may_spend = mode == Mode::Isolated && ctx.shared.policy.company.allows_noisy_send_time();
-            let with_time = price(super::with_time(&view, report))?.filter(|(own, whole)| {
-                may_spend && whole.iter().chain([own]).all(|price| price.rho_after.is_some())
-            });
-            with_time.or(price(report)?).unzip()
-        }
-        Err(_) => (None, None),
-    };
-    let consent = Consent::single(&ctx.view, &view, dataset, mode)?.previewed(true);
-    let preview = Preview {
-        refusal: admissible(ctx, &consent, (&view, dataset), mode)?.err(),
-        price,
-        organisation: organisation.flatten(),
-    };
-    Ok(Ok(Reply::of(preview)))
+    let price = |rho| prices(store, (view.id, &view.task), dataset, rho);
+    let with_time = price(super::with_time(view, report))?.filter(|(own, whole)| {
+        may_spend_time && whole.iter().chain([own]).all(|price| price.rho_after.is_some())
+    });
+    Ok(with_time.or(price(report)?))
 }
 
 /// What a charge of `rho` for a task costs of the data source's budget, and of the organisation's.

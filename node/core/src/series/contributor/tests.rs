@@ -7,10 +7,12 @@ use fieldmark_protocol::wire::rpc_request;
 use super::*;
 use crate::compute::{self, Job, JobResult, Measured, ModelJob};
 use crate::io::{
-    Command, Dataset, DatasetSketch, Input, Output, PrivacyCommand, RequestId, SeriesCommand, SourceBudget,
+    Command, Dataset, DatasetSketch, Input, Output, PrivacyCommand, Reply, RequestId, SeriesCommand,
+    SourceBudget,
 };
 use crate::lone_node::{Node, committee};
 use crate::privacy::datasets::{self, Pinned};
+use crate::series::join::Target;
 
 mod keys;
 mod send_time;
@@ -114,11 +116,7 @@ fn an_earlier_dataset_with_the_person_column_of_a_population_is_refused_before_t
     }
     let task = tasks::tasks(node.store()).unwrap()[0].id;
     let refusal = node
-        .command(Command::Series(SeriesCommand::Join {
-            task,
-            dataset: "july".into(),
-            label_map: Default::default(),
-        }))
+        .command(Command::from(Join::with_dataset(Target::Window(task), "july")))
         .unwrap_err();
     assert!(refusal.message.contains("population 'patients'"), "{refusal:?}");
     assert!(contributions(node.store()).unwrap().is_empty());
@@ -141,11 +139,7 @@ impl Taking {
     }
 
     fn with(node: Node, work_ms: u64, result: &Result<Vec<u64>, String>) -> Self {
-        let join = Command::Series(SeriesCommand::Join {
-            task: tasks::tasks(node.store()).unwrap()[0].id,
-            dataset: "july".into(),
-            label_map: Default::default(),
-        });
+        let join = Command::from(Join::with_dataset(Target::Window(tasks::tasks(node.store()).unwrap()[0].id), "july"));
         let command = Box::new(join);
         Self {
             inputs: vec![(node.now, Input::Command { id: 1, command })],
@@ -237,11 +231,7 @@ fn whoever_is_too_late_by_a_wrong_clock_is_told_so() {
         result: Ok(wire::RpcResponse { body }.encode_to_vec()),
     };
     node.driver.step([(now, answer)]).unwrap();
-    let join = Command::Series(SeriesCommand::Join {
-        task: tasks::tasks(node.store()).unwrap()[0].id,
-        dataset: "july".into(),
-        label_map: Default::default(),
-    });
+    let join = Command::from(Join::with_dataset(Target::Window(tasks::tasks(node.store()).unwrap()[0].id), "july"));
     let refused = node.command(join).unwrap_err().message;
     let cause = "the window is closed; the clock of this machine is 61 minutes ahead of its only peer";
     assert_eq!(refused, cause);
@@ -330,13 +320,8 @@ fn a_report_that_never_left_costs_nothing() {
         let budgets = crate::privacy::spending::budgets(node.store()).unwrap();
         budgets[0].rho_reserved
     };
-    let dataset = "july".to_owned();
     let id = 1;
-    let command = Box::new(Command::Series(SeriesCommand::Join {
-        task,
-        dataset,
-        label_map: Default::default(),
-    }));
+    let command = Box::new(Command::from(Join::with_dataset(Target::Window(task), "july")));
     let mut inputs = vec![Input::Command { id, command }];
     while let Some(input) = inputs.pop() {
         for output in node.driver.step([(node.now, input)]).unwrap() {
@@ -369,12 +354,7 @@ fn what_is_charged_for_one_version_is_read_from_no_other() {
     let mut node = joined();
     let task = tasks::tasks(node.store()).unwrap()[0].id;
     let id = 1;
-    let dataset = "july".to_owned();
-    let command = Box::new(Command::Series(SeriesCommand::Join {
-        task,
-        dataset,
-        label_map: Default::default(),
-    }));
+    let command = Box::new(Command::from(Join::with_dataset(Target::Window(task), "july")));
     let outputs = node.driver.step([(node.now, Input::Command { id, command })]);
     let tried = outputs.unwrap().into_iter().find_map(|output| match output {
         Output::Compute { job, work } => match *work {
@@ -441,12 +421,8 @@ fn a_second_task_starts_at_the_planned_end_of_the_first() {
         else {
             panic!("the challenge is signed")
         };
-        let (task, dataset) = (ids[1], "july".to_owned());
-        let command = Box::new(Command::Series(SeriesCommand::Join {
-            task,
-            dataset,
-            label_map: Default::default(),
-        }));
+        let task = ids[1];
+        let command = Box::new(Command::from(Join::with_dataset(Target::Window(task), "july")));
         taking
             .inputs
             .push((OPENS_AT_MS + 500, Input::Command { id: 2, command }));
@@ -463,7 +439,7 @@ fn a_second_task_starts_at_the_planned_end_of_the_first() {
     assert_eq!(second_leaves(200), second_leaves(2_900));
 }
 
-fn scored(node: &Node, version: &str, values: &[u64]) -> Command {
+fn scored(node: &Node, version: &str, values: &[u64]) -> Join {
     let scored = ScoredSums {
         vendor_trust: false,
         admission: None,
@@ -477,8 +453,11 @@ fn scored(node: &Node, version: &str, values: &[u64]) -> Command {
         counts: LocalCounts::default(),
         label_map: Default::default(),
     };
-    let dataset = "july".into();
-    Command::Series(SeriesCommand::JoinScored { dataset, scored })
+    let join = Join::with_dataset(Target::Window(scored.task), "july");
+    Join {
+        scored: Some(scored),
+        ..join
+    }
 }
 
 #[test]
@@ -487,15 +466,15 @@ fn scored_sums_are_stored_with_their_charge_and_reported_once() {
     let charges = |node: &Node| crate::privacy::spending::budgets(node.store()).unwrap()[0].charges;
     for (version, values, code) in [("2", [40, 40, 0], "conflict"), ("1", [40, 41, 0], "invalid")] {
         let command = scored(&node, version, &values);
-        assert_eq!(node.command(command).unwrap_err().code, code);
+        assert_eq!(node.join(command).unwrap_err().code, code);
         assert!(charges(&node) == 0 && contributions(node.store()).unwrap().is_empty());
     }
     let command = scored(&node, "1", &[40, 30, 0]);
-    assert_eq!(node.command(command), Ok(Reply::Joined));
+    assert_eq!(node.join(command), Ok(Joined::Accepted));
     // Killed before the report is made, and joined again with other sums.
     node = node.restart();
     let command = scored(&node, "1", &[40, 10, 0]);
-    assert!(node.command(command).unwrap().value::<Contribution>().is_some());
+    assert!(matches!(node.join(command), Ok(Joined::Before(_))));
     let kept = contributions(node.store()).unwrap().swap_remove(0);
     let values = vec![40, 30, 0];
     assert_eq!(
@@ -523,7 +502,7 @@ fn leaving_refunds_a_report_only_until_it_is_sent() {
         if !is_sent {
             assert_eq!(taking.sends(OPENS_AT_MS + 10_000), None);
             let again = scored(&taking.node, "1", &[40, 30, 0]);
-            assert_eq!(taking.node.command(again), Ok(Reply::Joined));
+            assert_eq!(taking.node.join(again), Ok(Joined::Accepted));
             assert!(crate::privacy::spending::budgets(taking.node.store()).unwrap()[0].rho_reserved > 0.0);
         }
     }
@@ -572,10 +551,8 @@ fn removing_the_trust_in_a_vendor_drops_the_scored_sums_that_rest_on_it() {
         with.models_by.insert(node.options.keys.identity.public());
         node.command(Command::Trust(with)).unwrap();
         let mut command = scored(&node, "1", &[40, 30, 0]);
-        if let Command::Series(SeriesCommand::JoinScored { scored, .. }) = &mut command {
-            scored.vendor_trust = vendor_trust;
-        }
-        node.command(command).unwrap();
+        command.scored.as_mut().unwrap().vendor_trust = vendor_trust;
+        node.join(command).unwrap();
         node.command(Command::Trust(without)).unwrap();
         assert_eq!(contributions(node.store()).unwrap()[0].name(), state);
         let filter = crate::privacy::budgets::filter(node.store(), "july")

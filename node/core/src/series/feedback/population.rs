@@ -10,14 +10,14 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_results::Remedy;
 
-use super::{Enrolment, Joining};
+use super::{Enrolment, TrafficChoice};
 use crate::kernel::context::{Checked, Context, or_refuse, refuse, refuse_with};
 use crate::privacy::datasets::{self, Dataset};
 use crate::privacy::populations::Entering;
 use crate::privacy::{budgets, populations};
 use crate::served::{entry, view};
 
-/// [`Joining::lacks_persons`] for the traffic of the `chosen` models. It reads all stored requests, so call it rarely.
+/// [`TrafficChoice::lacks_persons`] for the traffic of the `chosen` models. It reads all stored requests, so call it rarely.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -81,7 +81,7 @@ pub(super) fn choose(
     ctx: &Context<'_>,
     task: &Task,
     enrolment: &Enrolment,
-    joining: &Joining,
+    joining: &TrafficChoice,
 ) -> Checked<Option<String>> {
     let dataset = &enrolment.dataset;
     let needs_one = joining.population.is_some() || is_required(ctx, task);

@@ -11,7 +11,7 @@ use fieldmark_protocol::{Kind, SecretKey};
 use super::*;
 use crate::aggregation::params;
 use crate::compute::{Job, JobResult, ModelJob};
-use crate::io::{Command, Input, Output, SeriesCommand, SourceBudget};
+use crate::io::{Command, Input, Output, Reply, SeriesCommand, SourceBudget};
 use crate::lone_node::{Node, committee};
 
 mod history;
@@ -107,11 +107,11 @@ fn enrolled_in(change: impl Fn(&mut Task)) -> Node {
 }
 
 fn enrol(task: RecordId, budget: SourceBudget) -> Command {
-    let joining = Joining {
+    let joining = TrafficChoice {
         budget,
-        ..Joining::default()
+        ..TrafficChoice::default()
     };
-    Command::Series(SeriesCommand::Enrol { task, joining })
+    Command::from(Join::with_traffic(task, joining).open())
 }
 
 /// Passes time up to `until`, a second at a time; returns the windows that were asked to be evaluated.

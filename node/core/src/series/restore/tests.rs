@@ -16,8 +16,8 @@ use crate::lone_node::Node;
 use crate::privacy::persons::Population;
 use crate::privacy::spending::with_persons;
 use crate::registry::participation::{opening, report_id};
-use crate::series::feedback::Joining;
 use crate::series::feedback::tests::{enrolled, pass, traffic};
+use crate::series::join::{Join, TrafficChoice};
 
 /// A node that was backed up at once, and restored after the first two windows of its series, which it opens itself.
 fn restored(mut node: Node) -> Node {
@@ -129,13 +129,13 @@ fn the_owner_can_state_that_a_covered_series_had_no_report() {
 #[test]
 fn everyone_pays_for_a_lost_window_and_nobody_is_admitted_before_that() {
     let mut node = enrolled();
-    let joining = Joining {
+    let joining = TrafficChoice {
         population: Some("customers".to_owned()),
         budget: SourceBudget::default(),
-        ..Joining::default()
+        ..TrafficChoice::default()
     };
     let task = tasks::tasks(node.store()).unwrap()[0].id;
-    node.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+    node.command(Command::from(Join::with_traffic(task, joining).open()))
         .unwrap();
     let mut node = restored(node);
     let serve = |node: &mut Node, request: &str| {

@@ -18,7 +18,7 @@ use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Command, Input, Output, RegistryCommand, Reply, SeriesCommand};
 use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_node_core::series::contributor::{self, State};
-use fieldmark_node_core::series::feedback::Joining;
+use fieldmark_node_core::series::join::{Join, TrafficChoice};
 use fieldmark_node_core::{NodeCore, NodeOptions};
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::challenge::{Challenge, Slice};
@@ -187,8 +187,8 @@ impl Network {
                 .borrow_mut()
                 .commit(&downloads)
                 .unwrap();
-            let joining = Joining::default();
-            self.command(at, Command::Series(SeriesCommand::Enrol { task, joining }));
+            let joining = TrafficChoice::default();
+            self.command(at, Command::from(Join::with_traffic(task, joining).open()));
         }
     }
 

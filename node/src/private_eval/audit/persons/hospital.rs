@@ -20,7 +20,8 @@ use fieldmark_node_core::io::{
 use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::series::contributor::{self, Sample};
-use fieldmark_node_core::series::feedback::{self, Joining};
+use fieldmark_node_core::series::feedback;
+use fieldmark_node_core::series::join::{Join, Target, TrafficChoice};
 use fieldmark_node_core::{NodeCore, NodeOptions, served};
 use fieldmark_node_data::{DatasetFile, PersonKey, ReadOptions, open_with};
 use fieldmark_protocol::address::{NodeCertificate, Roles};
@@ -297,15 +298,8 @@ impl Hospital {
 
     /// Creates a challenge, and joins it with a dataset.
     pub(super) fn join(&mut self, name: &str, records_max: u32, dataset: &str) {
-        let (task, dataset) = (
-            self.create(name, records_max, (0, 600), |_| ()),
-            dataset.to_owned(),
-        );
-        self.command(Command::Series(SeriesCommand::Join {
-            task,
-            dataset,
-            label_map: Default::default(),
-        }))
+        let task = self.create(name, records_max, (0, 600), |_| ());
+        self.command(Command::from(Join::with_dataset(Target::Window(task), dataset)))
         .unwrap();
     }
 
@@ -324,11 +318,11 @@ impl Hospital {
                 early_window: 0,
             });
         });
-        let joining = Joining {
+        let joining = TrafficChoice {
             population: Some(POPULATION.to_owned()),
-            ..Joining::default()
+            ..TrafficChoice::default()
         };
-        self.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+        self.command(Command::from(Join::with_traffic(task, joining).open()))
             .unwrap();
     }
 

@@ -12,6 +12,7 @@ use crate::compute::{Job, ModelJob};
 use crate::io::{CommandError, SeriesCommand};
 use crate::kernel::company_policy::CompanyPolicy;
 use crate::series::contributor::Contribution;
+use crate::series::join::Joined;
 
 mod parallel;
 
@@ -32,20 +33,8 @@ impl Company {
         Self { node, id, campaign }
     }
 
-    fn wish(&self, mode: Mode, epsilon_max: f64) -> Enrolment {
-        Enrolment {
-            campaign: self.id,
-            dataset: "july".into(),
-            epsilon_max,
-            mode,
-            vendor_trust: false,
-            label_map: Default::default(),
-        }
-    }
-
-    fn join(&mut self, mode: Mode, epsilon_max: f64) -> Result<Reply, CommandError> {
-        let wish = self.wish(mode, epsilon_max);
-        self.node.command(Command::Campaign(Request::Join(wish)))
+    fn join(&mut self, mode: Mode, epsilon_max: f64) -> Result<Joined, CommandError> {
+        self.node.join(joining(self.id, mode, epsilon_max))
     }
 
     /// The first round in another window, which opens soon.
@@ -208,12 +197,7 @@ fn nobody_reports_to_rounds_that_together_exceed_the_promise() {
         "{refused}"
     );
     let (task, _) = company.open(&round);
-    let dataset = "july".into();
-    let alone = company.node.command(Command::Series(SeriesCommand::Join {
-        task,
-        dataset,
-        label_map: Default::default(),
-    }));
+    let alone = company.node.command(Command::from(Join::with_dataset(Target::Window(task), "july")));
     assert_eq!(alone.unwrap_err().message, refused);
 }
 
@@ -269,16 +253,12 @@ fn a_later_round_may_differ_in_noise_but_a_window_comes_once() {
         let (task, trial) = company.open(&task);
         // The first round is not released yet.
         assert!(trial.is_none());
-        let dataset = "july".into();
-        company.node.command(Command::Series(SeriesCommand::Join {
-            task,
-            dataset,
-            label_map: Default::default(),
-        }))
+        company.node.command(Command::from(Join::with_dataset(Target::Window(task), "july")))
     };
     let refused = second(&mut company, 0).unwrap_err().message;
     assert!(refused.contains("the same window was created twice"), "{refused}");
-    assert!(second(&mut company, 1).unwrap().value::<Contribution>().is_some());
+    let again = second(&mut company, 1).unwrap().value::<Joined>();
+    assert!(matches!(again, Some(Joined::Before(_))));
 }
 
 #[test]
@@ -311,8 +291,8 @@ fn whether_a_company_says_that_it_is_back_does_not_show_when_scoring_ended() {
 #[test]
 fn a_trusted_enrolment_is_contributed_and_audited_in_trusted_mode() {
     let mut company = Company::new(|_| {});
-    let check = Request::Check(company.wish(Mode::Trusted, 10.0));
-    company.node.command(Command::Campaign(check)).unwrap();
+    let check = joining(company.id, Mode::Trusted, 10.0).dry_run();
+    company.node.join(check).unwrap();
     assert!(!company.is_enrolled());
     company.join(Mode::Trusted, 10.0).unwrap();
     let conflict = company.join(Mode::Isolated, 10.0).unwrap_err();
@@ -353,10 +333,10 @@ fn trusted_mode_needs_a_head_the_policy_and_an_enrolment() {
         counts: LocalCounts::default(),
         label_map: Default::default(),
     };
-    let dataset = "july".into();
-    let refused = company
-        .node
-        .command(Command::Series(SeriesCommand::JoinScored { dataset, scored }));
+    let refused = company.node.join(Join {
+        scored: Some(scored),
+        ..Join::with_dataset(Target::Window(task), "july")
+    });
     assert!(refused.unwrap_err().message.contains("is a step of a campaign"));
 
     let policy = CompanyPolicy::parse("policy.toml", "trusted_mode = false");
@@ -411,11 +391,10 @@ fn a_campaign_continues_in_isolated_mode_without_the_trust_that_it_rested_on() {
         let without = company.node.options.policy.trust.clone();
         let mut with = without.clone();
         with.models_by.insert(company.node.options.keys.identity.public());
-        let wish = Enrolment {
+        let join = Command::from(Join {
             vendor_trust: true,
-            ..company.wish(Mode::Trusted, 10.0)
-        };
-        let join = Command::Campaign(Request::Join(wish));
+            ..joining(company.id, Mode::Trusted, 10.0)
+        });
         let refused = company.node.command(join.clone()).unwrap_err();
         assert!(refused.message.contains("trusted mode has ended"));
         company.node.command(Command::Trust(with)).unwrap();

@@ -337,16 +337,8 @@ fn a_company_chooses_the_mode_needs_no_slice_and_checks_the_classes() {
         let mut campaign = improvement(&mut node, true);
         change(&mut campaign);
         let campaign = node.learn(&author(), Kind::Campaign, campaign.encode());
-        let wish = Enrolment {
-            campaign,
-            dataset: "july".into(),
-            epsilon_max: 2.0,
-            mode: Mode::Trusted,
-            vendor_trust: false,
-            label_map: Default::default(),
-        };
         let reply = node
-            .command(Command::Campaign(Request::Join(wish)))
+            .join(joining(campaign, Mode::Trusted, 2.0))
             .map_err(|error| error.message);
         reply.map(|_| enrolment(node.store(), &campaign).unwrap().unwrap().mode)
     };

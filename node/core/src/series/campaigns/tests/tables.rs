@@ -32,17 +32,6 @@ fn of_kind(kind: CampaignKind) -> Campaign {
     previewed(&FILE.replace("additive", kind.name())).unwrap()
 }
 
-fn wish(campaign: RecordId) -> Enrolment {
-    Enrolment {
-        campaign,
-        dataset: "july".into(),
-        epsilon_max: 4.0,
-        mode: Mode::Trusted,
-        vendor_trust: false,
-        label_map: Default::default(),
-    }
-}
-
 #[test]
 fn mistakes_are_reported_at_their_lines() {
     let told = |text: &str| previewed(text).err().unwrap_or_default();
@@ -79,7 +68,7 @@ fn joined(kind: CampaignKind, change: fn(&mut Campaign)) -> Result<(Node, Campai
     }
     change(&mut campaign);
     let id = node.learn(&author(), Kind::Campaign, campaign.encode());
-    node.command(Command::Campaign(Request::Join(wish(id))))
+    node.join(joining(id, Mode::Trusted, 4.0))
         .map_err(|error| error.message)?;
     let view = ledger::campaign(node.store(), &id).unwrap().unwrap();
     Ok((node, view))

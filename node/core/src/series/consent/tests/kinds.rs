@@ -17,9 +17,12 @@ use super::*;
 use crate::driver::Driver;
 use crate::kernel::company_policy::CompanyPolicy;
 use crate::replication::membership;
+use crate::series::feedback::TrafficChoice;
 use crate::{NodeCore, compute};
 
 mod approvals;
+mod confirmation;
+mod joins;
 mod vendors;
 
 const KINDS: [&str; 4] = ["single", "challenge", "feedback", "campaign"];
@@ -71,46 +74,48 @@ struct Company {
 impl Company {
     /// A company that knows a series, and the command that joins it.
     fn invited(kind: &str) -> (Self, Command) {
+        let company = Self::knowing(kind, |_| {});
+        let join = company.join_of(kind).into();
+        (company, join)
+    }
+
+    /// A company that knows a series. Unless that is a campaign, its terms have a change.
+    fn knowing(kind: &str, change: impl Fn(&mut Task)) -> Self {
         let mut node = campaigns::tests::with_data();
         node.options.policy.keeping.inputs_max = 10;
-        let (series, task) = announce(&mut node, kind);
-        let (dataset, epsilon_max, mode) = ("july".to_owned(), 10.0, Mode::Isolated);
-        let join = match kind {
-            "single" => {
-                node.now = DUE_MS;
-                Command::Series(SeriesCommand::Join {
-                    task,
-                    dataset,
-                    label_map: Default::default(),
-                })
-            }
-            "challenge" => Command::Consent(Request::Give {
-                challenge: series,
-                dataset,
-                epsilon_max,
-                label_map: Default::default(),
-            }),
-            "feedback" => Command::Series(SeriesCommand::Enrol {
-                task,
-                joining: feedback::Joining::default(),
-            }),
-            _ => Command::Campaign(campaigns::Request::Join(campaigns::Enrolment {
-                campaign: series,
-                dataset,
-                epsilon_max,
-                mode,
-                vendor_trust: false,
-                label_map: Default::default(),
-            })),
-        };
-        let company = Self {
+        let (series, task) = announce(&mut node, kind, change);
+        if kind == "single" {
+            node.now = DUE_MS;
+        }
+        Self {
             node,
             series,
             batch: BatchId { task, window: 0 },
             results: Vec::new(),
             uploads: 0,
+        }
+    }
+
+    /// The join of its series. The kind `dataset` is a feedback series that is joined with a dataset.
+    fn join_of(&self, kind: &str) -> Join {
+        let target = match kind {
+            "single" => return Join::with_dataset(Target::Window(self.batch.task), "july"),
+            "feedback" => return Join::with_traffic(self.batch.task, TrafficChoice::default()).open(),
+            "dataset" => Target::Feedback(self.batch.task),
+            "challenge" => Target::Following(self.series),
+            _ => Target::Campaign(self.series),
         };
-        (company, join)
+        Join::with_dataset(target, "july").limited(10.0).open()
+    }
+
+    /// The JSON of a preview of its join.
+    fn preview(&self, kind: &str) -> serde_json::Value {
+        json!({
+            "challenge": self.series, "task": if kind == "campaign" { self.series } else { self.batch.task },
+            "name": "", "dataset": "", "committee": [], "shows": [], "models": [],
+            "leaves": { "numbers": 0, "bytes": 0, "parts": [] },
+            "reveals": { "epsilon": 1, "delta": 0, "neighbouring": "", "odds_factor": 1, "right_guess_max": 1 },
+        })
     }
 
     fn joining(kind: &str) -> Self {
@@ -280,7 +285,7 @@ impl Company {
 }
 
 /// The operator signs a series and its first task; returns their IDs.
-fn announce(node: &mut Node, kind: &str) -> (RecordId, RecordId) {
+fn announce(node: &mut Node, kind: &str, change: impl Fn(&mut Task)) -> (RecordId, RecordId) {
     let operator = SecretKey::from_seed(&[OPERATOR; 32]);
     if kind == "campaign" {
         let terms = campaigns::tests::campaign(node);
@@ -295,7 +300,8 @@ fn announce(node: &mut Node, kind: &str) -> (RecordId, RecordId) {
     }
     let (mut terms, challenge) = feedback::tests::example_terms(node);
     terms.eligibility = Eligibility::Open;
-    terms.recurrence = terms.recurrence.filter(|_| kind == "feedback");
+    terms.recurrence = terms.recurrence.filter(|_| matches!(kind, "feedback" | "dataset"));
+    change(&mut terms);
     feedback::tests::calibrate(&mut terms);
     let task = node.learn(&operator, Kind::Task, terms.encode());
     let challenge = Challenge { task, ..challenge };
@@ -471,8 +477,15 @@ fn consents_of_earlier_releases_carry_on() {
         }
         assert_migration_is_atomic(before, &writes);
         let mut after = before.started_after(&writes).restarted();
-        assert_eq!(list(after.node.store()).unwrap(), list(store).unwrap());
+        // The series is open to anyone.
+        let mut rows = list(after.node.store()).unwrap();
+        let is_paused = rows[0].blocked.take().is_some();
+        assert_eq!(is_paused, matches!(kind, "challenge" | "feedback"));
+        assert_eq!(rows, list(store).unwrap());
         assert!(old.is_none_or(|(column, key, _)| after.node.store().get(column, &key).unwrap().is_none()));
+        if is_paused && state == "none" {
+            after.command(after.join_of(kind).into());
+        }
         assert!(after.sends(), "{kind}, {state}");
     });
 }
@@ -586,8 +599,7 @@ fn a_feedback_series_does_not_inherit_the_terms_of_a_linked_challenge() {
     let task = company.node.learn(&operator, Kind::Task, terms.encode());
     (challenge.task, challenge.previous) = (task, Some(company.series));
     company.hear(OPERATOR, Kind::Challenge, challenge.encode());
-    let joining = feedback::Joining::default();
-    company.command(Command::Series(SeriesCommand::Enrol { task, joining }));
+    company.command(Join::with_traffic(task, TrafficChoice::default()).open().into());
     let consent = of_task(company.node.store(), &task).unwrap().unwrap();
     assert_eq!(consent.terms_of(0), task);
 }

@@ -13,6 +13,13 @@ use crate::privacy::datasets::Declaration;
 use crate::series::feedback;
 
 pub(super) fn fits(task: &Task, data: &Declaration, mode: Mode) -> Verdict<()> {
+    if feedback::is_stand_in(&data.name) && !data.has_file && !feedback::is_served(task, &data.name) {
+        let message = format!(
+            "'{}' only stands for the requests that this node has served, and has no records that a challenge or campaign can read",
+            data.name
+        );
+        return no_with(message, Remedy::AddDataset);
+    }
     fitting(task, data, mode).and_then(|()| has_columns(task, data))
 }
 

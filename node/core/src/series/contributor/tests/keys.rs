@@ -8,7 +8,6 @@ use fieldmark_protocol::{Kind, SecretKey};
 
 use super::*;
 use crate::aggregation::committee::{UNCERTIFIED, key_error};
-use crate::io::SeriesCommand;
 
 fn secret(seed: u8) -> SecretKey {
     SecretKey::from_seed(&[seed; 32])
@@ -33,26 +32,15 @@ fn reserved(node: &Node) -> f64 {
 
 #[track_caller]
 fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
-    let dataset = || "july".to_owned();
-    let error = node
-        .command(Command::Series(SeriesCommand::Join {
-            task,
-            dataset: dataset(),
-            label_map: Default::default(),
-        }))
-        .unwrap_err();
+    let join = Join::with_dataset(Target::Window(task), "july");
+    let error = node.join(join.clone()).unwrap_err();
     assert!(
         error.code == UNCERTIFIED && error.message.contains(cause),
         "{error:?}"
     );
     for mode in [Mode::Isolated, Mode::Trusted] {
-        let reply = node.command(Command::Series(SeriesCommand::Preview {
-            task,
-            dataset: dataset(),
-            mode,
-        }));
-        let preview: Preview = reply.unwrap().value().unwrap();
-        assert_eq!(preview.refusal.as_ref(), Some(&error));
+        let refusal = node.join(Join { mode, ..join.clone() }.dry_run());
+        assert_eq!(refusal.unwrap_err(), error);
     }
     let scored = ScoredSums {
         vendor_trust: false,
@@ -64,13 +52,8 @@ fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
         counts: LocalCounts::default(),
         label_map: Default::default(),
     };
-    assert_eq!(
-        node.command(Command::Series(SeriesCommand::JoinScored {
-            dataset: dataset(),
-            scored
-        })),
-        Err(error)
-    );
+    let scored = Some(scored);
+    assert_eq!(node.join(Join { scored, ..join }), Err(error));
     assert_eq!(
         (contributions(node.store()).unwrap(), reserved(node)),
         (Vec::new(), 0.0)
@@ -114,15 +97,8 @@ fn a_task_can_be_joined_once_its_certificate_has_arrived() {
         committee()[1].hpke_key,
         Roles(Roles::AGGREGATOR),
     );
-    let dataset = "july".into();
-    assert_eq!(
-        node.command(Command::Series(SeriesCommand::Join {
-            task,
-            dataset,
-            label_map: Default::default()
-        })),
-        Ok(Reply::Joined)
-    );
+    let join = Join::with_dataset(Target::Window(task), "july");
+    assert_eq!(node.join(join), Ok(Joined::Accepted));
 }
 
 #[test]

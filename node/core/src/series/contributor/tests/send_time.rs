@@ -212,14 +212,7 @@ fn everyone_pays_for_the_time_of_a_report_that_a_backup_lacks_in_whole_or_in_par
         ] {
             taking.node.command(command.into()).unwrap();
         }
-        let command = Box::new(
-            SeriesCommand::Join {
-                task: taking.view().id,
-                dataset: "visits".into(),
-                label_map: Default::default(),
-            }
-            .into(),
-        );
+        let command = Box::new(Join::with_dataset(Target::Window(taking.view().id), "visits").into());
         taking.inputs = vec![(0, Input::Command { id: 1, command })];
         taking.sends(backup_ms);
 

@@ -408,13 +408,13 @@ fn reports(
             epsilon: Some(8.0),
             ..SourceBudget::default()
         };
-        let joining = Joining {
+        let joining = TrafficChoice {
             budget,
             population: Some("customers".to_owned()),
-            ..Joining::default()
+            ..TrafficChoice::default()
         };
         let task = tasks::tasks(node.store()).unwrap()[0].id;
-        node.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+        node.command(Command::from(Join::with_traffic(task, joining).open()))
             .unwrap();
     }
     let (unit, mut reports) = (
@@ -509,16 +509,18 @@ fn the_task_alone_decides_whether_a_series_pauses_when_its_trusted_mode_ends() {
         let mut node = node.restart();
         let task = tasks::tasks(node.store()).unwrap()[0].id;
         let join = |mode: Mode| {
-            let joining = Joining {
+            let joining = TrafficChoice {
                 budget: SourceBudget {
                     epsilon: Some(8.0),
                     ..SourceBudget::default()
                 },
+                ..TrafficChoice::default()
+            };
+            Command::from(Join {
                 mode,
                 vendor_trust: mode == Mode::Trusted,
-                ..Joining::default()
-            };
-            Command::Series(SeriesCommand::Enrol { task, joining })
+                ..Join::with_traffic(task, joining).open()
+            })
         };
         node.command(join(Mode::Trusted)).unwrap();
         node.serve(&[0.9, 0.1]);

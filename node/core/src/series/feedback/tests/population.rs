@@ -28,15 +28,12 @@ fn create_population(node: &mut Node, name: &str) {
 /// Joins again, and returns the source that pays.
 fn join(node: &mut Node, no_population: bool) -> Result<String, CommandError> {
     let view = tasks::tasks(node.store()).unwrap().remove(0);
-    let joining = Joining {
+    let joining = TrafficChoice {
         no_population,
         lacks_persons: lacks_persons(node.store(), &view.task, Vec::new()).unwrap(),
-        ..Joining::default()
+        ..TrafficChoice::default()
     };
-    node.command(Command::Series(SeriesCommand::Enrol {
-        task: view.id,
-        joining,
-    }))?;
+    node.join(Join::with_traffic(view.id, joining).open())?;
     Ok(datasets::dataset(node.store(), DATASET).unwrap().unwrap().source)
 }
 

@@ -5,7 +5,7 @@ use fieldmark_protocol::release::Release;
 
 use super::*;
 use crate::io::{PrivacyCommand, RegistryCommand};
-use crate::series::consent::DatasetJoin;
+use crate::series::join::{Source, Target};
 
 mod early;
 mod versions;
@@ -55,22 +55,21 @@ fn latest(node: &Node) -> TaskView {
     all.max_by_key(|view| view.task.opens_at_ms).unwrap()
 }
 
+/// The join of a series with the dataset `cats`.
+fn with_cats(task: RecordId) -> Join {
+    Join::with_dataset(Target::Feedback(task), "cats").limited(9.0).open()
+}
+
 fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {
     let scheduled = fieldmark_ledger::series::latest(node.store(), &latest(node).id);
     let task = scheduled.unwrap().unwrap().task.id;
-    let command = |is_dry_run| {
-        let join = DatasetJoin {
-            dataset: "cats".into(),
-            epsilon_max: 9.0,
-            has_new_records,
-            version_windows: VERSION_WINDOWS_DEFAULT,
-            is_dry_run,
-            ..DatasetJoin::default()
-        };
-        Command::Series(SeriesCommand::EnrolDataset { task, join })
+    let mut join = with_cats(task);
+    join.options.new_records = has_new_records;
+    join.options.version_windows = Some(VERSION_WINDOWS_DEFAULT);
+    let Joined::Dataset(plan) = node.join(join.clone().dry_run()).unwrap() else {
+        panic!("a dataset has a plan")
     };
-    let plan = node.command(command(true)).unwrap().value().unwrap();
-    let command = Box::new(command(false));
+    let command = Box::new(join.into());
     tell_of(node, Input::Command { id: 1, command });
     plan
 }
@@ -127,21 +126,30 @@ fn a_dataset_waits_for_the_next_window_if_none_is_open() {
 }
 
 #[test]
+fn a_repeated_join_says_that_its_report_is_pending() {
+    let mut node = company();
+    work(&mut node, 105_000);
+    join(&mut node, false);
+    work(&mut node, 110_000);
+    let own = contributor::kept(node.store(), latest(&node).batch());
+    let sends_at_ms = Some(own.unwrap().unwrap().schedule.leaves_at_ms);
+    assert_eq!(join(&mut node, false), DatasetPlan::Pending { sends_at_ms });
+    mark_uploaded(&mut node);
+    assert_eq!(join(&mut node, false), DatasetPlan::Reported);
+}
+
+#[test]
 fn a_new_budget_is_reported_once_however_often_it_is_stated() {
     let mut node = reported();
     work(&mut node, 170_000);
     for (is_renewal, plan) in [(false, DatasetPlan::Reported), (true, DatasetPlan::OpenWindow)] {
-        let join = DatasetJoin {
-            dataset: "cats".into(),
-            epsilon_max: 9.0,
-            has_new_budget: true,
-            is_dry_run: is_renewal,
-            is_renewal,
-            ..DatasetJoin::default()
-        };
-        let task = latest(&node).id;
-        let reply = node.command(Command::Series(SeriesCommand::EnrolDataset { task, join }));
-        assert_eq!(reply.unwrap().value(), Some(plan));
+        let mut join = with_cats(latest(&node).id);
+        join.options.new_budget = true;
+        if is_renewal {
+            join.source = Source::Renewal("cats".into());
+            join.is_dry_run = true;
+        }
+        assert_eq!(node.join(join), Ok(Joined::Dataset(plan)));
     }
     work(&mut node, 330_000);
     assert_eq!(windows_joined(&node), [0]);
@@ -156,12 +164,7 @@ fn neither_a_new_version_nor_joining_again_reports_a_dataset_twice() {
     node.command(Command::Series(SeriesCommand::Leave { task }))
         .unwrap();
     assert_eq!(join(&mut node, false), DatasetPlan::Reported);
-    let dataset = "cats".to_owned();
-    let single = node.command(Command::Series(SeriesCommand::Join {
-        task,
-        dataset,
-        label_map: Default::default(),
-    }));
+    let single = node.command(Command::from(Join::with_dataset(Target::Window(task), "cats")));
     assert_eq!(single.unwrap_err().code, "conflict");
     work(&mut node, 330_000);
     assert_eq!((windows_joined(&node), spent(&node).1), (vec![0], 1));
@@ -199,12 +202,12 @@ fn a_dataset_enters_the_next_window_once_the_first_has_no_result() {
 fn traffic_that_shares_a_source_adds_one_charge_to_those_of_the_dataset() {
     let mut node = reported();
     let (cost, _) = spent(&node);
-    let joining = Joining {
+    let joining = TrafficChoice {
         source: Some("cats".into()),
-        ..Joining::default()
+        ..TrafficChoice::default()
     };
     let task = latest(&node).id;
-    node.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+    node.command(Command::from(Join::with_traffic(task, joining).open()))
         .unwrap();
     for reported_at in [195_000, 255_000] {
         work(&mut node, reported_at);
@@ -224,11 +227,11 @@ fn traffic_takes_its_spending_to_the_source_that_it_overlaps_with() {
     mark_uploaded(&mut node);
     let (cost, _) = spent(&node);
     for source in [Some("cats".to_owned()), None] {
-        let joining = Joining {
+        let joining = TrafficChoice {
             source,
-            ..Joining::default()
+            ..TrafficChoice::default()
         };
-        node.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+        node.command(Command::from(Join::with_traffic(task, joining).open()))
             .unwrap();
     }
     work(&mut node, 195_000);

@@ -292,12 +292,12 @@ fn a_request_that_is_sent_to_two_models_is_one_record() {
         ],
         ..Recorded::default()
     };
-    let joining = Joining {
+    let joining = TrafficChoice {
         traffic: recorded.models.iter().map(|model| model.name.clone()).collect(),
-        ..Joining::default()
+        ..TrafficChoice::default()
     };
     let task = tasks::tasks(node.store()).unwrap()[0].id;
-    node.command(Command::Series(SeriesCommand::Enrol { task, joining }))
+    node.command(Command::from(Join::with_traffic(task, joining).open()))
         .unwrap();
     node.command(Command::Served(ServedCommand::Record(recorded, matcher)))
         .unwrap();

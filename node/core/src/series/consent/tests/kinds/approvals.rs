@@ -1,7 +1,9 @@
 //! Every kind of series under `approval = "required"`.
 
 use fieldmark_api::approvals::{ApprovalAction, ApprovalRequest, ApprovalState, DecideApproval};
+use fieldmark_results::isolation::IsolationLevel;
 
+use super::confirmation::without_field;
 use super::*;
 use crate::privacy::datasets;
 use crate::privacy::persons::Population;
@@ -24,11 +26,7 @@ fn requesting(kind: &str, change: fn(&mut Application)) -> Company {
         "follows": kind != "single", "data": data, "mode": "isolated", "traffic": ["net"], "send_data_to": [],
         "epsilon_max": matches!(kind, "challenge" | "campaign").then_some(10.0),
     });
-    let preview = json!({
-        "challenge": company.series, "task": task, "name": "", "dataset": "", "committee": [], "shows": [], "models": [],
-        "leaves": { "numbers": 0, "bytes": 0, "parts": [] },
-        "reveals": { "epsilon": 1, "delta": 0, "neighbouring": "", "odds_factor": 1, "right_guess_max": 1 },
-    });
+    let preview = company.preview(kind);
     let form = json!({
         "preview": preview, "operator": view.author, "scenario": "", "scope": "", "is_checked": false,
         "mismatches": [], "mappings": [],
@@ -37,6 +35,7 @@ fn requesting(kind: &str, change: fn(&mut Application)) -> Company {
         terms: serde_json::from_value(terms).unwrap(),
         form: serde_json::from_value(form).unwrap(),
         scored: None,
+        options: company.join_of(kind).options,
     };
     change(&mut application);
     company.command(SeriesCommand::RequestApproval(Box::new(application)).into());
@@ -185,11 +184,7 @@ fn the_approval_of_a_standing_consent_does_not_cover_a_single_join() {
         .encode(),
     );
     assert!(of_series(company.node.store(), &task).unwrap()[0].follows());
-    let join = Command::Series(SeriesCommand::Join {
-        task,
-        dataset: "july".into(),
-        label_map: Default::default(),
-    });
+    let join = Command::from(Join::with_dataset(Target::Window(task), "july"));
     assert!(
         company
             .node
@@ -198,6 +193,45 @@ fn the_approval_of_a_standing_consent_does_not_cover_a_single_join() {
             .message
             .contains("requires approval")
     );
+}
+
+#[test]
+fn a_consent_is_unapproved_until_an_approval_covers_its_data_and_isolation_level() {
+    let unapproved = |company: &Company, level| approval::unapproved(company.node.store(), level).unwrap();
+    let joined = Company::joining("challenge");
+    assert_eq!(unapproved(&joined, IsolationLevel::Full), BTreeSet::from([joined.series]));
+    assert!(unapproved(&Company::joining("single"), IsolationLevel::Full).is_empty());
+
+    let mut company = requesting("challenge", |one| one.terms.isolation = Some(IsolationLevel::Full));
+    company.command(verdict(&company, ApprovalAction::Approve));
+    assert!(unapproved(&company, IsolationLevel::Full).is_empty());
+    assert_eq!(unapproved(&company, IsolationLevel::Off).len(), 1);
+    register_second_version(&mut company);
+    assert_eq!(unapproved(&company, IsolationLevel::Full).len(), 1);
+}
+
+#[test]
+fn a_request_of_an_earlier_release_gives_a_consent_that_its_approval_still_covers_once_confirmed() {
+    for kind in ["challenge", "feedback", "campaign"] {
+        let waiting = requesting(kind, |_| {});
+        let writes = without_field(&waiting, approval::PREFIX, "options");
+        let mut company = waiting.started_after(&writes);
+        company.command(verdict(&company, ApprovalAction::Approve));
+        assert_eq!(request(&company).state, ApprovalState::Approved, "{kind}");
+        assert_eq!(company.restarted().sends(), kind == "campaign", "{kind}");
+        company.command(company.join_of(kind).into());
+        assert!(company.sends(), "{kind}");
+    }
+}
+
+#[test]
+fn an_approval_does_not_replace_the_statement_on_an_open_series() {
+    for kind in ["feedback", "campaign"] {
+        let mut company = requesting(kind, |one| one.options.open = false);
+        company.command(verdict(&company, ApprovalAction::Approve));
+        assert!(request(&company).detail.contains("anyone may report"), "{kind}");
+        assert!(!company.sends(), "{kind}");
+    }
 }
 
 #[test]

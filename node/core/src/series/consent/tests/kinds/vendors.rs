@@ -13,13 +13,12 @@ fn trust_vendor(company: &mut Company, is_trusted: bool) {
 fn enrolled(is_trusted: bool, vendor_trust: bool) -> Company {
     let (mut company, _) = Company::invited("feedback");
     trust_vendor(&mut company, is_trusted);
-    let joining = feedback::Joining {
+    let join = Join {
         mode: Mode::Trusted,
         vendor_trust,
-        ..feedback::Joining::default()
+        ..company.join_of("feedback")
     };
-    let task = company.batch.task;
-    company.command(Command::Series(SeriesCommand::Enrol { task, joining }));
+    company.command(join.into());
     company
 }
 

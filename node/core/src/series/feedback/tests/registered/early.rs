@@ -87,13 +87,9 @@ fn reported_records_stay_out_even_for_a_new_version_and_new_records_enter() {
     open_early(&mut node);
     assert!(!has_report(&node, "-e1"));
     let task = window(&node, "").unwrap().id;
-    let join = DatasetJoin {
-        dataset: "cats".into(),
-        epsilon_max: 9.0,
-        has_new_records: true,
-        ..DatasetJoin::default()
-    };
-    let command = Box::new(Command::Series(SeriesCommand::EnrolDataset { task, join }));
+    let mut join = with_cats(task);
+    join.options.new_records = true;
+    let command = Box::new(join.into());
     tell_of(&mut node, Input::Command { id: 1, command });
     work(&mut node, 152_000);
     assert!(has_report(&node, "-e1"));

@@ -24,13 +24,9 @@ pub(super) fn window(node: &Node, name: &str) -> Option<TaskView> {
 
 pub(super) fn agree(node: &mut Node, version_windows: u32) {
     let task = window(node, "").unwrap().id;
-    let join = DatasetJoin {
-        dataset: "cats".into(),
-        epsilon_max: 9.0,
-        version_windows,
-        ..DatasetJoin::default()
-    };
-    let command = Box::new(Command::Series(SeriesCommand::EnrolDataset { task, join }));
+    let mut join = with_cats(task);
+    join.options.version_windows = Some(version_windows);
+    let command = Box::new(join.into());
     tell_of(node, Input::Command { id: 1, command });
     let until = node.now + 3_000;
     work(node, until);
@@ -238,7 +234,7 @@ fn a_join_says_that_an_open_version_window_gets_a_report() {
     assert_eq!(join(&mut node, false), DatasetPlan::OpenWindow);
     work(&mut node, 112_000);
     assert!(has_report(&node, "-v1"));
-    assert_eq!(join(&mut node, false), DatasetPlan::Reported);
+    assert!(matches!(join(&mut node, false), DatasetPlan::Pending { .. }));
 }
 
 #[test]

@@ -1,0 +1,54 @@
+//! Why a standing consent waits for its owner to join again. Its windows are skipped before any charge, and a report that is under
+//! way still leaves.
+
+use fieldmark_api::series::JoinKind;
+use fieldmark_ledger::tasks;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::{BATCH_MIN, Eligibility};
+
+use super::{Consent, Scope};
+
+/// The join that confirms a consent of an earlier release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Confirmation {
+    /// A followed challenge, or a feedback series.
+    pub kind: JoinKind,
+    /// Whether it must accept that anyone may report. Otherwise the cause is a minimum batch of two.
+    pub needs_open: bool,
+}
+
+impl Consent {
+    /// Why it is paused.
+    pub(super) fn pause(&self, store: &dyn Read) -> Result<Option<String>, StoreError> {
+        let cause = if self.awaits_mode {
+            "trusted mode has ended and logged predictions no longer count; join it again, in trusted mode if you report logs \
+             without the models' inputs"
+        } else if self.awaits_population == Some(true) {
+            "it is not in this node's population; join it again, with or without the population"
+        } else {
+            match self.confirmation(store)?.map(|join| join.needs_open) {
+                Some(true) => "anyone may report to it; join it again to confirm",
+                Some(false) => "a result may have only two companies; join it again to confirm",
+                None => return Ok(None),
+            }
+        };
+        Ok(Some(format!("'{}' is paused at no cost, because {cause}", self.name)))
+    }
+
+    /// The join that it waits for, if an earlier release stored it on terms that today's defaults forbid. A campaign never waits,
+    /// because the other participants have paid for its earlier rounds.
+    pub(super) fn confirmation(&self, store: &dyn Read) -> Result<Option<Confirmation>, StoreError> {
+        let kind = match self.choice.scope {
+            _ if self.is_confirmed => return Ok(None),
+            Scope::Single | Scope::Campaign => return Ok(None),
+            Scope::Challenge(_) => JoinKind::Challenge,
+            Scope::Feedback(_) | Scope::Dataset { .. } => JoinKind::Feedback,
+        };
+        Ok(tasks::task(store, &self.terms)?.and_then(|agreed| {
+            let needs_open = agreed.task.eligibility == Eligibility::Open;
+            let is_pair = matches!(&agreed.task.eligibility, Eligibility::List(listed) if listed.len() == 2);
+            let is_small = agreed.task.min_batch <= BATCH_MIN && !is_pair;
+            (needs_open || is_small).then_some(Confirmation { kind, needs_open })
+        }))
+    }
+}
