@@ -23,7 +23,7 @@ fn requesting(kind: &str, change: fn(&mut Application)) -> Company {
     };
     let terms = json!({
         "kind": kind.replace("single", "challenge"), "record": if kind == "campaign" { company.series } else { task },
-        "follows": kind != "single", "data": data, "mode": "isolated", "traffic": ["net"], "send_data_to": [],
+        "follows": kind != "single", "data": data, "mode": "isolated", "traffic": ["cats"], "send_data_to": [],
         "epsilon_max": matches!(kind, "challenge" | "campaign").then_some(10.0),
     });
     let preview = company.preview(kind);
