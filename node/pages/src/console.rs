@@ -11,16 +11,18 @@ mod vendor;
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::series::JoinKind;
 use maud::{Markup, PreEscaped, Render, html};
+use serde::Deserialize;
 
 use crate::layout::{self, Document, PageHost};
 use crate::{identity, site};
-pub use company::{Inbox, audit, budgets, consents, inbox, production, scores};
+pub use company::{CampaignScores, Inbox, audit, budgets, consents, inbox, production, scores};
 pub use decisions::{InvitationPage, invitation, request};
 pub use operator::{SeriesProgress, leaderboard, participants, series};
 pub use vendor::{access, results};
 
 pub(crate) const STYLE: &str = include_str!("console/style.css");
-/// Signs in with the token in a URL's fragment, and opens the print dialog. Everything else works without it.
+/// Signs in with the token in a URL's fragment, opens the print dialog, and marks a preview as outdated. Everything else works
+/// without it.
 const SCRIPT: &str = include_str!("console/script.js");
 
 /// The groups of the navigation, with the path and title of each page.
@@ -86,23 +88,66 @@ impl Visitor {
     }
 }
 
+/// The outcome of an action, which the next page shows. It travels in the URL, so it is never free text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Notice {
+    /// The submitted choice did not have the terms that were shown.
+    Changed,
+    /// The series is open to anyone, and the owner did not accept that.
+    Open,
+    /// A request or a consent was withdrawn.
+    Withdrawn,
+}
+
+impl Notice {
+    /// The query parameter that shows it.
+    #[must_use]
+    pub const fn query(self) -> &'static str {
+        match self {
+            Self::Changed => "notice=changed",
+            Self::Open => "notice=open",
+            Self::Withdrawn => "notice=withdrawn",
+        }
+    }
+
+    const fn text(self) -> &'static str {
+        match self {
+            Self::Changed => {
+                "The choice or the terms changed, so nothing was joined. These are the terms of the current choice."
+            }
+            Self::Open => "Nothing was joined. To join, first accept that anyone may report.",
+            Self::Withdrawn => "Withdrawn. Reports that were not sent are stopped.",
+        }
+    }
+}
+
 /// A page without its frame.
 #[derive(Debug)]
 pub struct Page {
     /// Its path in the navigation.
     section: &'static str,
     title: String,
+    lead: Markup,
+    notice: Option<Notice>,
     body: Markup,
 }
 
 impl Page {
     fn new(section: &'static str, title: &str, lead: impl Render, body: Markup) -> Self {
-        let body = html! { header.title { h1 { bdi { (title) } } p { (lead) } } (body) };
         Self {
             section,
             title: title.to_owned(),
+            lead: lead.render(),
+            notice: None,
             body,
         }
+    }
+
+    /// The same page with a notice below its title.
+    #[must_use]
+    pub fn with_notice(self, notice: Option<Notice>) -> Self {
+        Self { notice, ..self }
     }
 }
 
@@ -142,7 +187,11 @@ impl Frame {
                     button #sign-out { "Sign out" }
                 }
             }
-            main #main { (page.body) }
+            main #main {
+                header.title { h1 { bdi { (page.title) } } p { (page.lead) } }
+                @if let Some(notice) = page.notice { p.banner.screen #notice role="status" { (notice.text()) } }
+                (page.body)
+            }
         };
         let page =
             document(&page.title, &body).replace("action=\"/console", &format!("action=\"{}", self.base));
@@ -214,7 +263,7 @@ fn badge(state: &str) -> Markup {
     let class = match state {
         "approved" | "granted" | "redeemed" | "reported" | "trusted" | "counted" | "uploaded"
         | "finished" => "good",
-        "waiting for approval" | "requested" | "not reported" | "not trusted" | "skipped" => "warn",
+        "waiting for approval" | "requested" | "not reported" | "not trusted" | "skipped" | "stopped" => "warn",
         "failed" | "declined" | "denied" | "aborted" | "removed" => "bad",
         "open" | "gathering" | "training" => "live",
         _ => "",

@@ -25,7 +25,7 @@ use fieldmark_api::approvals::ApprovalAction;
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::Mode;
 use fieldmark_http::guard::{Denial, Guard};
-use fieldmark_pages::console::{self as pages, Frame, Page, Permission};
+use fieldmark_pages::console::{self as pages, Frame, Notice, Page, Permission};
 use fieldmark_serving::{Face, ServerOptions, Stop, Tls};
 use serde::Deserialize;
 use tokio::net::TcpListener;
@@ -132,6 +132,8 @@ struct Fields {
     dataset: String,
     population: String,
     mode: Mode,
+    open: bool,
+    notice: Option<Notice>,
     model: String,
     days: Option<f64>,
     for_challenge: Option<String>,

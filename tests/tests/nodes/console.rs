@@ -1,5 +1,7 @@
 //! The console in Chromium, on a narrow screen and with the keyboard alone: from an invitation to its approval.
 
+mod choices;
+
 use std::fs;
 
 use anyhow::{Context as _, Result, bail};
@@ -105,7 +107,7 @@ fn the_console_works_by_keyboard_on_a_narrow_screen() -> Result<()> {
     page.resize(390, 800)?;
     activate(page, "#invitations a", MARKUP)?;
     activate(page, "#preview", "1,000 records")?;
-    page.wait_for_text("#decision", "sends the report at a fixed later time")?;
+    page.wait_for_text("main", "sends the report at a fixed later time")?;
     activate(page, "#join", "Only an approver can approve")?;
     assert_eq!((page.count("#approve")?, network.charges(acme)?), (0, 0));
     let request = page.address()?;

@@ -118,7 +118,8 @@ pub fn consents(all: &[(ConsentRow, Option<OwnContribution>)], visitor: &Visitor
     let rows = all.iter().map(|(consent, report)| [
         html! {
             a href=[(consent.kind == JoinKind::Challenge && !consent.follows).then(|| format!("/challenges/{}", consent.series))] { (consent.name) }
-            small { (kind_name(consent.kind)) @if consent.blocked.is_some() { ", blocked" } @else if consent.follows { ", ongoing" } }
+            small { (kind_name(consent.kind)) @if consent.follows && consent.blocked.is_none() { ", ongoing" } }
+            @if consent.blocked.is_some() { (badge("stopped")) }
         },
         html! { (consent.dataset) small { (consent.mode.name()) " mode" } },
         html! {
@@ -153,9 +154,18 @@ pub fn consents(all: &[(ConsentRow, Option<OwnContribution>)], visitor: &Visitor
     Page::new("consents", "Consents", lead, body)
 }
 
-/// This node's latest scores in each series, beside those of the other contributors.
+/// This node's exact scores of a campaign's candidate.
+#[derive(Debug)]
+pub struct CampaignScores {
+    /// Name of the campaign.
+    pub name: String,
+    /// How the candidate compares with its parent.
+    pub summary: String,
+}
+
+/// This node's latest scores in each series, beside those of the other contributors, and its scores in campaigns.
 #[must_use]
-pub fn scores(all: &[OwnScores]) -> Page {
+pub fn scores(all: &[OwnScores], campaigns: &[CampaignScores]) -> Page {
     let cells = |row: &OwnScore| row.cells().map(|cell| html! { bdi { (cell) } });
     let body = html! {
         @for window in all {
@@ -168,7 +178,8 @@ pub fn scores(all: &[OwnScores]) -> Page {
                 details { summary { "All scores" } (table(OwnScores::HEADER, window.scores.iter().map(cells), "")) }
             }
         }
-        @if all.is_empty() { p.empty { "Scores appear here once a result includes a report of this node." } }
+        @for campaign in campaigns { h2 { bdi { (campaign.name) } } p { bdi { (campaign.summary) } } }
+        @if all.is_empty() && campaigns.is_empty() { p.empty { "Scores appear here once a result includes a report of this node." } }
     };
     let lead = "Your exact scores beside those of the other contributors, with 95% confidence intervals. They stay on this node and cost no privacy budget.";
     Page::new("scores", "Your scores", lead, body)
@@ -195,7 +206,10 @@ fn budget(budget: &BudgetView) -> Markup {
         section.panel {
             header {
                 h2 { @if budget.source.is_empty() { "Whole organisation" } @else { (budget.source) } }
-                span { strong { (text::percent(budget.part_used)) } " used" @if persons.is_some() { " by the person who has spent most" } }
+                span {
+                    strong { (text::percent(budget.part_used)) } " used, " (text::percent((1.0 - budget.part_used).max(0.0))) " left"
+                    @if persons.is_some() { " for the person who has spent most" }
+                }
             }
             progress value=(budget.part_used) aria-label="Fraction of the budget that is used" {}
             dl.facts {

@@ -25,12 +25,14 @@ pub struct InvitationPage {
     pub refusal: Option<String>,
     /// Names of the registered datasets.
     pub datasets: Vec<String>,
-    /// The chosen one; may be empty.
+    /// The chosen one. In a feedback series, an empty name chooses the served requests.
     pub dataset: String,
     /// Names of the node's populations.
     pub populations: Vec<String>,
     /// The one chosen for a feedback series, [`Self::NO_POPULATION`], or empty for the default.
     pub population: String,
+    /// Whether the owner has accepted that anyone may report.
+    pub accepts_open: bool,
     /// The restricted models that this node may not download yet, each with its licence text.
     pub licenses: Vec<(RequestTerms, Option<String>)>,
     /// Whether joining only files a request.
@@ -52,7 +54,6 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
     let can_withdraw = request.can_withdraw && frame.visitor.may(Permission::Withdraw);
     let path = format!("/console/requests/{}", request.id);
     let body = html! {
-        (consent::own_totals(&request.form.preview))
         @if request.state == ApprovalState::Failed { p.banner.bad role="alert" { "The request was approved, but joining failed: " (request.detail) } }
         @else if !is_waiting { p.meta { "This form shows trust and budgets as they were when approval was requested." } }
         (consent::form(&request.form, request.terms.kind, Some(&request.terms)))
@@ -69,7 +70,6 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
                 @if let Some(at_ms) = request.expires_at_ms.filter(|_| is_waiting) { li.none { "Expires on " (text::time(at_ms)) } }
             }
             @if !request.detail.is_empty() { p.sentence { (request.detail) } }
-            @if is_waiting { (send_time(&request.form, request.terms.kind)) }
             p.meta { "An approval covers exactly these terms, and any change needs a new one. Their digest is " code.hash { (request.digest) } }
             @if can_approve || can_withdraw {
                 form method="post" action={ (path) "/withdraw" } {
@@ -80,7 +80,12 @@ pub fn request(request: &ApprovalRequest, frame: &Frame) -> Page {
                         @if can_approve {
                             button.primary #approve value="approve" formaction={ (path) "/approve" } { "Approve these terms" }
                             button.danger #decline formaction={ (path) "/decline" } { "Decline" }
-                        } @else { button.danger #withdraw { @if is_waiting { "Withdraw the request" } @else { "Withdraw consent" } } }
+                        } @else {
+                            details.confirm {
+                                summary { "Withdraw…" }
+                                button.danger #withdraw { @if is_waiting { "Withdraw the request" } @else { "Withdraw consent" } }
+                            }
+                        }
                     }
                 }
             }
@@ -111,7 +116,6 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
         .as_ref()
         .filter(|_| can_manage && shown.refusal.is_none());
     let body = html! {
-        (consent::own_totals(&shown.form.preview))
         @if can_manage { (choice(shown, &path)) }
         @if let Some(refusal) = &shown.refusal { p.banner.bad role="alert" { strong { "This node cannot join: " } (refusal) } }
         @for (model, license) in &shown.licenses {
@@ -134,21 +138,20 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
                 @if let Some(declined) = &shown.declined { li { (decision(declined)) } }
                 li.none { "Closes on " (text::time(invitation.terms.closes_at_ms)) }
             }
-            (send_time(&shown.form, invitation.terms.kind))
             p.meta {
                 @if can_manage && shown.terms.is_none() && shown.refusal.is_none() { "To join, first choose a dataset above. " }
                 "Only the node's owner can join or request approval. Declining sends nothing, and the owner can still join later."
             }
-            form.actions method="post" action={ (path) "/join" } {
+            @if terms.is_some() { p.banner.screen #stale role="status" hidden { "Preview again to see the terms of this choice." } }
+            div.actions.screen {
+                // The button submits the visible choice, and the server compares that choice's terms with the digest.
                 @if let Some(terms) = terms {
-                    input type="hidden" name="dataset" value=(shown.dataset);
-                    input type="hidden" name="population" value=(shown.population);
-                    input type="hidden" name="mode" value=(terms.mode.name());
-                    input type="hidden" name="digest" value=(terms.digest());
-                    button.primary #join { @if shown.needs_approval { "Request approval" } @else { "Join on these terms" } }
+                    button.primary #join form="choice" formmethod="post" formaction={ (path) "/join" } name="digest" value=(terms.digest()) {
+                        @if shown.needs_approval { "Request approval" } @else { "Join on these terms" }
+                    }
                 }
                 @if shown.declined.is_none() && frame.visitor.may(Permission::Withdraw) {
-                    button.danger #decline formaction={ (path) "/decline" } { "Decline" }
+                    form method="post" action={ (path) "/decline" } { button.danger #decline { "Decline" } }
                 }
             }
         }
@@ -156,20 +159,22 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
     page(frame, &shown.form, invitation.terms.kind, state, &body)
 }
 
-/// The choice of data and mode. A challenge is scored in trusted mode by the command line only.
+/// The one form for previewing and joining. A challenge is scored in trusted mode by the command line only, and a dataset in a
+/// feedback series always in isolated mode.
 fn choice(shown: &InvitationPage, path: &str) -> Markup {
     let (kind, preview) = (shown.invitation.terms.kind, &shown.form.preview);
+    let is_traffic = kind == JoinKind::Feedback && shown.dataset.is_empty();
     html! {
         @if kind != JoinKind::Feedback && shown.datasets.is_empty() {
             p.banner.screen { "No dataset is registered. Add one with " code { "fieldmark data add FILE --name NAME" } " to complete this form." }
         } @else {
-            form.panel.actions method="get" action=(path) {
-                @if kind != JoinKind::Feedback {
-                    label { "Dataset" select #dataset name="dataset" {
-                        @for name in &shown.datasets { option value=(name) selected[*name == shown.dataset] { (name) } }
-                    } }
-                }
-                @if kind == JoinKind::Feedback && !shown.populations.is_empty() {
+            // Without `autocomplete`, a browser may restore another choice than the previewed one.
+            form.panel.actions #choice method="get" action=(path) autocomplete="off" {
+                label { "Data" select #dataset name="dataset" {
+                    @if kind == JoinKind::Feedback { option value="" { "Requests that this node serves" } }
+                    @for name in &shown.datasets { option value=(name) selected[*name == shown.dataset] { (name) } }
+                } }
+                @if is_traffic && !shown.populations.is_empty() {
                     label { "Population" select #population name="population" {
                         option value="" { "Default" }
                         @for name in &shown.populations { option value=(name) selected[*name == shown.population] { (name) } }
@@ -178,36 +183,19 @@ fn choice(shown: &InvitationPage, path: &str) -> Markup {
                         }
                     } }
                 }
-                @if kind != JoinKind::Challenge && !preview.models.is_empty() {
-                    label { "Mode" select name="mode" {
+                @if (is_traffic || kind == JoinKind::Campaign) && !preview.models.is_empty() {
+                    label { "Mode" select #mode name="mode" {
                         @for mode in [Mode::Isolated, Mode::Trusted] { option selected[mode == preview.mode] { (mode.name()) } }
                     } }
                 }
-                button.primary[shown.terms.is_none()] #preview { "Preview" }
+                button.primary[shown.terms.is_none()] #preview formnovalidate { "Preview" }
                 p.meta { "A preview sends no data and costs no budget." }
-            }
-        }
-    }
-}
-
-/// The delay of isolated mode. A preview has no estimate, because that needs a trial run of the models.
-fn send_time(form: &ConsentForm, kind: JoinKind) -> Markup {
-    html! {
-        @if form.preview.noisy_send_time {
-            p.note {
-                strong { "The send time follows your volume of data, with noise. " }
-                "The node must keep running until then."
-                @if kind != JoinKind::Campaign {
-                    " Joining with " code { "--dry-run" } " on the command line shows the worst case, and how each model runs."
+                @if kind != JoinKind::Challenge && preview.eligibility == "open" {
+                    label.check {
+                        input #open type="checkbox" name="open" value="true" required checked[shown.accepts_open];
+                        "I accept that anyone may report, so one party could send all other reports and read our totals."
+                    }
                 }
-            }
-        } @else if kind == JoinKind::Challenge && form.preview.mode == Mode::Isolated {
-            p.note {
-                strong { "Isolated mode sends the report at a fixed later time, " }
-                "which can be minutes or hours away. It depends on the models and the task's limits, not on how many records you have. "
-                "The node must keep running until then. For an estimate, run "
-                code { "fieldmark challenge join " (form.preview.name) " --dataset NAME --dry-run" }
-                ". If you trust the models, joining with " code { "--trust-models" } " avoids the delay."
             }
         }
     }

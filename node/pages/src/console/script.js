@@ -15,3 +15,14 @@ if (printButton) {
   printButton.hidden = false;
   printButton.addEventListener("click", () => print());
 }
+
+// The terms on the page are those of the previewed choice. The checkbox is not part of them.
+const joinButton = document.getElementById("join");
+if (joinButton) {
+  for (const select of document.querySelectorAll("#choice select")) {
+    select.addEventListener("change", () => {
+      joinButton.disabled = true;
+      document.getElementById("stale").hidden = false;
+    });
+  }
+}

@@ -4,6 +4,7 @@ use fieldmark_api::access::{AccessRow, DecideAccess};
 use fieldmark_api::approvals::{ApprovalAction, ApprovalState, DecideApproval};
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::series::Series;
+use fieldmark_pages::console::Notice;
 
 use super::Visit;
 use crate::http::api;
@@ -13,6 +14,7 @@ use crate::services::handle::NodeHandle;
 
 pub(super) async fn decide(visit: &Visit, action: ApprovalAction) -> Result<String, Failure> {
     let reason = Vec::from_iter(visit.fields.reason.split_whitespace()).join(" ");
+    let is_withdrawal = matches!(action, ApprovalAction::Withdraw);
     let decision = DecideApproval {
         action,
         digest: visit.fields.digest.clone(),
@@ -25,7 +27,10 @@ pub(super) async fn decide(visit: &Visit, action: ApprovalAction) -> Result<Stri
         decision,
     )
     .await?;
-    Ok(format!("requests/{}#decision", request.id))
+    Ok(match is_withdrawal {
+        true => format!("requests/{}?{}", request.id, Notice::Withdrawn.query()),
+        false => format!("requests/{}#decision", request.id),
+    })
 }
 
 pub(super) async fn leave(visit: &Visit) -> Result<String, Failure> {
@@ -35,6 +40,7 @@ pub(super) async fn leave(visit: &Visit) -> Result<String, Failure> {
         .iter()
         .find(|consent| consent.series.to_string() == visit.id);
     let consent = consent.ok_or_else(|| Failure::not_found("this consent has already ended"))?;
+    let next = format!("consents?{}", Notice::Withdrawn.query());
     // Withdrawing the approval ends the consent too, and puts the visitor's name on the consent form.
     for request in all
         .approvals
@@ -56,7 +62,7 @@ pub(super) async fn leave(visit: &Visit) -> Result<String, Failure> {
                 decision,
             )
             .await?;
-            return Ok("consents".to_owned());
+            return Ok(next);
         }
     }
     let (node, series) = (visit.node(), Path(visit.id.clone()));
@@ -65,7 +71,7 @@ pub(super) async fn leave(visit: &Visit) -> Result<String, Failure> {
         JoinKind::Feedback => drop(api::windows::leave(node, series).await?),
         JoinKind::Challenge => drop(api::joining::leave(node, series).await?),
     }
-    Ok("consents".to_owned())
+    Ok(next)
 }
 
 /// Passes a form to the API's handler for grants, denials or revocations.

@@ -1,24 +1,23 @@
 //! An invitation in the console: its consent form for the chosen data, joining, and declining.
 
-use std::sync::Arc;
-
-use axum::http::StatusCode;
 use fieldmark_api::access::RequestAccess;
 use fieldmark_api::approvals::{ApprovalDecision, ApprovalState, ApprovalTerms, ConsentForm};
 use fieldmark_api::audit::AuditEvent;
-use fieldmark_api::campaigns::JoinCampaign;
-use fieldmark_api::challenges::{JoinChallenge, JoinStep};
-use fieldmark_api::feedback::EnrolRelease;
+use fieldmark_api::challenges::Mode;
+use fieldmark_api::clauses::{self, Chosen};
 use fieldmark_api::invites::Invitation;
+use fieldmark_api::joins::{JoinOptions, JoinRequest, JoinSource, JoinStage, TrafficSource};
 use fieldmark_api::series::JoinKind;
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_core::privacy::populations;
-use fieldmark_pages::console::{self as pages, InvitationPage, Page, Permission};
+use fieldmark_pages::console::{self as pages, InvitationPage, Notice, Page, Permission};
+use fieldmark_pages::query_value;
+use fieldmark_results::Remedy;
 
 use super::{Fields, Visit};
 use crate::home::{now_ms, read_policy};
 use crate::http::api::approvals::filing::{self, Outcome};
-use crate::http::api::joining::{JoinPlan, Offer};
+use crate::http::api::joining::JoinPlan;
 use crate::http::extract::{Json, Path, Query};
 use crate::http::{api, read, read_with};
 use crate::private_eval::{self, chance};
@@ -69,6 +68,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
         dataset: visit.fields.dataset.clone(),
         populations: Vec::from_iter(populations),
         population: visit.fields.population.clone(),
+        accepts_open: visit.fields.open,
         needs_approval: read_policy(visit.handle.home.path()).requires_approval(),
         declined: visit.handle.home.declined(&invitation.series),
         invitation,
@@ -77,18 +77,18 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
         refusal,
         licenses,
     };
-    Ok(pages::invitation(&page, &visit.frame))
+    Ok(pages::invitation(&page, &visit.frame).with_notice(visit.fields.notice))
 }
 
 /// The terms and the form for the chosen data, with the models that score below chance on it. Only showing the form runs them, so
 /// they cannot delay a join.
 async fn draft(visit: &Visit, invitation: &Invitation) -> Result<(ApprovalTerms, ConsentForm), Failure> {
-    let plan = Box::pin(plan(visit, invitation)).await?;
+    let plan = Box::pin(plan(visit, invitation, JoinStage::DryRun)).await?;
     let (terms, mut form) = Box::pin(plan.draft(&visit.handle)).await?;
     let task = plan.offer.task();
     let has_scores = !form.preview.models.is_empty();
     if form.preview.refused.is_none() && form.is_checked && has_scores && chance::applies(task) {
-        let data = private_eval::find(&visit.handle, &terms.data.name)?.with_label_map(plan.label_map());
+        let data = private_eval::find(&visit.handle, &terms.data.name)?.with_label_map(&plan.join.label_map);
         let found = Box::pin(chance::on_node(&visit.handle, task.clone(), data)).await;
         form.mismatches.extend(found.warnings);
         form.mappings.extend(found.notes);
@@ -96,19 +96,43 @@ async fn draft(visit: &Visit, invitation: &Invitation) -> Result<(ApprovalTerms,
     Ok((terms, form))
 }
 
-/// Joins, or requests approval, if the terms are still those that were shown.
+/// Joins, or requests approval, if the submitted choice has the terms that were shown. Otherwise it leads to that choice's preview.
 pub(super) async fn join(visit: &Visit) -> Result<String, Failure> {
     let invitation = find(visit).await?;
-    let mut plan = Box::pin(plan(visit, &invitation)).await?;
-    let (terms, _) = Box::pin(plan.draft(&visit.handle)).await?;
-    if terms.digest() != visit.fields.digest {
-        let message = "the terms or the dataset changed after the form was shown; open the invitation again";
-        return Err(Failure::new(StatusCode::CONFLICT, "conflict", message));
-    }
+    let plan = match Box::pin(confirmed_plan(visit, &invitation)).await {
+        Ok(Some(plan)) => plan,
+        Err(failure) if failure.remedy.as_deref() == Some(&Remedy::AcceptOpen) => {
+            return Ok(preview_path(visit, Notice::Open));
+        }
+        // The preview repeats the checks, and shows a refusal.
+        Ok(None) | Err(_) => return Ok(preview_path(visit, Notice::Changed)),
+    };
     Ok(match Box::pin(plan.carry_out(&visit.handle)).await? {
         Outcome::Done(_) => "consents".to_owned(),
         Outcome::Pending(pending) => format!("requests/{}#decision", pending.approval.id),
     })
+}
+
+/// The plan of the submitted choice, if it is not refused and has the submitted digest.
+async fn confirmed_plan(visit: &Visit, invitation: &Invitation) -> Result<Option<JoinPlan>, Failure> {
+    let plan = Box::pin(plan(visit, invitation, JoinStage::Join)).await?;
+    let (terms, form) = Box::pin(plan.draft(&visit.handle)).await?;
+    let is_confirmed = form.preview.refused.is_none() && terms.digest() == visit.fields.digest;
+    Ok(is_confirmed.then_some(plan))
+}
+
+/// The invitation's page for the submitted choice.
+fn preview_path(visit: &Visit, notice: Notice) -> String {
+    let fields = &visit.fields;
+    format!(
+        "invitations/{}?dataset={}&population={}&mode={}&open={}&{}",
+        visit.id,
+        query_value(&fields.dataset),
+        query_value(&fields.population),
+        fields.mode.name(),
+        fields.open,
+        notice.query()
+    )
 }
 
 pub(super) async fn decline(visit: &Visit) -> Result<String, Failure> {
@@ -154,83 +178,60 @@ async fn find(visit: &Visit) -> Result<Invitation, Failure> {
     })
 }
 
-/// A preview that reads no record.
-const TERMS: JoinStep = JoinStep {
-    terms_only: true,
-    read_ms: None,
-    registered: false,
-};
-
-/// The plan of joining with the chosen dataset and mode.
-async fn plan(visit: &Visit, invitation: &Invitation) -> Result<JoinPlan, Failure> {
+/// The plan of the submitted choice. A campaign's limit is its planned ε, which can depend on the dataset's declared size.
+async fn plan(visit: &Visit, invitation: &Invitation, stage: JoinStage) -> Result<JoinPlan, Failure> {
     let Visit { handle, fields, .. } = visit;
-    let offer = Offer::to_join(handle, invitation.terms.kind, &invitation.record.to_string()).await?;
-    let (dataset, step) = (fields.dataset.clone(), JoinStep::default());
-    api::preview::check_operator(handle, &offer, step).await?;
-    match offer.kind {
-        JoinKind::Challenge => {
-            let request = JoinChallenge {
-                dataset,
-                scored: None,
-                epsilon_max: None,
-                remote: None,
-                label_map: Default::default(),
-            };
-            JoinPlan::challenge(handle, offer, request, step).await
-        }
-        JoinKind::Feedback => JoinPlan::feedback(handle, offer, &feedback_options(fields), step).await,
-        JoinKind::Campaign => {
-            let shown = api::preview::for_join(
-                handle,
-                &offer,
-                (&dataset, &Default::default()),
-                fields.mode,
-                TERMS,
-            )
-            .await?;
-            let request = JoinCampaign {
-                dataset,
-                epsilon_max: (shown.reveals.epsilon * 100.0).ceil() / 100.0,
-                mode: fields.mode,
-                vendor_trust: false,
-                dry_run: false,
-                label_map: Default::default(),
-            };
-            JoinPlan::campaign(handle, offer, request, step).await
-        }
+    let mut chosen = request(invitation, fields, stage);
+    if chosen.kind == JoinKind::Campaign {
+        let unlimited = request(invitation, fields, JoinStage::Terms);
+        let unlimited = Box::pin(JoinPlan::build(handle, unlimited)).await?;
+        let epsilon = Box::pin(unlimited.shown(handle)).await?.preview.reveals.epsilon;
+        chosen.limit = Some((epsilon * 100.0).ceil() / 100.0);
     }
+    Box::pin(JoinPlan::build(handle, chosen)).await
 }
 
 /// The form as far as it depends on no data.
 async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentForm, Failure> {
-    let (handle, id, mode) = (&visit.handle, invitation.record.to_string(), visit.fields.mode);
-    let (offer, mut preview, scope) = match invitation.terms.kind {
-        JoinKind::Campaign => {
-            let offer = Offer::find(handle, JoinKind::Campaign, id).await?;
-            let preview =
-                api::preview::for_join(handle, &offer, ("", &Default::default()), mode, TERMS).await?;
-            (offer, preview, "The ε shown is for all steps of the campaign.")
-        }
-        kind => {
-            read_with(handle, move |node, store| {
-                let offer = Offer::read(store, kind, &id)?;
-                api::preview::fetch_proof(node, offer.id())?;
-                let preview = api::preview::terms(node, offer.id(), offer.task(), mode)?;
-                Ok((Arc::new(offer), preview, "The ε shown is for one window."))
-            })
-            .await?
-        }
+    let handle = &visit.handle;
+    let unchosen = JoinRequest {
+        source: JoinSource::Unchosen,
+        ..request(invitation, &visit.fields, JoinStage::Terms)
     };
+    let plan = Box::pin(JoinPlan::build(handle, unchosen)).await?;
+    let mut preview = Box::pin(plan.shown(handle)).await?.preview;
+    preview.refused = None;
     preview.per_person = invitation.terms.unit == "person";
-    filing::form(handle, &offer, Dataset::default(), preview, scope).await
+    let scope = clauses::scope(&preview, &Chosen::unchosen(invitation.terms.kind)).join(" ");
+    filing::form(handle, &plan.offer, Dataset::default(), preview, &scope).await
 }
 
-pub(super) fn feedback_options(fields: &Fields) -> EnrolRelease {
-    let no_population = fields.population == InvitationPage::NO_POPULATION;
-    EnrolRelease {
-        mode: Some(fields.mode),
-        population: (!no_population && !fields.population.is_empty()).then(|| fields.population.clone()),
+/// The join that a form states. It ignores the fields that the page does not show for this kind and source.
+pub(super) fn request(invitation: &Invitation, fields: &Fields, stage: JoinStage) -> JoinRequest {
+    let kind = invitation.terms.kind;
+    let is_traffic = kind == JoinKind::Feedback && fields.dataset.is_empty();
+    let has_mode = is_traffic || kind == JoinKind::Campaign;
+    JoinRequest {
+        source: match is_traffic {
+            true => JoinSource::Traffic(traffic(&fields.population)),
+            false => JoinSource::Dataset(fields.dataset.clone()),
+        },
+        mode: Some(if has_mode { fields.mode } else { Mode::Isolated }),
+        options: JoinOptions {
+            open: fields.open,
+            dry_run: stage != JoinStage::Join,
+            ..JoinOptions::default()
+        },
+        stage,
+        ..JoinRequest::new(kind, invitation.record.to_string())
+    }
+}
+
+fn traffic(population: &str) -> TrafficSource {
+    let no_population = population == InvitationPage::NO_POPULATION;
+    TrafficSource {
+        population: (!no_population && !population.is_empty()).then(|| population.to_owned()),
         no_population,
-        ..EnrolRelease::default()
+        ..TrafficSource::default()
     }
 }

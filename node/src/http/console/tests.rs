@@ -2,6 +2,10 @@
 
 use axum::body::{Body, to_bytes};
 use fieldmark_api::audit::AuditEvent;
+use fieldmark_api::invites::{Invitation, SeriesTerms};
+use fieldmark_api::joins::{JoinRequest, JoinSource, JoinStage};
+use fieldmark_api::series::JoinKind;
+use fieldmark_protocol::SecretKey;
 
 use super::*;
 use crate::home::{Home, InitOptions};
@@ -80,6 +84,30 @@ pub(crate) async fn session(router: &Router, token: &str, next: &str) -> Option<
     header("location").zip(header("set-cookie"))
 }
 
+/// The join that a form states for an invitation of this kind.
+async fn submitted(kind: JoinKind, query: &str, stage: JoinStage) -> JoinRequest {
+    let record = "0".repeat(64).parse().unwrap();
+    let invitation = Invitation {
+        series: record,
+        record,
+        name: "live".to_owned(),
+        operator: Participant {
+            identity: SecretKey::from_seed(&[1; 32]).public(),
+            name: None,
+        },
+        committee: Vec::new(),
+        terms: SeriesTerms {
+            kind,
+            epsilon: 1.0,
+            delta: 1e-6,
+            unit: "person".to_owned(),
+            closes_at_ms: 0,
+        },
+    };
+    let request = Request::builder().uri(format!("/?{query}")).body(Body::empty());
+    invitations::request(&invitation, &Fields::of(request.unwrap()).await.unwrap(), stage)
+}
+
 #[tokio::test]
 async fn a_form_leaves_the_population_only_by_an_explicit_choice() {
     for (query, expected) in [
@@ -88,10 +116,59 @@ async fn a_form_leaves_the_population_only_by_an_explicit_choice() {
         ("population=staff", (Some("staff"), false)),
         ("population=%28none%29", (None, true)),
     ] {
-        let request = Request::builder().uri(format!("/?{query}")).body(Body::empty());
-        let join = invitations::feedback_options(&Fields::of(request.unwrap()).await.unwrap());
-        assert_eq!((join.population.as_deref(), join.no_population), expected);
+        let join = submitted(JoinKind::Feedback, query, JoinStage::Join).await;
+        let JoinSource::Traffic(traffic) = join.source else {
+            panic!("{query} does not choose the served requests")
+        };
+        assert_eq!((traffic.population.as_deref(), traffic.no_population), expected);
     }
+}
+
+#[tokio::test]
+async fn a_form_chooses_trusted_mode_only_where_the_page_offers_it() {
+    for (kind, dataset, expected) in [
+        (JoinKind::Challenge, "apac", Mode::Isolated),
+        (JoinKind::Feedback, "apac", Mode::Isolated),
+        (JoinKind::Feedback, "", Mode::Trusted),
+        (JoinKind::Campaign, "apac", Mode::Trusted),
+    ] {
+        let join = submitted(kind, &format!("dataset={dataset}&mode=trusted"), JoinStage::Join).await;
+        assert_eq!(join.mode, Some(expected), "{kind:?} {dataset}");
+        let has_dataset = matches!(&join.source, JoinSource::Dataset(name) if name == dataset);
+        assert_eq!(has_dataset, !dataset.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn only_the_submitted_checkbox_accepts_an_open_series() {
+    for (query, expected) in [("dataset=", false), ("open=false", false), ("open=true", true)] {
+        for stage in [JoinStage::DryRun, JoinStage::Join] {
+            let options = submitted(JoinKind::Feedback, query, stage).await.options;
+            assert_eq!(options.open, expected, "{query}");
+            assert_eq!(options.dry_run, stage == JoinStage::DryRun);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_address_selects_a_notice_but_cannot_word_one() {
+    let (_folder, node) = start();
+    let (router, token) = (api::router(node.clone()), Scope::CONSOLE.token(node.home.token()));
+    let (base, cookie) = session(&router, &token, "").await.unwrap();
+    let get = async |query: &str| {
+        let path = format!("{base}consents?{query}");
+        send(&router, "GET", &path, &[("cookie", &cookie)], "").await
+    };
+    for (notice, expected) in [
+        (Notice::Changed, "The choice or the terms changed"),
+        (Notice::Open, "Nothing was joined."),
+        (Notice::Withdrawn, "Withdrawn. Reports that were not sent"),
+    ] {
+        let page = text(get(notice.query()).await).await;
+        assert!(page.contains(&format!("role=\"status\">{expected}")), "{page}");
+    }
+    assert!(!text(get("").await).await.contains("id=\"notice\""));
+    assert_eq!(get("notice=approved").await.status(), 400);
 }
 
 async fn text(response: Response) -> String {

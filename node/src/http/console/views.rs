@@ -9,13 +9,14 @@ use fieldmark_api::traffic::AskTraffic;
 use fieldmark_node_core::kernel::audit::stored_head;
 use fieldmark_node_core::series::contributor::own_scores;
 use fieldmark_node_core::views::board;
-use fieldmark_pages::console::{self as pages, Inbox, Page, SeriesProgress};
+use fieldmark_pages::console::{self as pages, CampaignScores, Inbox, Page, SeriesProgress};
 
 use super::Visit;
 use crate::home::now_ms;
 use crate::http::extract::{Json, Path, Query};
 use crate::http::{api, read, read_with};
 use crate::services::failure::Failure;
+use crate::training::features::own_gain;
 
 /// Entries on one page of the audit log.
 const AUDIT_ENTRIES: u64 = 50;
@@ -73,7 +74,10 @@ pub(super) async fn request(visit: &Visit) -> Result<Page, Failure> {
             seat.trusted = relied_on.contains(&seat.identity);
         }
     }
-    Ok(pages::request(&request, &visit.frame))
+    // The address of a request is passed on, and its terms can be requested again.
+    let is_withdrawn = request.state == ApprovalState::Withdrawn;
+    let notice = visit.fields.notice.filter(|_| is_withdrawn);
+    Ok(pages::request(&request, &visit.frame).with_notice(notice))
 }
 
 pub(super) async fn consents(visit: &Visit) -> Result<Page, Failure> {
@@ -97,7 +101,7 @@ pub(super) async fn consents(visit: &Visit) -> Result<Page, Failure> {
         }
         Ok(rows)
     });
-    Ok(pages::consents(&rows.await?, &visit.frame.visitor))
+    Ok(pages::consents(&rows.await?, &visit.frame.visitor).with_notice(visit.fields.notice))
 }
 
 pub(super) async fn budgets(visit: &Visit) -> Result<Page, Failure> {
@@ -202,8 +206,18 @@ pub(super) async fn series(visit: &Visit) -> Result<Page, Failure> {
 
 pub(super) async fn scores(visit: &Visit) -> Result<Page, Failure> {
     let trust = visit.handle.trust()?;
-    read(&visit.handle, move |store| {
-        Ok(pages::scores(&own_scores::latest(store, &trust)?))
+    let campaigns = api::campaigns::list(visit.node()).await?.0.campaigns;
+    read_with(&visit.handle, move |node, store| {
+        let gains = Vec::from_iter(campaigns.iter().filter_map(|campaign| {
+            let selection = campaign.selection.as_ref()?;
+            let kept = selection.kept.unwrap_or(selection.fraction);
+            let gain = own_gain(node.home.path(), campaign.id, kept)?;
+            Some(CampaignScores {
+                name: campaign.name.clone(),
+                summary: gain.describe(!campaign.kept_nothing()),
+            })
+        }));
+        Ok(pages::scores(&own_scores::latest(store, &trust)?, &gains))
     })
     .await
 }

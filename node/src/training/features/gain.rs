@@ -7,6 +7,7 @@ use fieldmark_fl::head::Label;
 use fieldmark_fl::holdout::Groups;
 use fieldmark_fl::table::PROBABILITY_MIN;
 use fieldmark_protocol::RecordId;
+use fieldmark_results::number::significant;
 use serde::{Deserialize, Serialize};
 
 use super::cache::DIRECTORY;
@@ -22,6 +23,24 @@ pub struct OwnGain {
     pub fraction: f64,
     /// Log-loss and accuracy, or RMSE.
     pub metrics: Vec<OwnMetric>,
+}
+
+impl OwnGain {
+    /// The scores as two sentences. `is_kept` is false if the campaign ended without a new version.
+    #[must_use]
+    pub fn describe(&self, is_kept: bool) -> String {
+        let metrics = self.metrics.iter().map(|metric| {
+            let [parent, candidate] = [metric.parent, metric.candidate].map(|score| significant(score, 3));
+            format!("{} {parent} → {candidate}", metric.name)
+        });
+        format!(
+            "On your {} held-out records of '{}'{}: {}. These scores have no noise, and stay on this machine.",
+            self.records,
+            self.dataset,
+            if is_kept { "" } else { ", with the best candidate" },
+            Vec::from_iter(metrics).join(", ")
+        )
+    }
 }
 
 /// A metric of both models, without noise.
