@@ -84,6 +84,19 @@ impl ColumnHeader {
         Self::new(names, options, inputs)
     }
 
+    /// The same for a dataset that is being registered. With `no_population`, a person column that was not stated is taken as none.
+    #[must_use]
+    pub fn of_registration(
+        path: &Path,
+        options: &mut ReadOptions,
+        inputs: &[String],
+        no_population: bool,
+    ) -> Self {
+        let header = Self::read_private(path, options, inputs);
+        options.no_person |= no_population && header.person(options) != Ok(options.person.clone());
+        header
+    }
+
     fn new(names: Vec<String>, options: &ReadOptions, inputs: &[String]) -> Self {
         let is_declared = |name: &&String| {
             options

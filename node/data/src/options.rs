@@ -294,6 +294,11 @@ impl ReadOptions {
         self
     }
 
+    /// With persons, records need no ids, unless their corruptions are keyed by them.
+    pub fn key_by_person(&mut self) {
+        self.by_row |= self.person.is_some() && self.corruptions.is_empty();
+    }
+
     /// The names of columns that may have a part of their own; those of features are empty, unless they are stated as id
     /// or label.
     pub(crate) fn unclaimed(&self, names: &[String]) -> Vec<String> {
