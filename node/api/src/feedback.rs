@@ -293,16 +293,6 @@ pub struct EnrolRelease {
     pub label_map: BTreeMap<String, String>,
 }
 
-impl EnrolRelease {
-    /// Whether it has a field that applies only to served or logged requests.
-    #[must_use]
-    pub fn is_about_requests(&self) -> bool {
-        let has_budget = self.delta.is_some() || self.period.is_some() || self.source.is_some();
-        let has_population = self.population.is_some() || self.no_population;
-        has_budget || has_population || !self.traffic.is_empty() || self.mode == Some(Mode::Trusted)
-    }
-}
-
 /// What to expect of a series, from its public parameters.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Forecast {

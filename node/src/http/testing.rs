@@ -103,14 +103,14 @@ pub(crate) async fn sign_release(node: &NodeHandle, release: Release) -> RecordI
         .unwrap()
 }
 
-/// Joins a feedback series.
+/// Joins a feedback series, which may be open to anyone.
 pub(crate) async fn enrol(node: &NodeHandle, series: &str, request: EnrolRelease) -> Result<(), Failure> {
     let series = Named(series.to_owned());
-    Box::pin(super::api::windows::enrol(
+    Box::pin(super::api::joining::released::enrol(
         node.clone(),
         series,
         super::extract::Query(Default::default()),
-        Json(request),
+        Json(EnrolRelease { open: true, ..request }),
     ))
     .await
     .map(drop)

@@ -167,17 +167,20 @@ pub(crate) async fn cosign(handle: NodeHandle, Path(reference): Path<String>) ->
 pub(crate) async fn bind_name(handle: NodeHandle, request: Request, next: Next) -> Response {
     let rest = request.uri().path().strip_prefix("/api/v1/challenges/");
     if let Some(reference) = rest.and_then(|rest| rest.split('/').next()) {
-        let reference = percent_decode_str(reference).decode_utf8_lossy().into_owned();
-        let node = handle.clone();
-        let unbound =
-            super::blocking(move || Ok(listing::name_to_bind(&node.store, &node.trust()?, &reference)?))
-                .await;
-        // The handler reports whatever fails here.
-        if let Ok(Some((name, operator))) = unbound {
-            drop(handle.command(SeriesCommand::BindName { name, operator }).await);
-        }
+        bind(&handle, percent_decode_str(reference).decode_utf8_lossy().into_owned()).await;
     }
     next.run(request).await
+}
+
+/// The same for a reference in a request's body.
+pub(super) async fn bind(handle: &NodeHandle, reference: String) {
+    let node = handle.clone();
+    let unbound =
+        super::blocking(move || Ok(listing::name_to_bind(&node.store, &node.trust()?, &reference)?)).await;
+    // The handler reports whatever fails here.
+    if let Ok(Some((name, operator))) = unbound {
+        drop(handle.command(SeriesCommand::BindName { name, operator }).await);
+    }
 }
 
 /// A board in a format.

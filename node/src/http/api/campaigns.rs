@@ -2,12 +2,10 @@
 
 use std::fs::File;
 
-use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::campaigns::{
-    CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, JoinCampaign, LeftCampaign, OwnPart,
+    CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, LeftCampaign, OwnPart,
     StepCharge, StopCampaign, StoppedCampaign, VerifiedCampaign,
 };
-use fieldmark_api::challenges::JoinStep;
 use fieldmark_api::challenges::{Mistake, ShowWindow};
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
@@ -22,10 +20,9 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::HEAD_FILE;
 
-use super::approvals::filing::Outcome;
 use super::challenges::now_ms;
 use super::extract::{Json, JsonResult, Path, Query};
-use super::joining::{self, JoinPlan, Offer};
+use super::joining;
 use crate::private_eval::tables;
 use crate::services::failure::Failure;
 use crate::services::gate::{self, Search};
@@ -254,29 +251,6 @@ pub(crate) async fn create(
     let command = Command::Campaign(Request::Create(Box::new(campaign)));
     let id = super::models::sign_cleared(&handle, gate::clear(&handle, command, search).await?).await?;
     show(handle, Path(id.to_string()), Query(ShowWindow::default())).await
-}
-
-/// Joins a campaign. The node contributes to every step until its ε (epsilon) limit is reached.
-#[utoipa::path(
-    post, path = "/campaigns/{reference}/join", params(JoinStep),
-    responses((status = OK, body = CampaignDetail), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
-)]
-pub(crate) async fn join(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-    Query(step): Query<JoinStep>,
-    Json(join): Json<JoinCampaign>,
-) -> Result<Outcome<CampaignDetail>, Failure> {
-    let offer = Offer::to_join(&handle, JoinKind::Campaign, &reference).await?;
-    let mut plan = JoinPlan::campaign(&handle, offer, join.clone(), step).await?;
-    if !join.dry_run
-        && let Outcome::Pending(pending) = Box::pin(plan.carry_out(&handle)).await?
-    {
-        return Ok(Outcome::Pending(pending));
-    }
-    let id = Path(plan.offer.id().to_string());
-    let Json(shown) = show(handle, id, Query(ShowWindow { to_join: true })).await?;
-    Ok(Outcome::Done(shown))
 }
 
 /// Leaves a campaign. The node contributes to no further steps.

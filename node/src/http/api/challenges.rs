@@ -407,7 +407,7 @@ pub(crate) fn row(found: &Found) -> ChallengeRow {
 }
 
 /// The models of a task, and the mode in which the trust policy has them run.
-fn entries(
+pub(super) fn entries(
     store: &dyn Read,
     view: &TaskView,
     trust: &TrustPolicy,

@@ -88,7 +88,7 @@ pub(crate) fn options(stated: Map<String, Value>) -> Result<ReadOptions, Failure
 
 /// How a dataset is read: as stated, else as its last version or another dataset of its source was. `order` is that of the
 /// columns, if it must be kept.
-async fn reading(
+pub(super) async fn reading(
     handle: &NodeHandle,
     add: &AddDataset,
     mut order: Option<Vec<String>>,
@@ -102,8 +102,7 @@ async fn reading(
         add.path.clone(),
     );
     let (in_place, request) = (add.in_place, add.clone());
-    // With persons, records need no ids, unless their corruptions are keyed by them.
-    stated.by_row |= stated.person.is_some() && stated.corruptions.is_empty();
+    stated.key_by_person();
     super::read(handle, move |store| {
         let known = datasets::datasets(store)?;
         let same = known.iter().find(|dataset| dataset.name == name);
@@ -226,7 +225,9 @@ fn noted(node: &NodeHandle, add: &AddDataset, reading: &ReadOptions) -> Result<N
     let (summary, mut profile) = (file.summary().clone(), file.profile().clone());
     profile.notes.extend(renewing.note.take());
     let roster = reading.person.as_ref().map(|_| file.roster(secret)).transpose()?;
-    super::populations::declare(node, add, &mut dataset, roster.as_ref())?;
+    let count = (roster.as_ref())
+        .map(|roster| move |data: &Dataset| super::populations::count_persons(node, data, roster));
+    super::populations::declare(node, add, &mut dataset, count)?;
     let mut identifiers = Identifiers::of(&file);
     let options = file.reading().clone();
     let mut served = super::populations::ServedIds::new(node, &dataset);

@@ -1,86 +1,54 @@
-//! Joining a challenge, how far this node's contribution is, and how long one takes on this machine.
+//! The one route that joins, leaving a challenge, how far this node's contribution is, and how long one takes on this machine.
 
 use fieldmark_api::approvals::PendingJoin;
-use fieldmark_api::challenges::{
-    ChallengeSpec, JoinChallenge, JoinStep, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith,
-};
+use fieldmark_api::challenges::{ChallengeSpec, Mode, OwnContribution, RunTime, RunTimeWith};
+use fieldmark_api::joins::{JoinRequest, JoinResponse};
 use fieldmark_api::series::{JoinKind, LeftChallenge};
-use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{CommandError, Dataset, Reply};
+use fieldmark_ledger::tasks::TaskView;
+use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::contributor::{self, Contribution, State as Step};
-use fieldmark_node_core::{privacy::datasets, registry::blobs, series::consent, series::feedback};
-use fieldmark_protocol::machine::StoreError;
+use fieldmark_node_core::{privacy::datasets, registry::blobs, series::feedback};
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
 use super::approvals::filing::Outcome;
 use super::challenges::{find_to_join, now_ms};
-use super::committee;
 use super::extract::{Json, JsonResult, Path, Query};
 use crate::private_eval;
 use crate::private_eval::Records;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
+mod file;
 mod offer;
+mod outcome;
 mod plan;
 mod reading;
+pub(crate) mod released;
+mod sampling;
+mod shown;
+mod statements;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use offer::{Offer, Signed, check_operator, last_window, notices};
-pub(crate) use plan::{Action, JoinPlan, SeriesJoin, Source, check_file};
-pub(crate) use reading::Reading;
+pub(crate) use plan::{JoinPlan, run};
+use reading::Reading;
 
-/// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
-/// window, or to the next one to open. With `epsilon_max`, the node also joins later windows.
+/// Joins a challenge, a feedback series or a campaign. Before stage `join` it returns the plan, which holds any refusal, and joins and
+/// charges nothing.
 #[utoipa::path(
-    post, path = "/challenges/{reference}/join", params(JoinStep),
-    responses((status = OK, body = JoinedChallenge), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
+    post, path = "/joins",
+    responses((status = OK, body = JoinResponse), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
 )]
 pub(crate) async fn join(
     handle: NodeHandle,
-    Path(reference): Path<String>,
-    Query(step): Query<JoinStep>,
-    Json(asked): Json<JoinChallenge>,
-) -> Result<Outcome<JoinedChallenge>, Failure> {
-    let offer = Offer::to_join(&handle, JoinKind::Challenge, &reference).await?;
-    let found = offer.window()?;
-    let challenge = found.challenge.id;
-    let named = match tasks::resolve_challenge(&handle.store, &reference)? == challenge {
-        true => reference,
-        false => found.challenge.challenge.name.clone(),
-    };
-    let notices = notices(&handle.store, offer.task())?;
-    let mut plan = JoinPlan::challenge(&handle, offer.clone(), asked.clone(), step).await?;
-    let reply = match Box::pin(plan.carry_out(&handle)).await? {
-        Outcome::Done(reply) => reply,
-        Outcome::Pending(pending) => return Ok(Outcome::Pending(pending)),
-    };
-    let before = reply.value::<Contribution>();
-    let joined = reply == Reply::Joined || before.is_some();
-    let consent = match asked.epsilon_max {
-        Some(_) => super::read(&handle, move |store| Ok(consent::standing(store, &challenge)?)).await?,
-        None => None,
-    };
-    let notes = match &before {
-        Some(before) if !before.waits() => Vec::new(),
-        // It takes part, whatever is known of the leader.
-        _ => committee::for_contributor(&handle, &found.task.task)
-            .await
-            .unwrap_or_default(),
-    };
-    Ok(Outcome::Done(JoinedChallenge {
-        challenge,
-        task: offer.id(),
-        dataset: asked.dataset,
-        joined,
-        consent,
-        before: before.as_ref().map(|before| before.name().to_owned()),
-        remedy: before.as_ref().and_then(|before| before.conflict(&named).remedy),
-        told: before.map(|before| before.describe(&named)),
-        notes,
-        notices,
-    }))
+    Json(request): Json<JoinRequest>,
+) -> Result<Outcome<JoinResponse>, Failure> {
+    if request.kind != JoinKind::Campaign {
+        super::boards::bind(&handle, request.series.clone()).await;
+    }
+    Box::pin(run(&handle, request)).await
 }
 
 /// Ends this node's contribution to a challenge before its report is sent, at no cost. Also ends a standing consent to its series.
@@ -102,8 +70,8 @@ pub(crate) async fn leave(handle: NodeHandle, Path(reference): Path<String>) -> 
 }
 
 /// The registered dataset of this name, if the task reads a file.
-pub(crate) fn file_of(handle: &NodeHandle, task: &Task, name: &str) -> Result<Option<Dataset>, StoreError> {
-    let data = datasets::dataset(&handle.store, name)?;
+pub(crate) fn file_of(store: &dyn Read, task: &Task, name: &str) -> Result<Option<Dataset>, StoreError> {
+    let data = datasets::dataset(store, name)?;
     Ok(data.filter(|data| !feedback::is_served(task, &data.name) && !data.path.is_empty()))
 }
 
@@ -119,7 +87,7 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
     for release in view.task.statistics.releases.iter().filter(|_| needs_files) {
         is_fetching |= !blobs::is_runnable(&handle.store, release)?;
     }
-    let data = file_of(handle, &view.task, &own.dataset)?.map(|data| data.with_label_map(&own.label_map));
+    let data = file_of(&handle.store, &view.task, &own.dataset)?.map(|data| data.with_label_map(&own.label_map));
     Ok(Some(OwnContribution {
         state: own.name().to_owned(),
         detail: own.explained(),
@@ -160,7 +128,7 @@ pub(crate) async fn run_time(
         .await?
         .task
         .task;
-    let data = dataset.map(|name| file_of(&handle, &task, &name)).transpose()?;
+    let data = dataset.map(|name| file_of(&handle.store, &task, &name)).transpose()?;
     let records = data
         .as_ref()
         .map_or(Records::Typical, |data| Records::Known(data.as_ref()));

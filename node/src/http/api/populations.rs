@@ -24,14 +24,14 @@ use crate::services::turns::Work;
 /// Most ids of a dataset that are looked up among the served requests.
 const SERVED_CHECKED_MAX: u64 = 20_000;
 
-/// Gives a dataset its declared size and, with a `roster`, its population.
+/// Gives a dataset its declared size and, if it has persons to `count`, its population.
 pub(super) fn declare(
     node: &NodeHandle,
     add: &AddDataset,
     dataset: &mut Dataset,
-    roster: Option<&Roster>,
+    count: Option<impl FnOnce(&Dataset) -> Result<DatasetPersons, Failure>>,
 ) -> Result<(), Failure> {
-    let Some(roster) = roster else {
+    let Some(count) = count else {
         return declare_records(node, add, dataset);
     };
     if add.source.is_some() || add.no_population {
@@ -43,7 +43,7 @@ pub(super) fn declare(
     }
     dataset.source = populations::choose(&node.store, &add.name, add.population.clone())??;
     keeps_persons(node, dataset)?;
-    let counted = count_persons(node, dataset, roster)?;
+    let counted = count(dataset)?;
     let count = counted.count;
     let before = datasets::dataset(&node.store, &add.name)?
         .and_then(|before| before.persons)
@@ -101,7 +101,7 @@ fn declare_records(node: &NodeHandle, add: &AddDataset, dataset: &mut Dataset) -
 }
 
 /// Counts the persons of a dataset, and those whom its population knows.
-fn count_persons(node: &NodeHandle, dataset: &Dataset, roster: &Roster) -> Result<DatasetPersons, Failure> {
+pub(super) fn count_persons(node: &NodeHandle, dataset: &Dataset, roster: &Roster) -> Result<DatasetPersons, Failure> {
     let mut count = 0;
     let mut known = KnownPersons::default();
     in_chunks(roster, |persons| {

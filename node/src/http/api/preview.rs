@@ -1,34 +1,33 @@
-//! The preview of joining a challenge, a feedback series or a campaign. Joins and charges nothing.
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+//! The facts of joining a challenge, a feedback series or a campaign, from which its terms are worded. Joins and charges nothing.
 
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
-    JoinPreview, JoinStep, Mode, PerSite, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize,
-    Revealed,
+    CampaignFacts, JoinPreview, Mode, PerSite, PreviewedModel, PreviewedSeat, ReportPart, ReportSize,
+    Revealed, SeriesFacts,
 };
-use fieldmark_api::failure::Refusal;
+use fieldmark_api::clauses;
 use fieldmark_api::series::JoinKind;
-use fieldmark_fl::privacy::{Delta, Rho, epsilon_of};
+use fieldmark_fl::privacy::{Delta, Rho, epsilon_of, thinning};
 use fieldmark_fl::registry::Ranked;
 use fieldmark_ledger::series::Series;
-use fieldmark_ledger::{batch, catalogue, log};
+use fieldmark_ledger::store::Overlay;
+use fieldmark_ledger::tasks::TaskView;
+use fieldmark_ledger::{batch, catalogue};
 use fieldmark_node_core::aggregation::params;
-use fieldmark_node_core::io::{Dataset, SeriesCommand};
+use fieldmark_node_core::io::Dataset;
 use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::privacy::exposure;
-use fieldmark_node_core::series::contributor::Preview;
+use fieldmark_node_core::series::feedback::offers::Statement;
+use fieldmark_node_core::series::join::{Join, Source};
 use fieldmark_node_core::series::{campaigns, consent, contributor};
 use fieldmark_node_core::specs::challenges::{protection, statistics};
 use fieldmark_prediction::conditions::{column_names, reads_texts};
 use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{Eligibility, ExternalModel, Extra, Statistic, Task};
+use fieldmark_protocol::task::{Eligibility, ExternalModel, Extra, Statistic, Task, TaskKind};
 use fieldmark_protocol::trust::{TrustPolicy, identities};
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::extract::{Json, JsonResult, Path, Query};
 use super::joining::{self, Offer, Signed};
 use crate::datasets;
 use crate::home::read_policy;
@@ -38,153 +37,110 @@ use crate::services::handle::NodeHandle;
 use crate::services::persons;
 use crate::services::webhook::domain_proof::published;
 
-const FETCHED: &str = "Nodes that supply the models see that you fetched them.";
-const DOMAIN_CHECKED: &str =
-    "The web server of the operator's domain sees the address from which you check its proof.";
-const SEND_TIME: &str = "The send time of your report can show the leader and the network your volume of data, with noise: about how \
-    many records it scored, or how many of one size. The stated ε includes this. To wait for the worst case instead, set \
-    `noisy_send_time = false` in policy.toml.";
-pub(super) const HISTORY: &str = "The first window of this series also takes requests from before you joined, of any age, if you log them while it is open.";
-
-/// Previews joining a challenge, without joining it or charging the privacy budget.
-#[utoipa::path(
-    get, path = "/challenges/{reference}/preview", params(PreviewWith, JoinStep), responses((status = OK, body = JoinPreview), Failure)
-)]
-pub(crate) async fn preview(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-    Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
-    Query(step): Query<JoinStep>,
-) -> JsonResult<JoinPreview> {
-    let offer = Offer::find(&handle, JoinKind::Challenge, reference).await?;
-    // The owner may have changed whom it trusts since the node started.
-    handle.refresh_trust().await?;
-    let (shown, found) = with_dataset(&handle, offer, (dataset, BTreeMap::new()), mode, step).await?;
-    let warnings = found.lines();
-    Ok(Json(JoinPreview { warnings, ..shown }))
+/// How much of a registered dataset a preview reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Depth {
+    /// No record. With `opens_media`, it opens images and recordings, so that the node need not decode them after the download.
+    Terms { opens_media: bool },
+    /// Who is in the report.
+    Sample,
+    /// Also how the records fit the models of a window.
+    Records,
 }
 
-/// Previews the terms and the cost of a whole campaign. The dry run of its join request checks whether the node would join.
-#[utoipa::path(
-    get, path = "/campaigns/{reference}/preview", params(PreviewWith, JoinStep), responses((status = OK, body = JoinPreview), Failure)
-)]
-pub(crate) async fn campaign(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-    Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
-    Query(step): Query<JoinStep>,
-) -> JsonResult<JoinPreview> {
-    let offer = Offer::find(&handle, JoinKind::Campaign, reference).await?;
-    Ok(Json(
-        for_join(&handle, &offer, (&dataset, &BTreeMap::new()), mode, step).await?,
-    ))
+impl Depth {
+    /// Opens nothing.
+    pub(super) const TERMS: Self = Self::Terms { opens_media: false };
 }
 
-/// Fetches the proof of the operator's domain, which the terms then state. Its web server sees that, so a join that has begun to read
-/// its dataset keeps the proof that it has.
-pub(crate) async fn check_operator(
-    handle: &NodeHandle,
+/// Fetches the proof of the operator's domain, which the terms then state. Its web server sees that. It blocks.
+pub(super) fn fetch_proof(node: &NodeHandle, operator: &PublicKey) -> Result<(), Failure> {
+    published::of(node, operator).map(drop)
+}
+
+/// The preview of a join without its verdict, and how the dataset fits the models of a window. Contacts nobody. It blocks.
+pub(super) fn of(
+    node: &NodeHandle,
     offer: &Offer,
-    step: JoinStep,
-) -> Result<(), Failure> {
-    let id = offer.id();
-    match step.read_ms {
-        None => super::read_with(handle, move |node, _| fetch_proof(node, id)).await,
-        Some(_) => Ok(()),
-    }
-}
-
-/// The same for the author of a Task or Campaign record. It blocks.
-pub(crate) fn fetch_proof(node: &NodeHandle, id: RecordId) -> Result<(), Failure> {
-    let operator = log::record(&node.store, &id)?.map(|record| record.header().author);
-    operator
-        .map_or(Ok(None), |key| published::of(node, &key))
-        .map(drop)
-}
-
-/// The preview of joining with a dataset and a stated label map. Its warnings have no prefix.
-pub(crate) async fn for_join(
-    handle: &NodeHandle,
-    offer: &Arc<Offer>,
-    (dataset, label_map): (&str, &BTreeMap<String, String>),
-    mode: Mode,
-    step: JoinStep,
-) -> Result<JoinPreview, Failure> {
-    let data = (dataset.to_owned(), label_map.clone());
-    let (shown, found) = with_dataset(handle, Arc::clone(offer), data, mode, step).await?;
-    let warnings = [found.notes, found.warnings].concat();
-    Ok(JoinPreview { warnings, ..shown })
-}
-
-/// The preview of joining with a dataset, which need not be registered, and how the dataset fits the models of a window.
-async fn with_dataset(
-    handle: &NodeHandle,
-    offer: Arc<Offer>,
-    (dataset, label_map): (String, BTreeMap<String, String>),
-    mode: Mode,
-    step: JoinStep,
+    join: &Join,
+    depth: Depth,
 ) -> Result<(JoinPreview, Findings), Failure> {
-    check_operator(handle, &offer, step).await?;
-    let checked = match (&offer.signed, offer.key_error.clone()) {
-        (Signed::Campaign(_), Some(error)) => return Err(error.into()),
-        (Signed::Campaign(_), None) => None,
-        (Signed::Window(_), _) => {
-            let command = SeriesCommand::Preview {
-                task: offer.id(),
-                dataset: dataset.clone(),
-                mode,
-            };
-            handle.command(command).await?.value::<Preview>()
+    let task = offer.task();
+    let mut store = Overlay::new(&node.store);
+    let (data, depth) = match &join.source {
+        Source::Assumed(assumed) => {
+            // If its source would not take it, the verdict says so, and there is no price.
+            if let Ok(writes) = assumed.writes(&node.store)? {
+                store.apply(&writes);
+            }
+            (Some(assumed.dataset.clone()), Depth::TERMS)
         }
+        _ => (joining::file_of(&store, task, join.dataset())?, depth),
     };
-    super::read_with(handle, move |node, store| {
-        let task = offer.task();
-        let label_map = private_eval::binding::join_map(node, task, &dataset, &label_map)?;
-        let data = joining::file_of(node, task, &dataset)?.map(|data| data.with_label_map(&label_map));
-        let mut shown = terms(node, offer.id(), task, mode)?;
-        let mut findings = Findings::default();
-        shown.dataset = dataset;
-        if let Some(data) = &data {
-            draw(node, &mut shown, task, data, step);
-        }
-        match &offer.signed {
-            Signed::Campaign(view) => for_campaign(store, &mut shown, &view.campaign, data.as_ref())?,
-            Signed::Window(found) => {
-                let checked = checked.ok_or_else(super::models::unexpected)?;
-                // A key error voids the guarantee that the preview describes, so no other refusal may hide it.
-                let mut refusal = offer.key_error.clone().or(checked.refusal);
-                if let Some(data) = &data {
-                    refusal = refusal.or_else(|| private_eval::check_corpus(task, data).err());
-                    if data.declaration().exceeds(task.statistics.records_max)
-                        && let Ok(rho) = contributor::cost(&found.task, true)
-                        && let Ok(delta) = Delta::new(task.privacy.delta())
-                    {
-                        let rho = contributor::with_time(&found.task, rho);
-                        shown.reveals = reveals(task, epsilon_of(rho, delta), Some(rho))?;
-                    }
-                }
-                if let Some(data) = data.as_ref().filter(|_| !step.terms_only) {
-                    findings = private_eval::warnings(node, task, data);
-                    findings
-                        .warnings
-                        .extend(private_eval::input_warnings(node, task, data));
-                }
+    let data = data.map(|data| data.with_label_map(&join.label_map));
+    let mut shown = terms(node, offer, join)?;
+    let mut findings = Findings::default();
+    if let Some(data) = &data {
+        draw(node, &mut shown, task, data, depth);
+    }
+    match &offer.signed {
+        Signed::Campaign(view) => for_campaign(&store, &mut shown, &view.campaign, data.as_ref())?,
+        Signed::Window(found) => {
+            if offer.kind == JoinKind::Challenge {
                 shown.challenge = found.challenge.id;
                 shown.name.clone_from(&found.challenge.challenge.name);
-                shown.refused = refusal.map(Refusal::from);
-                shown.costs = checked.price;
-                shown.organisation = checked.organisation;
+            }
+            for_window(node, &store, &mut shown, &found.task, data.as_ref())?;
+            if let Some(data) = data.as_ref().filter(|_| depth == Depth::Records) {
+                findings = private_eval::warnings(node, task, data);
+                findings.warnings.extend(private_eval::input_warnings(node, task, data));
             }
         }
-        if data.is_some_and(|data| data.persons.is_some()) {
-            exposure::for_persons(&mut shown, task);
-        }
-        if let Some(price) = &shown.costs {
-            exposure::add_spending(store, &mut shown.reveals, price, 1)?;
-        }
-        Ok((shown, findings))
-    })
-    .await
+    }
+    if task.statistics.extra.per_person || data.is_some_and(|data| data.persons.is_some()) {
+        exposure::for_persons(&mut shown, task);
+    }
+    add_totals(&store, &mut shown, join)?;
+    shown.shows = clauses::shows(&shown, task, totals(offer));
+    shown.shows.extend(protection(&task.statistics.extra).map(str::to_owned));
+    shown.shows.extend(data_read(&task.statistics.extra));
+    Ok((shown, findings))
+}
+
+/// Makes a preview state the cost of one window.
+fn for_window(
+    node: &NodeHandle,
+    store: &dyn Read,
+    shown: &mut JoinPreview,
+    view: &TaskView,
+    data: Option<&Dataset>,
+) -> Result<(), Failure> {
+    let task = &view.task;
+    if data.is_some_and(|data| data.declaration().exceeds(task.statistics.records_max))
+        && let Ok(rho) = contributor::cost(view, true)
+        && let Ok(delta) = Delta::new(task.privacy.delta())
+    {
+        let rho = contributor::with_time(view, rho);
+        shown.reveals = reveals(task, epsilon_of(rho, delta), Some(rho))?;
+    }
+    let may_spend_time = shown.mode == Mode::Isolated && read_policy(node.home.path()).allows_noisy_send_time();
+    let (costs, organisation) = contributor::window_prices(store, view, &shown.dataset, may_spend_time)?.unzip();
+    shown.costs = costs;
+    shown.organisation = organisation.flatten();
+    Ok(())
+}
+
+/// Adds the earlier spending, and the loss of everything that the join's limit allows.
+fn add_totals(store: &dyn Read, shown: &mut JoinPreview, join: &Join) -> Result<(), Failure> {
+    // The new records get a budget that does not exist yet.
+    shown.costs.take_if(|_| matches!(join.source, Source::Renewal(_)));
+    if let Some(price) = &shown.costs {
+        exposure::add_spending(store, &mut shown.reveals, price, 1)?;
+    }
+    if let Some(limit) = join.limit.filter(|_| !matches!(join.source, Source::Unchosen)) {
+        exposure::allow_up_to(shown, limit);
+    }
+    Ok(())
 }
 
 /// Makes a preview state the cost of all steps of a campaign.
@@ -213,50 +169,53 @@ fn for_campaign(
 
 /// Makes a preview state what a table campaign sends, and whether a model runs.
 fn for_tables(preview: &mut JoinPreview, campaign: &Campaign) {
-    let round = &campaign.round;
     let histograms = "histograms of each column of the contract and of the label, with missing values";
-    let (words, totals) = match campaign.base().is_some() {
-        true if campaign.runs_model() => (
+    let words = match campaign.base().is_some() {
+        true if campaign.runs_model() => {
             "round 1: histograms of each corrected column, the label and the model's predictions; later rounds: clipped gradients; \
-             the selection: held-out scores".to_owned(),
-            "your record count, the distribution of each column and how it relates to the model's errors, and scores",
-        ),
-        true => (
-            format!("round 1: {histograms}; later rounds: clipped gradients; the comparison: scores"),
-            "your record count, the distribution of each column and how it relates to the label, and scores",
-        ),
-        false => (
-            histograms.to_owned(),
-            "your record count and the distribution of each column and of the label",
-        ),
+             the selection: held-out scores".to_owned()
+        }
+        true => format!("round 1: {histograms}; later rounds: clipped gradients; the comparison: scores"),
+        false => histograms.to_owned(),
     };
     preview
         .leaves
         .parts
         .iter_mut()
         .for_each(|part| part.words.clone_from(&words));
-    preview.shows = disclosures(
-        &round.eligibility,
-        round.min_batch,
-        Some(totals),
-        preview.per_site,
-    );
     if !campaign.runs_model() {
-        preview.shows.retain(|line| line != FETCHED);
         (preview.models, preview.isolation) = (Vec::new(), None);
     }
 }
 
+/// The totals of a company that a table campaign's reports hold.
+fn totals(offer: &Offer) -> Option<&'static str> {
+    let campaign = match &offer.signed {
+        Signed::Campaign(view) if view.campaign.kind().is_table() => &view.campaign,
+        _ => return None,
+    };
+    Some(match campaign.base().is_some() {
+        true if campaign.runs_model() => {
+            "your record count, the distribution of each column and how it relates to the model's errors, and scores"
+        }
+        true => "your record count, the distribution of each column and how it relates to the label, and scores",
+        false => "your record count and the distribution of each column and of the label",
+    })
+}
+
 /// Adds who would be in the report. If the file cannot be read, joining reports that.
-fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Dataset, step: JoinStep) {
+fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Dataset, depth: Depth) {
     // The noise of a feedback series covers a sample, so that costs no more.
     let costs_more = !task.covers_exchange() || task.statistics.extra.positives_max != 0;
     preview.sampled = costs_more && data.declaration().exceeds(task.statistics.records_max);
-    if !step.terms_only {
-        preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
-    } else if step.read_ms.is_some() && datasets::has_media(data.path.as_ref(), &datasets::reading(data)) {
-        // The node then need not decode its files after the download. The join itself reports an error.
-        drop(node.checked.open(&data.path, &datasets::reading(data)));
+    match depth {
+        Depth::Terms { opens_media: true } if datasets::has_media(data.path.as_ref(), &datasets::reading(data)) => {
+            drop(node.checked.open(&data.path, &datasets::reading(data)));
+        }
+        Depth::Terms { .. } => {}
+        Depth::Sample | Depth::Records => {
+            preview.sample = persons::preview(node, (preview.task, task), data).ok().flatten();
+        }
     }
     preview.registration = registration(data);
 }
@@ -277,38 +236,13 @@ fn registration(data: &Dataset) -> Vec<String> {
         .collect()
 }
 
-/// The part of a preview that depends on no dataset. `id` is the record that holds the task.
-pub(crate) fn terms(
-    node: &NodeHandle,
-    id: RecordId,
-    task: &Task,
-    mode: Mode,
-) -> Result<JoinPreview, Failure> {
+/// The part of a preview that depends on no dataset.
+fn terms(node: &NodeHandle, offer: &Offer, join: &Join) -> Result<JoinPreview, Failure> {
+    let (id, task) = (offer.id(), offer.task());
     let store: &dyn Read = &node.store;
     let trust = node.home.trust_now()?;
-    let operator = log::record(store, &id)?.map(|record| record.header().author);
     let models = task.statistics.releases.iter().map(|id| model(store, id));
     let models = models.chain(task.statistics.extra.external.iter().map(external).map(Ok));
-    let per_site = PerSite::of(task);
-    let mut shows = disclosures(
-        &task.eligibility,
-        task.min_batch,
-        task.round()
-            .map(|_| "your mean gradients or features, and scores"),
-        per_site,
-    );
-    let noisy_send_time = mode == Mode::Isolated && has_noisy_send_time(node, task);
-    shows.extend(noisy_send_time.then(|| SEND_TIME.to_owned()));
-    shows.extend(protection(&task.statistics.extra).map(str::to_owned));
-    let operator_domain = operator.and_then(|key| published::known(node, &key));
-    shows.extend(operator_domain.as_ref().map(|_| DOMAIN_CHECKED.to_owned()));
-    shows.extend(data_read(&task.statistics.extra));
-    shows.extend(task.statistics.extra.default_label.iter().map(|label| {
-        format!(
-            "A request that has no label after the series' label delay is scored as '{label}'. Import all other labels in time, \
-             or the result is wrong."
-        )
-    }));
     let rho = params::check(task)
         .ok()
         .and_then(|report| report.checked_add(params::time_cost(task)));
@@ -316,10 +250,10 @@ pub(crate) fn terms(
         challenge: Series::of(store, &id)?.map_or(id, |series| series.id),
         task: id,
         name: task.name.clone(),
-        dataset: String::new(),
-        mode,
-        vendor_trust: false,
-        noisy_send_time,
+        dataset: join.dataset().to_owned(),
+        mode: join.mode,
+        vendor_trust: join.vendor_trust,
+        noisy_send_time: join.mode == Mode::Isolated && has_noisy_send_time(node, task),
         isolation: Some(node.runners.config().sandbox.level()),
         warnings: Vec::new(),
         registration: Vec::new(),
@@ -331,18 +265,18 @@ pub(crate) fn terms(
             .into_iter()
             .map(Vec::from_iter)
             .collect(),
-        operator: operator.map(|key| participant(store, &trust, key)).transpose()?,
+        operator: Some(participant(store, &trust, offer.operator())?),
         standing: consent::earlier_choice(store, &id)?
             .filter(|it| it.is_in_force)
             .map(|it| it.choice),
-        operator_domain,
+        operator_domain: published::known(node, &offer.operator()),
         eligibility: task.eligibility.name().to_owned(),
         eligible: eligible(store, task, &trust)?,
         min_batch: task.min_batch,
-        per_site,
+        per_site: PerSite::of(task),
         positives_max: Some(task.statistics.extra.positives_max).filter(|most| *most != 0),
         reveals: reveals(task, task.privacy.epsilon(), rho)?,
-        shows,
+        shows: Vec::new(),
         models: models.collect::<Result<_, _>>()?,
         costs: None,
         organisation: None,
@@ -351,6 +285,49 @@ pub(crate) fn terms(
         sample: None,
         windows_per_person: None,
         notices: joining::notices(store, task)?,
+        series: Some(Box::new(series_facts(store, offer)?)),
+    })
+}
+
+fn series_facts(store: &dyn Read, offer: &Offer) -> Result<SeriesFacts, Failure> {
+    let task = offer.task();
+    let (statement, campaign) = match &offer.signed {
+        Signed::Window(found) => (Statement::of(&found.challenge.challenge.scenario), None),
+        Signed::Campaign(view) => {
+            let statement = Statement {
+                purpose: Some(view.campaign.about.clone()).filter(|about| !about.is_empty()),
+                contact: None,
+            };
+            (statement, Some(campaign_facts(store, &view.campaign)?))
+        }
+    };
+    Ok(SeriesFacts {
+        purpose: statement.purpose,
+        contact: statement.contact,
+        records_max: task.statistics.records_max,
+        reads_all_rows: campaign.is_some() || task.statistics.extra.person_rows().is_some(),
+        ends_on: match task.kind() {
+            TaskKind::Feedback(_) => Some(fieldmark_pages::utc(task.series_closes_at_ms()).0),
+            TaskKind::Challenge | TaskKind::Campaign(_) => None,
+        },
+        follows_releases: task.follows_releases(),
+        loop_budget: None,
+        checks_labels: task.statistics.extra.counts_omissions(),
+        campaign,
+    })
+}
+
+fn campaign_facts(store: &dyn Read, campaign: &Campaign) -> Result<CampaignFacts, Failure> {
+    let base = campaign.base().map(|base| catalogue::release(store, &base));
+    let sampled = campaigns::Cost::for_contributor(campaign, true).ok();
+    let most = campaign.round.statistics.records_max;
+    Ok(CampaignFacts {
+        rounds: campaign.rounds(),
+        trains_model: base.is_some(),
+        license: (base.transpose()?.flatten()).map_or_else(String::new, |base| base.release.license),
+        publishes_statistics: campaign.kind().is_table(),
+        sampled_epsilon: sampled.map(|cost| campaigns::epsilon(campaign, cost.total())),
+        may_thin: thinning::rate(most, u64::from(most) + 1).is_some(),
     })
 }
 
@@ -377,7 +354,7 @@ fn participant(store: &dyn Read, trust: &TrustPolicy, identity: PublicKey) -> Re
     Ok(Participant { identity, name })
 }
 
-/// What a task reads besides the models' inputs and the new requests: the columns of its conditions, and old requests.
+/// What a task reads besides the models' inputs: the columns of its conditions.
 fn data_read(extra: &Extra) -> Vec<String> {
     let columns = std::collections::BTreeSet::from_iter(column_names(&extra.conditions));
     let columns = Vec::from_iter(columns.iter().map(|name| format!("'{name}'"))).join(", ");
@@ -391,7 +368,6 @@ fn data_read(extra: &Extra) -> Vec<String> {
         lines
             .push("The conditions read the first model's text input, or else your column 'text'.".to_owned());
     }
-    lines.extend(extra.starts_with_history.then(|| HISTORY.to_owned()));
     lines
 }
 
@@ -501,70 +477,6 @@ fn reveals(task: &Task, epsilon: f64, rho: Option<Rho>) -> Result<Revealed, Fail
     Ok(exposure::of_charge(epsilon, delta, rho, params::relation(task)))
 }
 
-/// What others can learn about a contributor as a whole, which the per-record guarantee does not cover.
-fn disclosures(
-    eligibility: &Eligibility,
-    min_batch: u32,
-    campaign_totals: Option<&str>,
-    per_site: Option<PerSite>,
-) -> Vec<String> {
-    let (totals, participation) = match campaign_totals {
-        Some(totals) => (totals, "Everyone sees"),
-        None => ("your record count and each model's score", "The aggregators see"),
-    };
-    let subtraction = match min_batch {
-        0 | 1 => "A result may consist of your report alone: anyone can then".to_owned(),
-        2 => "A result may have only 2 companies: the other can then subtract its own report and".to_owned(),
-        count => format!(
-            "A result may have only {count} companies: the others together can subtract their reports and"
-        ),
-    };
-    let others = match eligibility {
-        Eligibility::List(_) => {
-            "The eligible identities are public. Check that they are independent parties."
-        }
-        Eligibility::Invited(_) => {
-            "The admitted identities are public. The operator can invite more later, including identities of its own."
-        }
-        Eligibility::Members => {
-            "Every member may take part, including later ones. An administrator can admit identities of its own."
-        }
-        Eligibility::EndorsedBy(_) => {
-            "The endorsed identities are public. An endorser can admit identities of its own."
-        }
-        _ => {
-            "Anyone may take part, so all other reports could come from a single party, however many there are."
-        }
-    };
-    let pooled = [
-        format!("{subtraction} read your totals, up to the noise."),
-        others.to_owned(),
-        "Anyone can also estimate your totals by comparing results with and without your report, in this or another series. Only a version window is withheld for that.".to_owned(),
-    ];
-    let elimination = "companies that reveal their own rows narrow down which one is yours.";
-    let mut lines = vec![format!(
-        "ε protects a single record or person, not your totals, such as {totals}."
-    )];
-    match per_site {
-        None => lines.extend(pooled),
-        Some(PerSite::Report) => lines.extend([
-            format!("Anyone can read your totals, up to the noise, however many take part; {elimination}"),
-            others.to_owned(),
-        ]),
-        Some(PerSite::Comparison) => {
-            lines.extend(pooled);
-            lines.push(format!(
-                "In the comparison, anyone can read your totals, up to the noise; {elimination}"
-            ));
-        }
-    }
-    lines.push(format!(
-        "{participation} that you took part, and when. The number of companies is public."
-    ));
-    lines.push(FETCHED.to_owned());
-    lines
-}
-
 fn external(model: &ExternalModel) -> PreviewedModel {
     let pins = Some(model.pins()).filter(|pins| !pins.is_empty());
     PreviewedModel {
@@ -573,6 +485,7 @@ fn external(model: &ExternalModel) -> PreviewedModel {
         author: None,
         author_name: None,
         runtime: Some(pins.map_or_else(|| "your own".to_owned(), |pins| format!("your own ({pins})"))),
+        summary: String::new(),
         withdrawn_reason: None,
     }
 }
@@ -609,6 +522,7 @@ fn model(store: &dyn Read, release: &RecordId) -> Result<PreviewedModel, Failure
         author: view.as_ref().map(|view| view.author),
         author_name: view.as_ref().and_then(|view| view.author_name.clone()),
         runtime: view.as_ref().map(|view| view.release.runtime.to_string()),
+        summary: (view.as_ref()).map_or_else(String::new, |view| view.release.summary.clone()),
         withdrawn_reason: view.and_then(|view| Some(view.withdrawn?.reason)),
     })
 }
@@ -620,10 +534,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_column_of_the_conditions_and_old_requests_are_disclosed() {
+    fn every_column_of_the_conditions_is_disclosed() {
         let mut extra = Extra::default();
         assert!(data_read(&extra).is_empty());
-        extra.starts_with_history = true;
         extra.conditions.families = vec![
             ConditionFamily::Missing(vec!["diagnosis".into(), "age".into()]),
             ConditionFamily::of_column("age", vec![1]),
@@ -632,45 +545,7 @@ mod tests {
         ];
         let lines = data_read(&extra);
         assert!(lines[0].ends_with(": 'age', 'diagnosis', 'income'."), "{lines:?}");
-        assert!(
-            lines[1].contains("'text'") && lines[2].contains("of any age"),
-            "{lines:?}"
-        );
-    }
-
-    #[test]
-    fn disclosures_name_who_can_isolate_a_report() {
-        let keys = || [PublicKey::new([1; 32])].into();
-        for (eligibility, min_batch, is_campaign, expected) in [
-            (Eligibility::List(keys()), 1, false, "your report alone"),
-            (Eligibility::List(keys()), 2, false, "subtract its own report"),
-            (
-                Eligibility::List(keys()),
-                3,
-                true,
-                "Everyone sees that you took part",
-            ),
-            (Eligibility::EndorsedBy(keys()), 3, false, "identities of its own"),
-            (Eligibility::Open, 50, false, "only 50 companies"),
-        ] {
-            let text = disclosures(
-                &eligibility,
-                min_batch,
-                is_campaign.then_some("your mean gradients"),
-                None,
-            )
-            .join(" ");
-            assert!(text.contains(expected), "{text}");
-            assert_eq!(text.contains("single party"), eligibility == Eligibility::Open);
-        }
-    }
-
-    #[test]
-    fn with_results_for_each_site_no_minimum_batch_is_said_to_hide_a_report() {
-        let text = |per_site| disclosures(&Eligibility::Members, 5, None, Some(per_site)).join(" ");
-        let (report, comparison) = (text(PerSite::Report), text(PerSite::Comparison));
-        assert!(report.contains("Anyone can read your totals") && !report.contains("only 5 companies"));
-        assert!(comparison.contains("In the comparison, anyone") && comparison.contains("only 5 companies"));
+        assert!(lines[1].contains("'text'"), "{lines:?}");
     }
 
     #[test]

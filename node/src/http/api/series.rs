@@ -1,25 +1,42 @@
 //! What all kinds of series share: consents, leaving and stopping.
 
-use fieldmark_api::consents::StoppedReport;
+use fieldmark_api::consents::{ConsentRow, StoppedReport};
 use fieldmark_api::series::{Consents, StoppedSeries};
 use fieldmark_node_core::io::{Reply, SeriesCommand};
-use fieldmark_node_core::series::consent;
+use fieldmark_node_core::series::{approval, consent};
 use fieldmark_protocol::RecordId;
 
 use super::extract::{Json, JsonResult};
 use super::models::unexpected;
+use crate::home::read_policy;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 /// Lists the challenges, feedback series and campaigns that this node has agreed to report to.
 #[utoipa::path(get, path = "/consents", responses((status = OK, body = Consents), Failure))]
 pub(crate) async fn consents(handle: NodeHandle) -> JsonResult<Consents> {
-    let rows = super::read(&handle, |store| Ok(consent::list(store)?)).await?;
+    let rows = super::read_with(&handle, |node, _| consent_rows(node)).await?;
     let approvals = super::approvals::list(handle).await?.0.approvals;
     Ok(Json(Consents {
         consents: rows,
         approvals,
     }))
+}
+
+/// The consents, in which those that lack a required approval are blocked. It blocks.
+fn consent_rows(node: &NodeHandle) -> Result<Vec<ConsentRow>, Failure> {
+    let mut rows = consent::list(&node.store)?;
+    if read_policy(node.home.path()).requires_approval() {
+        let unapproved = approval::unapproved(&node.store, node.runners.config().sandbox.level())?;
+        for row in rows.iter_mut().filter(|row| row.follows && unapproved.contains(&row.series)) {
+            let reason = format!(
+                "'{}' is stopped, because policy.toml requires approval and none covers it; join it again to request one",
+                row.name
+            );
+            row.blocked.get_or_insert(reason);
+        }
+    }
+    Ok(rows)
 }
 
 /// Ends the consent to the series of a Task or Campaign record.

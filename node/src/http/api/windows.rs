@@ -1,32 +1,29 @@
-//! Feedback series: joining one, and what became of each window.
+//! Feedback series: what to expect of joining one, and what became of each window.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::budgets::Price;
 use fieldmark_api::campaigns::Participant;
-use fieldmark_api::challenges::{JoinPreview, JoinStep, Mode};
-use fieldmark_api::consents::{JoinChoice, TrustBasis};
+use fieldmark_api::challenges::{JoinPreview, Mode};
 use fieldmark_api::feedback::{
-    EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, ScheduledReport, SeriesRequest, Windows,
+    EnrolledRelease, Enrolment, FilledWindow, Forecast, ScheduledReport, SeriesRequest, Windows,
 };
-use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{SeriesCommand, SourceBudget};
+use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::privacy::exposure;
-use fieldmark_node_core::series::feedback::{self, Joining, offers::Statement};
+use fieldmark_node_core::series::feedback::{self, offers::Statement};
+use fieldmark_node_core::series::join::{Joined, Source};
 use fieldmark_node_core::served;
 use fieldmark_node_core::{registry::blobs, series::consent, series::contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{SKEW_MS, Task, TaskKind};
+use fieldmark_protocol::task::{SKEW_MS, TaskKind};
 
+pub(super) use self::dataset::set_plan;
 use self::stored::{Outlook, Stored};
-use super::approvals::filing::Outcome;
 use super::challenges::{self, Found, now_ms};
-use super::extract::{Json, JsonResult, Path, Query};
-use super::joining::{self, Action, JoinPlan, Offer, Reading, SeriesJoin, Source};
+use super::extract::{Json, JsonResult, Path};
+use super::joining::{self, JoinPlan};
 use crate::private_eval;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -34,142 +31,35 @@ use crate::services::handle::NodeHandle;
 mod dataset;
 mod stored;
 
-/// Joins a feedback series: this node reports a dataset to it, or from now on sampled production requests. What would fail is refused
-/// here, before anything is charged.
-#[utoipa::path(
-    post, path = "/challenges/{reference}/enrol", params(JoinStep),
-    responses((status = OK, body = EnrolledRelease), (status = ACCEPTED, description = "Waiting for approval", body = PendingJoin), Failure)
-)]
-pub(crate) async fn enrol(
-    handle: NodeHandle,
-    Path(reference): Path<String>,
-    Query(step): Query<JoinStep>,
-    Json(mut asked): Json<EnrolRelease>,
-) -> Result<Outcome<EnrolledRelease>, Failure> {
-    let offer = Offer::to_join(&handle, JoinKind::Feedback, &reference).await?;
-    asked.dry_run |= step.terms_only;
-    let mut plan = JoinPlan::feedback(&handle, offer, &asked, step).await?;
-    let reply = match asked.dry_run {
-        true => None,
-        false => match Box::pin(plan.carry_out(&handle)).await? {
-            Outcome::Done(reply) => Some(reply),
-            Outcome::Pending(pending) => return Ok(Outcome::Pending(pending)),
-        },
-    };
-    let Action::Feedback(mut series) = plan.action else {
-        return Err(super::models::unexpected());
-    };
-    let task = plan.offer.task();
-    if asked.dry_run && !step.terms_only {
-        add_run_time(&handle, task, &mut series).await?;
-    }
-    // The window may have closed since the plan was made.
-    if let Some(next) = reply.and_then(|reply| reply.value()) {
-        dataset::set_plan(&mut series.expected, task, next);
-    }
-    Ok(Outcome::Done(series.expected))
-}
-
-impl JoinPlan {
-    /// For the remaining windows of a feedback series. Runs no model.
-    pub(crate) async fn feedback(
-        handle: &NodeHandle,
-        offer: Arc<Offer>,
-        asked: &EnrolRelease,
-        step: JoinStep,
-    ) -> Result<Self, Failure> {
-        super::preview::check_operator(handle, &offer, step).await?;
-        let (reading, mut asked) = (Reading::start(step), asked.clone());
-        if let Some(earlier) = consent::earlier_choice(&handle.store, &offer.id())? {
-            earlier.complete(&mut asked);
+/// What to expect of a feedback series, if the plan joins one and is not refused. It extends the preview of the latest window to the
+/// series. Runs no model. It blocks.
+pub(super) fn expected(
+    node: &NodeHandle,
+    plan: &JoinPlan,
+    shown: &mut JoinPreview,
+) -> Result<Option<EnrolledRelease>, Failure> {
+    let mut expected = match &plan.verdict {
+        Ok(Joined::Dataset(next)) => dataset::expected(node, plan, *next, shown)?,
+        Ok(Joined::Traffic {
+            enrolment,
+            opens_at_ms,
+            price,
+        }) => {
+            let found = plan.offer.window()?;
+            let outlook = add_traffic(node, &found.task, enrolment, price, &plan.join.label_map, shown)?;
+            let has_source = matches!(&plan.join.source, Source::Traffic(chosen) if chosen.source.is_some());
+            shown.costs = (price.per_person || has_source).then(|| Price::clone(price));
+            let mut expected = expectation(node, found, shown.clone(), outlook.warnings)?;
+            expected.warnings.extend(dataset::reported_before(node, &found.task)?);
+            expected.traffic.clone_from(&enrolment.traffic);
+            expected.own_forecast = outlook.forecast;
+            expected.first_window_at_ms = Some(*opens_at_ms);
+            expected
         }
-        let asked = &asked;
-        let (source, expected) = match &asked.dataset {
-            Some(name) => Box::pin(dataset::plan(handle, &offer, (name, asked), step)).await?,
-            None if asked.new_records => {
-                return Err(Failure::invalid("`new_records` applies to a `dataset`"));
-            }
-            None if asked.version_windows.is_some() => {
-                return Err(Failure::invalid("`version_windows` applies to a `dataset`"));
-            }
-            None => Box::pin(plan_traffic(handle, Arc::clone(&offer), asked)).await?,
-        };
-        let action = Action::Feedback(Box::new(SeriesJoin {
-            source,
-            expected,
-            is_forced: asked.force,
-        }));
-        Ok(Self {
-            offer,
-            action,
-            reading,
-        })
-    }
-}
-
-/// Checks a join with the requests that this node serves or logs.
-async fn plan_traffic(
-    handle: &NodeHandle,
-    offer: Arc<Offer>,
-    asked: &EnrolRelease,
-) -> Result<(Source, EnrolledRelease), Failure> {
-    let standing = challenges::detail(&handle.store, offer.window()?, &handle.home.trust_now()?)?.mode;
-    let mut joining = Joining {
-        budget: SourceBudget {
-            epsilon: asked.epsilon,
-            delta: asked.delta,
-            order: None,
-        },
-        mode: asked.mode.unwrap_or(standing),
-        vendor_trust: asked.mode.is_none() && standing == Mode::Trusted,
-        no_population: asked.no_population,
-        lacks_persons: lacks_persons(handle, offer.task(), asked.traffic.clone()).await?,
-        traffic: asked.traffic.clone(),
-        is_dry_run: true,
-        population: asked.population.clone(),
-        period: asked.period,
-        source: asked.source.clone(),
-        label_map: Default::default(),
+        _ => return Ok(None),
     };
-    let check = SeriesCommand::Enrol {
-        task: offer.id(),
-        joining: joining.clone(),
-    };
-    let checked = handle.command(check).await?.value::<(Enrolment, u64, Price)>();
-    let (enrolment, opens_at_ms, price) = checked.ok_or_else(super::models::unexpected)?;
-    joining.is_dry_run = false;
-    joining.label_map =
-        private_eval::binding::join_map(handle, offer.task(), &enrolment.dataset, &asked.label_map)?;
-    super::read_with(handle, move |node, _| {
-        let found = offer.window()?;
-        let view = &found.task;
-        let (outlook, mut shown) = preview(node, view, &enrolment, &price, &joining.label_map)?;
-        shown.vendor_trust = joining.vendor_trust;
-        shown.costs = (price.per_person || joining.source.is_some()).then(|| price.clone());
-        let mut expected = expectation(node, found, shown, outlook.warnings)?;
-        expected.warnings.extend(dataset::reported_before(node, view)?);
-        expected.choice = Some(JoinChoice {
-            traffic: enrolment.traffic.clone(),
-            mode: joining.mode,
-            trust_basis: TrustBasis::of(joining.mode, joining.vendor_trust),
-            label_map: joining.label_map.clone(),
-            ..JoinChoice::default()
-        });
-        expected.traffic = enrolment.traffic;
-        expected.own_forecast = outlook.forecast;
-        expected.first_window_at_ms = Some(opens_at_ms);
-        let population = price.per_person.then(|| price.source.clone());
-        let mut stand_in = Box::new(feedback::stand_in(view, &enrolment.dataset, population));
-        stand_in.no_population = enrolment.no_population;
-        stand_in.source.clone_from(&price.source);
-        let source = Source::Traffic {
-            joining,
-            stand_in,
-            price: Box::new(price),
-        };
-        Ok((source, expected))
-    })
-    .await
+    expected.choice = Some(plan.choice());
+    Ok(Some(expected))
 }
 
 /// What a join with traffic and one with a dataset both answer. `warnings` precede those of the preview.
@@ -208,24 +98,15 @@ fn expectation(
     })
 }
 
-async fn lacks_persons(handle: &NodeHandle, task: &Task, traffic: Vec<String>) -> Result<bool, Failure> {
-    let task = task.clone();
-    super::read(handle, move |store| {
-        Ok(feedback::lacks_persons(store, &task, traffic)?)
-    })
-    .await
-}
-
-/// What to expect of the stored requests, and the preview of a series with their persons.
-fn preview(
+/// What to expect of the stored requests. Adds their budget and their persons to the preview.
+fn add_traffic(
     node: &NodeHandle,
     view: &TaskView,
     enrolment: &Enrolment,
     price: &Price,
     label_map: &BTreeMap<String, String>,
-) -> Result<(Outlook, JoinPreview), Failure> {
-    private_eval::replayable(node, &view.task, &enrolment.traffic)?;
-    let mut preview = super::preview::terms(node, view.id, &view.task, enrolment.mode)?;
+    preview: &mut JoinPreview,
+) -> Result<Outlook, Failure> {
     // A request enters one window, but a person may enter several.
     let windows = view.task.windows_per_person().filter(|_| price.per_person);
     exposure::add_spending(&node.store, &mut preview.reveals, price, windows.unwrap_or(1))?;
@@ -238,9 +119,9 @@ fn preview(
     if !price.per_person {
         let warning = super::populations::unit_warning(node, enrolment, !persons.is_empty())?;
         preview.warnings.extend(warning);
-        return Ok((outlook, preview));
+        return Ok(outlook);
     }
-    exposure::for_persons(&mut preview, &view.task);
+    exposure::for_persons(preview, &view.task);
     let persons = Vec::from_iter(persons);
     let left_out = feedback::left_out(&node.store, view, &price.source, &persons, now_ms())?;
     if left_out > 0 {
@@ -253,7 +134,7 @@ fn preview(
     if without > 0 {
         preview.warnings.push(format!("{without} of your stored requests name no person; such requests are left out. Send the header X-Fieldmark-Person, or log them with --person"));
     }
-    Ok((outlook, preview))
+    Ok(outlook)
 }
 
 /// Leaves a feedback series. A report that has not been sent is withdrawn. Returns the remaining series and their windows.
@@ -299,11 +180,11 @@ pub(crate) async fn report_history(
 }
 
 /// Refuses a series in which no window would show a score from this node, whatever its data is.
-pub(super) fn refuse_futile(series: &SeriesJoin) -> Result<(), Failure> {
-    let forecast = series.expected.forecast.as_ref();
+pub(super) fn refuse_futile(expected: &EnrolledRelease) -> Result<(), Failure> {
+    let forecast = expected.forecast.as_ref();
     let hopeless = forecast.filter(|forecast| forecast.half_width.is_none() && !forecast.may_have_more);
     let why = hopeless.map(too_few).or_else(|| {
-        let time = series.expected.run_time.as_ref().filter(|time| !time.fits)?;
+        let time = expected.run_time.as_ref().filter(|time| !time.fits)?;
         Some(format!(
             "in isolated mode a report takes up to {:.0} s on this machine, but a window leaves {:.0} s for it. The series needs \
              longer windows or a smaller `records_max`. If you trust the models, you can report logged requests with --trust-models",
@@ -312,27 +193,26 @@ pub(super) fn refuse_futile(series: &SeriesJoin) -> Result<(), Failure> {
         ))
     });
     let message = why.map(|why| format!("{why}. Nothing was charged; to join anyway, pass --force"));
-    message
-        .filter(|_| !series.is_forced)
-        .map_or(Ok(()), |message| Err(Failure::refused(message)))
+    message.map_or(Ok(()), |message| Err(Failure::refused(message)))
 }
 
 /// Adds how long a window takes in isolated mode, if its models are here.
 pub(super) async fn add_run_time(
     handle: &NodeHandle,
-    task: &Task,
-    series: &mut SeriesJoin,
+    plan: &JoinPlan,
+    expected: &mut EnrolledRelease,
 ) -> Result<(), Failure> {
-    let data = match &series.source {
-        Source::Traffic { joining, .. } if joining.mode == Mode::Isolated => None,
-        Source::Dataset { due: Some(data), .. } => Some(&**data),
-        _ => return Ok(()),
+    let task = plan.offer.task();
+    let data = plan.registered(&handle.store)?;
+    let is_timed = match expected.dataset_plan {
+        Some(next) => data.is_some() && !next.has_report(),
+        None => plan.join.mode == Mode::Isolated,
     };
     let is_here = |release| blobs::is_runnable(&handle.store, release).is_ok_and(|is_here| is_here);
-    if task.statistics.releases.iter().all(is_here) {
-        match Box::pin(joining::timed(handle, task, private_eval::Records::Known(data))).await {
-            Err(failure) if failure.code == "conflict" => series.expected.warnings.push(failure.message),
-            timed => series.expected.run_time = Some(timed?.0),
+    if is_timed && task.statistics.releases.iter().all(is_here) {
+        match Box::pin(joining::timed(handle, task, private_eval::Records::Known(data.as_ref()))).await {
+            Err(failure) if failure.code == "conflict" => expected.warnings.push(failure.message),
+            timed => expected.run_time = Some(timed?.0),
         }
     }
     Ok(())

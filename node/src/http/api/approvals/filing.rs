@@ -12,10 +12,9 @@ use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::series::approval::Application;
 use fieldmark_node_data::ReadOptions;
 use fieldmark_pipeline::binding::describe_map;
-use fieldmark_protocol::campaign::Campaign;
 use serde::Serialize;
 
-use crate::http::api::joining::{Offer, Signed};
+use crate::http::api::joining::Offer;
 use crate::http::api::models::unexpected;
 use crate::http::extract::Json;
 use crate::private_eval::binding::Terms;
@@ -40,24 +39,6 @@ impl<T: Serialize> IntoResponse for Outcome<T> {
     }
 }
 
-/// What a campaign publishes, as sentences.
-fn campaign_outcome(handle: &NodeHandle, campaign: &Campaign) -> Result<String, Failure> {
-    let Some(base) = campaign.base() else {
-        return Ok("The campaign publishes joint statistics of the columns, and trains no model.".to_owned());
-    };
-    let license = fieldmark_ledger::catalogue::release(&handle.store, &base)?
-        .filter(|base| !base.release.license.is_empty())
-        .map(|base| format!(" under the licence “{}”", base.release.license))
-        .unwrap_or_default();
-    let statistics = match campaign.kind().is_table() {
-        true => " Joint statistics of the columns are published too.",
-        false => "",
-    };
-    Ok(format!(
-        "The campaign trains a model on the companies' data, and publishes it on this network{license}.{statistics}"
-    ))
-}
-
 /// The node compares the data with the contract itself, so that a client cannot misstate the result.
 pub(crate) async fn form(
     handle: &NodeHandle,
@@ -66,10 +47,7 @@ pub(crate) async fn form(
     mut preview: JoinPreview,
     scope: &str,
 ) -> Result<ConsentForm, Failure> {
-    let scope = match &offer.signed {
-        Signed::Campaign(view) => format!("{} {scope}", campaign_outcome(handle, &view.campaign)?),
-        Signed::Window(_) => scope.to_owned(),
-    };
+    let scope = scope.to_owned();
     let offer = Arc::clone(offer);
     crate::http::read_with(handle, move |node, store| {
         let task = offer.task();

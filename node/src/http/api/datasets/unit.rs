@@ -19,13 +19,12 @@ pub(super) fn first_reading(
     add: &AddDataset,
     mut options: ReadOptions,
 ) -> Result<ReadOptions, Failure> {
-    let header = ColumnHeader::read_private(&add.path, &options, &[]);
-    options.no_person |= add.no_population && header.person(&options) != Ok(options.person.clone());
+    let header = ColumnHeader::of_registration(&add.path, &mut options, &[], add.no_population);
     let is_stated = options.person.is_some();
     header
         .settle_private(&mut options)
         .map_err(|refusal| refusal.of(add.path.display()))?;
-    options.by_row |= options.person.is_some() && options.corruptions.is_empty();
+    options.key_by_person();
     if let Some(column) = options.person.as_deref().filter(|_| !is_stated)
         && let Some(doubt) = doubt(store, add, &header, column)?
     {

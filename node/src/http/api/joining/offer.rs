@@ -3,22 +3,25 @@
 use std::sync::Arc;
 
 use fieldmark_api::campaigns::worse_warning;
+use fieldmark_api::challenges::Mode;
 use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_api::series::{JoinKind, UNRECONCILED};
 use fieldmark_ledger::campaigns::CampaignView;
 use fieldmark_ledger::{catalogue, series};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::series::campaigns::worse_than_parent;
+use fieldmark_node_core::series::campaigns::{Cost, enrolment, epsilon, worse_than_parent};
 use fieldmark_node_core::series::feedback::offers::Statement;
+use fieldmark_node_core::series::join::resolve::Offered;
 use fieldmark_node_core::series::{contributor, restore};
 use fieldmark_node_core::views::listing::{strangers_campaign, strangers_challenge};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{PublicKey, RecordId};
 
+use crate::home::read_policy;
 use crate::http::api::challenges::{self, Found};
 use crate::http::api::{campaigns, committee};
-use crate::http::{read, read_with};
+use crate::http::read_with;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -38,7 +41,7 @@ pub(crate) enum Signed {
 
 impl Offer {
     /// Resolves a reference, and checks nothing.
-    pub(crate) fn read(store: &dyn Read, kind: JoinKind, reference: &str) -> Result<Self, Failure> {
+    fn read(store: &dyn Read, kind: JoinKind, reference: &str) -> Result<Self, Failure> {
         let signed = match kind {
             JoinKind::Campaign => Signed::Campaign(campaigns::find(store, reference)?.into()),
             JoinKind::Challenge => Signed::Window(challenges::find_to_join(store, reference)?.into()),
@@ -51,33 +54,74 @@ impl Offer {
         })
     }
 
-    /// Resolves a reference for a preview, and waits for the committee's certificates.
-    pub(crate) async fn find(
-        handle: &NodeHandle,
-        kind: JoinKind,
-        reference: String,
-    ) -> Result<Arc<Self>, Failure> {
-        let mut offer = read(handle, move |store| Self::read(store, kind, &reference)).await?;
-        if let Signed::Window(found) = &offer.signed {
-            contributor::describes(&found.challenge, &found.task)?;
-        }
-        let key_error = committee::await_certificates(handle, offer.task()).await?;
-        offer.key_error = key_error.map(CommandError::from);
-        Ok(Arc::new(offer))
-    }
-
-    /// Resolves a reference for a join. Every kind starts here.
+    /// Resolves a reference for a join, and waits for the committee's certificates. Contacts nobody.
     pub(crate) async fn to_join(
         handle: &NodeHandle,
         kind: JoinKind,
         reference: &str,
     ) -> Result<Arc<Self>, Failure> {
-        let name = reference.to_owned();
-        read_with(handle, move |node, _| check_operator(node, kind, &name)).await?;
-        let offer = Self::find(handle, kind, reference.to_owned()).await?;
+        let reference = reference.to_owned();
+        let mut offer = read_with(handle, move |node, store| {
+            check_operator(node, kind, &reference)?;
+            Self::read(store, kind, &reference)
+        })
+        .await?;
+        if let Signed::Window(found) = &offer.signed {
+            contributor::describes(&found.challenge, &found.task)?;
+        }
+        let key_error = committee::await_certificates(handle, offer.task()).await?;
+        offer.key_error = key_error.map(CommandError::from);
         // The owner may have changed whom it trusts since the node started.
         handle.refresh_trust().await?;
-        Ok(offer)
+        Ok(Arc::new(offer))
+    }
+
+    /// What the defaults of a join depend on. It blocks.
+    pub(super) fn offered(&self, node: &NodeHandle) -> Result<Offered<'_>, Failure> {
+        let (challenge, campaign) = match &self.signed {
+            Signed::Window(found) => (found.challenge.id, None),
+            Signed::Campaign(view) => (view.id, Some(view.campaign.kind())),
+        };
+        let is_allowed = read_policy(node.home.path()).allows_mode(Mode::Trusted).is_ok();
+        Ok(Offered {
+            task: self.task(),
+            record: self.id(),
+            challenge,
+            campaign,
+            trusts_vendors: is_allowed && self.trusts_vendors(node)?,
+        })
+    }
+
+    fn trusts_vendors(&self, node: &NodeHandle) -> Result<bool, Failure> {
+        let trust = node.home.trust_now()?;
+        Ok(match &self.signed {
+            Signed::Window(found) => challenges::entries(&node.store, &found.task, &trust)?.1 == Mode::Trusted,
+            Signed::Campaign(view) => match view.campaign.base() {
+                Some(base) if view.campaign.kind().has_backbone() => catalogue::release(&node.store, &base)?
+                    .is_some_and(|base| trust.models_by.contains(&base.author)),
+                _ => false,
+            },
+        })
+    }
+
+    /// False if this node has a report to the challenge's window, sent or under way, or has joined the campaign.
+    pub(super) fn is_new(&self, store: &dyn Read) -> Result<bool, StoreError> {
+        Ok(match &self.signed {
+            Signed::Window(_) if self.kind == JoinKind::Feedback => true,
+            Signed::Window(found) => contributor::kept(store, found.task.batch())?
+                .is_none_or(|own| own.state == contributor::State::Failed),
+            Signed::Campaign(view) => enrolment(store, &view.id)?.is_none(),
+        })
+    }
+
+    /// ε of the window, or of all steps of the campaign, for a dataset that is not sampled.
+    pub(super) fn epsilon(&self) -> f64 {
+        match &self.signed {
+            Signed::Window(found) => found.task.task.privacy.epsilon(),
+            Signed::Campaign(view) => {
+                Cost::of(&view.campaign).map_or(f64::INFINITY, |cost| epsilon(&view.campaign, cost.total()))
+            }
+        }
     }
 
     /// The window's task, or the template of a campaign's rounds.

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use fieldmark_api::challenges::JoinStep;
+use fieldmark_api::joins::ClientReading;
 use fieldmark_node_core::io::Declaration;
 use tokio::time::Instant;
 
@@ -15,25 +15,17 @@ use crate::datasets::timing;
 const CLIENT_MS_MAX: u64 = 24 * 3_600_000;
 
 /// The time that a join has spent reading, in its client and here.
-#[derive(Debug)]
-pub(crate) struct Reading {
-    step: JoinStep,
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Reading {
+    client: Option<ClientReading>,
     started: Instant,
 }
 
 impl Reading {
-    pub(crate) fn start(step: JoinStep) -> Self {
+    pub(super) fn start(client: Option<ClientReading>) -> Self {
         Self {
-            step,
+            client,
             started: Instant::now(),
-        }
-    }
-
-    /// The step for a full preview of this join.
-    pub(super) const fn step(&self) -> JoinStep {
-        JoinStep {
-            terms_only: false,
-            ..self.step
         }
     }
 
@@ -47,8 +39,8 @@ impl Reading {
 
     /// Waits for the rest of the planned time.
     pub(super) async fn pad(&self, data: &Declaration) {
-        let client = Duration::from_millis(self.step.read_ms.unwrap_or(0).min(CLIENT_MS_MAX));
-        let planned = timing::joining(data, self.step.registered);
+        let client = Duration::from_millis(self.client.map_or(0, |client| client.read_ms).min(CLIENT_MS_MAX));
+        let planned = timing::joining(data, self.client.is_some_and(|client| client.registered));
         tokio::time::sleep(timing::remaining(client + self.started.elapsed(), planned)).await;
     }
 }

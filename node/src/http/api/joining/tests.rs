@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use axum::response::IntoResponse as _;
+use axum::response::{IntoResponse as _, Response};
+use fieldmark_api::challenges::JoinStep;
+use fieldmark_api::persons::DatasetPersons;
 use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::payload::Withdrawal;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node_core::io::SeriesCommand;
 use fieldmark_node_core::series::campaigns::{self, Trained};
-use fieldmark_node_core::series::restore;
+use fieldmark_node_core::series::{consent, restore};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::machine::Store as _;
@@ -19,6 +21,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use self::Expected::{Joins, Refuses, Waits, Warns};
+use super::released::{enrol, join_campaign, join_challenge};
 use super::*;
 use crate::home::{Home, InitOptions};
 use crate::http::{api, testing};
@@ -213,24 +216,54 @@ async fn post(node: NodeHandle, kind: &str, reference: String, check: Check) -> 
     let response = match kind {
         "challenge" => {
             let body = Json(typed(json!({ "dataset": "rows" })));
-            Box::pin(join(node, path, at_start(), body)).await.into_response()
+            Box::pin(join_challenge(node, path, at_start(), body)).await.into_response()
         }
         "campaign" => {
-            let body = Json(typed(json!({ "dataset": "rows", "epsilon_max": 3.0 })));
-            Box::pin(api::campaigns::join(node, path, at_start(), body))
+            let body = Json(typed(json!({ "dataset": "rows", "epsilon_max": 3.0, "open": true })));
+            Box::pin(join_campaign(node, path, at_start(), body))
                 .await
                 .into_response()
         }
         _ => {
             let body = match kind {
-                "dataset" => json!({ "dataset": "rows", "epsilon": 3.0, "force": true }),
-                _ => json!({ "epsilon": budget(check), "force": true }),
+                "dataset" => json!({ "dataset": "rows", "epsilon": 3.0, "force": true, "open": true }),
+                _ => json!({ "epsilon": budget(check), "force": true, "open": true }),
             };
-            Box::pin(api::windows::enrol(node, path, at_start(), Json(typed(body))))
+            Box::pin(enrol(node, path, at_start(), Json(typed(body))))
                 .await
                 .into_response()
         }
     };
+    parts(response).await
+}
+
+/// The request to the one route that means the same as that of [`post`].
+fn request(kind: &str, reference: &str, check: Check) -> Value {
+    let rows = json!({ "dataset": "rows" });
+    let mut request = match kind {
+        "challenge" => json!({ "kind": "challenge", "source": rows }),
+        "campaign" => json!({ "kind": "campaign", "source": rows, "limit": 3.0 }),
+        "dataset" => json!({ "kind": "feedback", "source": rows, "limit": 3.0 }),
+        _ => json!({ "kind": "feedback", "source": { "traffic": {} }, "limit": budget(check) }),
+    };
+    request["series"] = json!(reference);
+    request["options"] = json!({ "force": true, "open": true });
+    request
+}
+
+async fn post_join(node: &NodeHandle, request: Value) -> (u16, Value) {
+    parts(Box::pin(join(node.clone(), Json(typed(request)))).await.into_response()).await
+}
+
+/// The plan of a request at an earlier stage.
+async fn planned(node: &NodeHandle, mut request: Value, stage: &str) -> Value {
+    request["stage"] = json!(stage);
+    let (status, mut body) = post_join(node, request).await;
+    assert_eq!(status, 200, "{body}");
+    body["planned"].take()
+}
+
+async fn parts(response: Response) -> (u16, Value) {
     let status = response.status().as_u16();
     let body = axum::body::to_bytes(response.into_body(), usize::MAX).await;
     (status, serde_json::from_slice(&body.unwrap()).unwrap())
@@ -280,6 +313,152 @@ async fn every_check_of_a_join_applies_to_every_kind() {
 }
 
 #[tokio::test]
+async fn a_dry_run_agrees_with_the_join_for_every_check_and_kind() {
+    let mut wrong = Vec::new();
+    for (check, rule) in RULES {
+        let folder = tempfile::tempdir().unwrap();
+        let (node, ids) = Box::pin(company(folder.path(), check)).await;
+        for (kind, id) in KINDS.into_iter().zip(ids) {
+            let reference = match check {
+                Check::StrangerById => id.to_string(),
+                _ => kind.to_owned(),
+            };
+            let mut dry_run = request(kind, &reference, check);
+            dry_run["stage"] = json!("dry-run");
+            let (_, plan) = post_join(&node, dry_run).await;
+            let consents = consent::list(&node.store).unwrap();
+            let is_stored = consents.iter().any(|consent| consent.series == id);
+            let (status, body) = post_join(&node, request(kind, &reference, check)).await;
+            // A stranger's name is an error at every stage.
+            let refusal = plan.get("error").unwrap_or(&plan["planned"]["preview"]["refused"]);
+            let holds = match exception(check, kind).unwrap_or(rule) {
+                Joins | Warns(_) => status == 200,
+                Refuses(text) => status >= 400 && refusal.to_string().contains(text),
+                Waits => status == 202,
+            };
+            if is_stored || !holds || *refusal != body["error"] {
+                wrong.push(format!("{check:?}, {kind}: {refusal}, and then {status} {body}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tokio::test]
+async fn the_released_routes_and_the_one_route_file_equal_terms() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, _) = Box::pin(company(folder.path(), Check::Approval)).await;
+    for kind in KINDS {
+        let (_, released) = post(node.clone(), kind, kind.to_owned(), Check::Approval).await;
+        let (status, body) = post_join(&node, request(kind, kind, Check::Approval)).await;
+        assert_eq!(status, 202, "{body}");
+        assert_eq!(body["approval"]["terms"], released["approval"]["terms"], "{kind}");
+        let facts = &body["approval"]["form"]["preview"]["series"];
+        assert!(facts["records_max"].as_u64() > Some(0), "{kind}: {facts}");
+        assert_eq!(facts["campaign"].is_object(), kind == "campaign");
+        assert_eq!(facts["ends_on"].is_string(), ["dataset", "traffic"].contains(&kind));
+        // Only traffic has requests from before the join.
+        let shows = body["approval"]["form"]["preview"]["shows"].to_string();
+        assert_eq!(shows.contains("of any age"), kind == "traffic", "{shows}");
+    }
+}
+
+#[tokio::test]
+async fn an_open_series_is_refused_at_the_offer_and_only_noted_in_a_dry_run() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, _) = Box::pin(company(folder.path(), Check::Nothing)).await;
+    for kind in ["dataset", "traffic", "campaign"] {
+        let mut request = request(kind, kind, Check::Nothing);
+        request["options"] = json!({});
+        let offer = planned(&node, request.clone(), "offer").await;
+        assert_eq!(offer["preview"]["refused"]["remedy"]["kind"], "accept-open", "{offer}");
+        assert_eq!(offer["is_final"], true);
+
+        request["options"] = json!({ "dry_run": true });
+        let plan = planned(&node, request.clone(), "dry-run").await;
+        assert!(plan["preview"]["refused"].is_null(), "{plan}");
+        assert!(plan["clauses"].to_string().contains("open-unaccepted"), "{plan}");
+        assert_eq!(post_join(&node, request).await.0, 400);
+    }
+    assert!(consent::list(&node.store).unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_described_file_is_checked_against_its_budget() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, _) = Box::pin(company(folder.path(), Check::UnknownDataset)).await;
+    let path = folder.path().join("new.csv");
+    std::fs::write(&path, "id,x,y,label\na,1,1,cat\nb,2,1,dog\n").unwrap();
+    for kind in ["challenge", "dataset", "campaign"] {
+        let mut request = request(kind, kind, Check::Nothing);
+        request["source"] = json!({ "file": { "registration": { "path": path, "name": "new" } } });
+        request["limit"] = json!(0.5);
+        let plan = planned(&node, request.clone(), "terms").await;
+        assert_eq!(plan["preview"]["refused"]["code"], "budget", "{plan}");
+
+        request["limit"] = json!(5.0);
+        let plan = planned(&node, request.clone(), "terms").await;
+        assert!(plan["preview"]["refused"].is_null(), "{plan}");
+        assert_eq!(plan["preview"]["costs"]["epsilon_limit"], 5.0);
+        assert_eq!(plan["data_budget"], 5.0);
+        assert_eq!(post_join(&node, request).await.0, 400);
+    }
+    assert!(datasets::datasets(&node.store).unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_described_file_gets_the_refusals_about_persons() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, _) = Box::pin(company(folder.path(), Check::UnknownDataset)).await;
+    let path = folder.path().join("new.csv");
+    std::fs::write(&path, "customer_id,x,y,label\na,1,1,cat\nb,2,1,dog\nc,3,1,cat\n").unwrap();
+    let contents = Dataset {
+        path: path.to_string_lossy().into_owned(),
+        records: 3,
+        rows: 3,
+        slices: vec!["clean".to_owned()],
+        persons: Some(DatasetPersons {
+            count: 3,
+            ..DatasetPersons::default()
+        }),
+        ..Dataset::default()
+    };
+    for (mut registration, contents, expected) in [
+        (json!({}), Some(&contents), None),
+        (json!({ "source": "shop" }), Some(&contents), Some("identifies persons")),
+        (json!({ "persons_max": 2 }), Some(&contents), Some("more than")),
+        // The models may yet explain the column.
+        (json!({ "source": "shop" }), None, None),
+    ] {
+        registration["path"] = json!(path);
+        registration["name"] = json!("new");
+        let mut request = request("challenge", "challenge", Check::Nothing);
+        request["source"] = json!({ "file": { "registration": registration, "contents": contents } });
+        let plan = planned(&node, request, "dry-run").await;
+        let refusal = &plan["preview"]["refused"];
+        match expected {
+            Some(text) => assert!(refusal.to_string().contains(text), "{refusal}"),
+            None => assert!(refusal.is_null() && plan["preview"]["per_person"] == true, "{plan}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_consent_that_lacks_a_required_approval_is_stopped() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, _) = Box::pin(company(folder.path(), Check::Nothing)).await;
+    let (status, body) = post_join(&node, request("traffic", "traffic", Check::Nothing)).await;
+    assert_eq!(status, 200, "{body}");
+    let blocked = async || {
+        let Json(mut listed) = Box::pin(api::series::consents(node.clone())).await.unwrap();
+        listed.consents.pop().unwrap().blocked
+    };
+    assert_eq!(blocked().await, None);
+    std::fs::write(node.home.path().join("policy.toml"), "approval = 'required'").unwrap();
+    assert!(blocked().await.unwrap().contains("'traffic' is stopped"));
+}
+
+#[tokio::test]
 async fn each_join_of_one_dataset_keeps_its_own_label_map() {
     let folder = tempfile::tempdir().unwrap();
     let (node, ids) = Box::pin(company(folder.path(), Check::CodedLabels)).await;
@@ -289,7 +468,7 @@ async fn each_join_of_one_dataset_keeps_its_own_label_map() {
     );
     let challenge = async |map: &Value| {
         let body = Json(typed(json!({ "dataset": "rows", "label_map": map })));
-        Box::pin(join(node.clone(), Path("challenge".to_owned()), at_start(), body))
+        Box::pin(join_challenge(node.clone(), Path("challenge".to_owned()), at_start(), body))
             .await
             .into_response()
             .status()
@@ -304,9 +483,9 @@ async fn each_join_of_one_dataset_keeps_its_own_label_map() {
         200
     );
     let body = Json(typed(
-        json!({ "dataset": "rows", "epsilon": 3.0, "force": true, "label_map": second }),
+        json!({ "dataset": "rows", "epsilon": 3.0, "force": true, "open": true, "label_map": second }),
     ));
-    let enrolled = Box::pin(api::windows::enrol(
+    let enrolled = Box::pin(enrol(
         node.clone(),
         Path("dataset".to_owned()),
         at_start(),

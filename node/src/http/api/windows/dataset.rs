@@ -1,147 +1,66 @@
-//! Joining a feedback series with a registered dataset.
+//! What to expect of a feedback series that is joined with a dataset.
 
-use std::sync::Arc;
-
-use fieldmark_api::challenges::{JoinStep, Mode};
-use fieldmark_api::consents::JoinChoice;
-use fieldmark_api::feedback::{DatasetPlan, EnrolRelease, EnrolledRelease};
+use fieldmark_api::challenges::JoinPreview;
+use fieldmark_api::clauses::HISTORY;
+use fieldmark_api::feedback::{DatasetPlan, EnrolledRelease};
+use fieldmark_api::joins::JoinStage;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::io::{Dataset, SeriesCommand};
-use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
-use fieldmark_node_core::privacy::exposure;
-use fieldmark_node_core::privacy::generations::{self, Renewal};
-use fieldmark_node_core::series::consent::DatasetJoin;
+use fieldmark_node_core::io::Dataset;
 use fieldmark_node_core::series::contributor::{self, Contribution, State};
-use fieldmark_node_core::series::feedback::{self, FIELD_SLICE};
+use fieldmark_node_core::series::feedback::{self, FIELD_SLICE, IMPROVEMENT_EPSILON};
 use fieldmark_protocol::task::Task;
 
 use super::expectation;
-use crate::datasets::fingerprint;
-use crate::http::api::joining::{self, Offer, Source};
-use crate::http::api::{models, preview};
+use crate::http::api::joining::JoinPlan;
+use crate::http::api::preview;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
-/// Checks a join with the dataset `name`. A dry run also shows the terms for a dataset that is not registered yet.
-pub(super) async fn plan(
-    handle: &NodeHandle,
-    offer: &Arc<Offer>,
-    (name, asked): (&str, &EnrolRelease),
-    step: JoinStep,
-) -> Result<(Source, EnrolledRelease), Failure> {
-    check_fields(asked)?;
-    let found = offer.window()?;
-    let task = offer.task();
-    let data = joining::file_of(handle, task, name)?;
-    // A changed file is refreshed after the dry run, which therefore knows nothing of the new records.
-    let refreshes = asked.dry_run && (asked.new_records || asked.new_budget);
-    let is_stale = refreshes && data.as_ref().is_some_and(fingerprint::has_changed);
-    let data = data.filter(|_| !is_stale);
-    let mut join = DatasetJoin {
-        dataset: name.to_owned(),
-        epsilon_max: asked.epsilon.unwrap_or(EPSILON_DEFAULT),
-        has_new_records: asked.new_records,
-        has_new_budget: asked.new_budget,
-        version_windows: version_windows(task, asked),
-        is_dry_run: true,
-        is_renewal: is_stale && renews(handle, name, asked)?,
-        label_map: crate::private_eval::binding::join_map(handle, task, name, &asked.label_map)?,
-    };
-    let check = SeriesCommand::EnrolDataset {
-        task: offer.id(),
-        join: join.clone(),
-    };
-    let plan: DatasetPlan = handle
-        .command(check)
-        .await?
-        .value()
-        .ok_or_else(models::unexpected)?;
-    join.is_dry_run = false;
-    if !asked.dry_run {
-        crate::private_eval::find(handle, name)?;
-    }
-    let due = data
-        .clone()
-        .filter(|_| plan != DatasetPlan::Reported)
-        .map(Box::new);
-    if due.is_some() && !step.terms_only {
-        joining::check_file(handle, task, name).await?;
-    }
-    let mut shown = preview::for_join(handle, offer, (name, &join.label_map), Mode::Isolated, step).await?;
-    preview::add_unscheduled_models(&handle.store, &mut shown, (&offer.id(), join.version_windows > 0))?;
-    // That is the verdict on this one window, and the dry run has checked the series.
-    shown.refused = None;
+/// `next` is the window that the dataset enters.
+pub(super) fn expected(
+    node: &NodeHandle,
+    plan: &JoinPlan,
+    next: DatasetPlan,
+    shown: &mut JoinPreview,
+) -> Result<EnrolledRelease, Failure> {
+    let (found, task) = (plan.offer.window()?, plan.offer.task());
+    let version_windows = plan.join.options.version_windows.unwrap_or(0);
+    preview::add_unscheduled_models(&node.store, shown, (&plan.offer.id(), version_windows > 0))?;
     // That limit starts again with each set of releases.
     shown.windows_per_person = None;
-    shown.shows.retain(|line| line != preview::HISTORY);
-    shown.sample.take_if(|_| is_stale);
-    shown.costs.take_if(|_| join.is_renewal);
-    exposure::allow_up_to(&mut shown, join.epsilon_max);
-    if let Some(data) = &data {
-        shown.warnings.extend(warnings(task, data));
-        if join.is_new(&handle.store, &found.task)? {
-            shown.warnings.extend(repetition(handle, &found.task, data)?);
+    shown.shows.retain(|line| line != HISTORY);
+    shown.sample.take_if(|_| plan.is_stale);
+    if let Some(facts) = shown.series.as_mut().filter(|_| task.has_version_windows()) {
+        let needed = feedback::loop_budget(task.privacy.epsilon(), task.privacy.delta(), version_windows);
+        facts.loop_budget = needed.map(|needed| [IMPROVEMENT_EPSILON, needed]);
+    }
+    if let Some(data) = plan.registered(&node.store)? {
+        shown.warnings.extend(warnings(task, &data));
+        if plan.join.has_new_records(&node.store, &found.task)? {
+            shown.warnings.extend(repetition(node, &found.task, &data)?);
         }
     }
-    let counts = (shown.sample).filter(|counts| counts.left_out > 0 && plan != DatasetPlan::Reported);
+    let counts = (shown.sample).filter(|counts| counts.left_out > 0 && !next.has_report());
     let left_out = counts.map(|counts| format!("only {}", counts.describe(shown.per_person)));
-    let mut expected = expectation(handle, found, shown, Vec::new())?;
+    let mut expected = expectation(node, found, shown.clone(), Vec::new())?;
     expected.warnings.extend(left_out);
-    if asked.dry_run && plan == DatasetPlan::Reported {
+    if plan.request.stage < JoinStage::Join && next == DatasetPlan::Reported {
         let warning = "this node has already reported on the current releases, so the dataset would wait for a new one, and no \
             traffic would be reported; if these are other records, pass --new-records";
         expected.warnings.push(warning.to_owned());
     }
-    set_plan(&mut expected, task, plan);
-    expected.choice = Some(choice(&join));
-    Ok((Source::Dataset { join, due }, expected))
-}
-
-/// Whether the refresh before the join will open a generation. Refuses what is known without reading the file.
-fn renews(handle: &NodeHandle, name: &str, asked: &EnrolRelease) -> Result<bool, Failure> {
-    let renewal = Renewal {
-        opens: asked.new_budget,
-        is_distinct: asked.distinct_records,
-        lacks_old_ids: false,
-    };
-    Ok(renewal.opens && generations::next(&handle.store, name, renewal)??.is_some())
-}
-
-fn choice(join: &DatasetJoin) -> JoinChoice {
-    JoinChoice {
-        dataset: Some(join.dataset.clone()),
-        budget: Some(join.epsilon_max),
-        version_windows: Some(join.version_windows),
-        label_map: join.label_map.clone(),
-        ..JoinChoice::default()
-    }
-}
-
-fn version_windows(task: &Task, asked: &EnrolRelease) -> u32 {
-    match task.has_version_windows() {
-        true => asked.version_windows.unwrap_or(feedback::VERSION_WINDOWS_DEFAULT),
-        false => 0,
-    }
+    set_plan(&mut expected, task, next);
+    Ok(expected)
 }
 
 /// States the window to which the dataset is reported.
-pub(super) fn set_plan(expected: &mut EnrolledRelease, task: &Task, plan: DatasetPlan) {
+pub(crate) fn set_plan(expected: &mut EnrolledRelease, task: &Task, plan: DatasetPlan) {
     expected.dataset_plan = Some(plan);
     expected.first_window_at_ms = match plan {
         DatasetPlan::OpenWindow => Some(task.opens_at_ms),
         DatasetPlan::NextWindow { opens_at_ms } => Some(opens_at_ms),
-        DatasetPlan::Reported => None,
+        DatasetPlan::Reported | DatasetPlan::Pending { .. } => None,
     };
-}
-
-fn check_fields(asked: &EnrolRelease) -> Result<(), Failure> {
-    if asked.is_about_requests() {
-        return Err(Failure::invalid(
-            "a dataset has its own budget and population, and is reported in isolated mode; omit `delta`, `period`, `source`, \
-             `population`, `no_population`, `traffic` and `mode`",
-        ));
-    }
-    Ok(())
 }
 
 /// This node's reports to a series that are in a result, or can still enter one.
