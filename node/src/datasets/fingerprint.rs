@@ -44,6 +44,12 @@ pub fn has_changed(data: &Dataset) -> bool {
     !data.fingerprint.is_empty() && data.fingerprint != of(&data.path).to_string()
 }
 
+/// Whether a refresh would read other files than those that were registered. A removed file, such as that of a DataFrame, has none.
+#[must_use]
+pub fn has_new_version(data: &Dataset) -> bool {
+    has_changed(data) && Path::new(&data.path).exists()
+}
+
 /// A hash of the names, sizes and modification times of a file, or of a directory's files.
 pub(crate) fn of(path: impl AsRef<Path>) -> blake3::Hash {
     let mut hasher = blake3::Hasher::new();
