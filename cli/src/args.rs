@@ -11,6 +11,7 @@ pub(crate) mod datasets;
 pub(crate) mod explain;
 pub(crate) mod export;
 pub(crate) mod issues;
+pub(crate) mod joining;
 pub(crate) mod kinds;
 pub(crate) mod language;
 pub(crate) mod leaderboard;

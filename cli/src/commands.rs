@@ -6,11 +6,9 @@ pub(crate) mod approvers;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod bench;
-mod binding;
 pub(crate) mod budgets;
 pub(crate) mod campaigns;
 pub(crate) mod challenges;
-mod chance;
 pub(crate) mod compress;
 pub(crate) mod console;
 mod contract;
@@ -32,7 +30,7 @@ mod inputs;
 pub(crate) mod invite;
 pub(crate) mod isolation;
 pub(crate) mod issues;
-mod joining;
+pub(crate) mod joining;
 pub(crate) mod leaderboard;
 pub(crate) mod members;
 pub(crate) mod models;
@@ -40,17 +38,17 @@ pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod packages;
 mod passphrase;
+mod piped;
 pub(crate) mod policy;
-mod preview;
 pub(crate) mod privacy;
 pub(crate) mod ps;
 pub(crate) mod publish;
 mod publishers;
 pub(crate) mod pull;
 pub(crate) mod reach;
+mod reading;
 pub(crate) mod reference;
 mod releases;
-mod sample;
 pub(crate) mod search;
 pub(crate) mod series;
 mod servables;
@@ -60,7 +58,6 @@ pub(crate) mod site;
 mod sources;
 mod spec_files;
 pub(crate) mod subscriptions;
-mod terms;
 pub(crate) mod verify;
 #[cfg(test)]
 mod warning_tests;
@@ -72,6 +69,9 @@ use anyhow::Context as _;
 use crate::args::{Completions, Global, Man};
 use crate::output::Output;
 use fieldmark_pipeline::{absolute, block_on};
+
+/// The `join` of a kind of series. The dispatcher passes it in, because no command may import [`joining`].
+type JoinCommand<Args> = fn(&Global, &Args, &Output) -> anyhow::Result<()>;
 
 /// `completions`
 pub(crate) fn completions(args: &Completions, out: &Output) -> anyhow::Result<()> {

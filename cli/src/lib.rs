@@ -24,6 +24,7 @@ use clap::FromArgMatches as _;
 
 use args::scopes::Invocation;
 use args::{Cli, Command, Global, Model, ModelAction, NodeAction, NodeView};
+use commands::joining;
 use failure::Exit;
 use output::Output;
 
@@ -143,11 +144,11 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Evaluate(args) => commands::evaluate::evaluate(global, args, out),
         Command::Explain(args) => commands::explain::explain(global, args, out),
         Command::Budget(args) => commands::budgets::budget(global, args, out),
-        Command::Feedback(args) => commands::feedback::feedback(global, args, out),
+        Command::Feedback(args) => commands::feedback::feedback(global, args, joining::feedback, out),
         Command::Console { read_only, no_open } => commands::console::open(global, *read_only, *no_open, out),
         Command::Label(args) => commands::feedback::label(global, args, out),
-        Command::Challenge(args) => commands::challenges::challenge(global, args, out),
-        Command::Campaign(args) => commands::campaigns::campaign(global, args, out),
+        Command::Challenge(args) => commands::challenges::challenge(global, args, joining::challenge, out),
+        Command::Campaign(args) => commands::campaigns::campaign(global, args, joining::campaign, out),
         Command::Consents => commands::series::consents(global, out),
         Command::Leaderboard(args) => commands::leaderboard::leaderboard(global, args, out),
         Command::Verify(args) => commands::verify::verify(args, out),

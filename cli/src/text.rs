@@ -112,6 +112,11 @@ pub(crate) fn lines(text: &str) -> String {
     text.lines().map(plain).collect::<Vec<_>>().join("\n")
 }
 
+/// Text with two spaces before each line.
+pub(crate) fn indented(text: &str) -> String {
+    Vec::from_iter(text.lines().map(|line| format!("  {line}"))).join("\n")
+}
+
 /// A number as JSON has it, with as many digits as it needs.
 pub(crate) fn decimal(number: f64) -> String {
     Value::from(number).to_string()

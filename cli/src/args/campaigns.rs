@@ -182,12 +182,8 @@ pub(crate) struct Join {
     /// except for a campaign that improves a published model, where the default is 4.5.
     #[arg(long = "budget", value_name = "EPSILON", value_parser = text::finite)]
     pub(crate) epsilon_max: Option<f64>,
-    /// Check the dataset and the budget without joining
-    #[arg(long)]
-    pub(crate) dry_run: bool,
-    /// Accept the terms and any warnings without a question, and do not first run the models on a sample of the data
-    #[arg(long)]
-    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) shared: super::joining::JoinArgs,
     /// Compute the features now, with a GPU and batches (campaigns that train a head)
     ///
     /// The privacy guarantee then assumes that the model computes each record's features from that record alone, and does not

@@ -198,30 +198,25 @@ pub(crate) struct Join {
     /// Registered dataset to contribute, or a file to register
     ///
     /// A file is registered under its own name, with the data options. Options that contradict a registered dataset are refused.
-    #[arg(long, value_name = "NAME|PATH")]
-    pub(crate) dataset: String,
+    #[arg(long, value_name = "NAME|PATH", required_unless_present = "follow")]
+    pub(crate) dataset: Option<String>,
     /// Limit on the ε (epsilon) per record, over all windows with --follow
     ///
     /// A file that is not registered yet also gets this privacy budget, or 4 by default.
     #[arg(long, value_name = "EPSILON", value_parser = crate::text::finite)]
     pub(crate) budget: Option<f64>,
-    /// Preview without joining or spending privacy budget
-    ///
-    /// Shows what would be sent and to whom, the most it could reveal, its privacy cost, and how long it takes on this machine.
-    #[arg(long)]
-    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) shared: super::joining::JoinArgs,
     /// Accept the licences of the challenge's restricted models
     ///
     /// `fieldmark access license MODEL` prints a licence. The vendor's node then grants access until the window closes.
     #[arg(long)]
     pub(crate) accept_license: bool,
-    /// Accept the terms and any warnings without a question, and do not first run the models on a sample of the data
-    #[arg(long)]
-    pub(crate) yes: bool,
     /// Also join each later window when it opens, if its terms are the same
     ///
     /// Later windows may have other models. They are evaluated in isolated mode. `challenge leave` ends the consent.
-    #[arg(long, requires = "budget", conflicts_with_all = ["trust_models", "scores"])]
+    /// The first such join needs --dataset and --budget, and joining again keeps them.
+    #[arg(long, conflicts_with_all = ["trust_models", "scores"])]
     pub(crate) follow: bool,
     /// Score the records as `evaluate` does, with a GPU, batches and your own servers
     ///

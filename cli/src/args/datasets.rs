@@ -271,9 +271,6 @@ pub(crate) struct Registration {
     /// Keep no snapshot in the data directory; tasks then read the file, and skip it once it has changed. Later versions keep this, until --in-place=false
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_short_help = true)]
     pub(crate) in_place: Option<bool>,
-    /// What the file's header says, once it is read.
-    #[arg(skip)]
-    pub(crate) has_persons: std::sync::OnceLock<bool>,
     #[command(flatten)]
     pub(crate) corpus: CorpusArgs,
     #[command(flatten)]

@@ -500,15 +500,11 @@ pub(crate) struct JoinWindows {
     /// Served model whose traffic is reported; can be repeated [default: the series' models]
     #[arg(long, value_name = "NAME", num_args = 1..)]
     pub(crate) model: Vec<String>,
-    /// Show all terms, the cost and what to expect, without joining
-    #[arg(long)]
-    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) shared: super::joining::JoinArgs,
     /// Join even if no window is expected to show a score or to finish in time
     #[arg(long)]
     pub(crate) force: bool,
-    /// Join without a question
-    #[arg(long)]
-    pub(crate) yes: bool,
     #[command(flatten, next_help_heading = "Data options")]
     pub(crate) registration: super::datasets::Registration,
 }

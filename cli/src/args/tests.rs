@@ -220,8 +220,8 @@ fn all_kinds_of_series_have_the_same_verbs() {
 }
 
 #[test]
-fn following_a_challenge_needs_a_budget() {
-    let line = "fieldmark challenge join c --dataset d --follow";
+fn only_following_a_challenge_can_keep_the_earlier_dataset() {
+    let line = "fieldmark challenge join c";
     assert_eq!(parse(line).unwrap_err(), ErrorKind::MissingRequiredArgument);
-    assert!(parse(&format!("{line} --budget 4")).is_ok());
+    assert!(parse(&format!("{line} --follow --open")).is_ok());
 }

@@ -85,7 +85,7 @@ pub(super) fn account(spent: f64, limit: f64, delta: f64) -> String {
     format!("ε = {spent} spent{left} of a limit of ε = {limit}")
 }
 
-const COLUMNS: [&str; 6] = ["source", "datasets", "ε spent", "left", "ε limit", "δ"];
+const COLUMNS: [&str; 7] = ["source", "datasets", "ε spent", "used", "left", "ε limit", "δ"];
 const VERBOSE_COLUMNS: [&str; 7] = [
     "ε odometer",
     "ε sum",
@@ -180,7 +180,7 @@ fn persons(budget: &BudgetView) -> Option<String> {
         budget.epsilon_limit,
         budget.delta,
         Period::suffix(spending.period),
-        super::preview::indented(&fields)
+        text::indented(&fields)
     ))
 }
 
@@ -195,6 +195,7 @@ fn row(budget: &BudgetView) -> Vec<String> {
         source.to_owned(),
         text::joined(&budget.datasets),
         format_epsilon(budget.epsilon_composed),
+        format!("{:.1}%", 100.0 * budget.part_used),
         part(budget.rho_remaining),
         budget.epsilon_limit.to_string(),
         format!("{:e}", budget.delta),
@@ -255,7 +256,7 @@ mod tests {
             false,
         );
         let cells = Vec::from_iter(brief.lines().nth(1).unwrap().split_whitespace());
-        assert_eq!(cells, ["ward", "july", "1.10", "25.0%", "4", "1e-6"]);
+        assert_eq!(cells, ["ward", "july", "1.10", "75.0%", "25.0%", "4", "1e-6"]);
         let table = |budgets, organisation| {
             table(
                 &Budgets {

@@ -2,30 +2,33 @@
 
 mod create;
 mod improve;
-mod join;
 mod oversize;
 mod plan;
 mod refit;
 mod show;
 
 use fieldmark_api::campaigns::{CampaignDetail, VerifiedCampaign};
+use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::{Dataset, Datasets};
+use fieldmark_api::series::Consents;
+use fieldmark_node::private_eval::binding::Terms;
 use fieldmark_node::training::{invalid, refused, size};
 use fieldmark_protocol::campaign::Campaign as Signed;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
+use fieldmark_protocol::task::Task;
 use serde_json::json;
 
-use super::releases;
 use super::series::{self, SeriesKind};
+use super::{JoinCommand, releases};
 use crate::args::Global;
-use crate::args::campaigns::{Campaign, CampaignAction};
+use crate::args::campaigns::{Campaign, CampaignAction, Join};
 use crate::client::{Client, encoded};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
 
 /// `campaign`
-pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow::Result<()> {
+pub(crate) fn campaign(global: &Global, args: &Campaign, join: JoinCommand<Join>, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         CampaignAction::Plan(args) => plan::plan(global, args, out),
         CampaignAction::Create(args) => match &args.file {
@@ -34,11 +37,7 @@ pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow
         },
         CampaignAction::List => show::list(global, out),
         CampaignAction::Show(args) => show::show(global, args, out),
-        CampaignAction::Join(args) => {
-            super::invite::received::when_ready(global, &args.campaign.reference, out, || {
-                join::join(global, args, out)
-            })
-        }
+        CampaignAction::Join(args) => join(global, args, out),
         CampaignAction::Refit(args) => refit::refit(global, args, out),
         CampaignAction::Leave(args) => series::leave(global, SeriesKind::Campaign, &args.reference, out),
         CampaignAction::Stop(args) => series::stop(global, SeriesKind::Campaign, args, out),
@@ -95,7 +94,7 @@ pub(super) fn signed(detail: &CampaignDetail) -> anyhow::Result<Signed> {
 }
 
 /// A warning if the comparison would spend privacy budget and show no scores.
-fn futile_comparison(detail: &CampaignDetail) -> Option<String> {
+pub(super) fn futile_comparison(detail: &CampaignDetail) -> Option<String> {
     let campaign = signed(detail).ok()?;
     // One record is held out for every four that train.
     let (expected, needed) = (
@@ -120,4 +119,16 @@ fn registered(client: &Client, name: &str) -> anyhow::Result<Dataset> {
     };
     let found = datasets.into_iter().find(|dataset| dataset.name == name);
     Ok(found.ok_or_else(missing)?)
+}
+
+/// A dataset with the label map that it has in a campaign, for commands that read it locally.
+fn as_joined(client: &Client, round: &Task, dataset: Dataset) -> anyhow::Result<Dataset> {
+    let terms = Terms {
+        task: round,
+        mode: Mode::Isolated,
+        models: &[],
+        trains_network: false,
+    };
+    let map = terms.earlier_map(&client.get::<Consents>("consents")?.consents, &dataset.name);
+    Ok(dataset.with_label_map(&map))
 }

@@ -1,11 +1,9 @@
-//! `challenge`: show, next, abort. `create`, `plan`, `join` and submissions have their own files.
+//! `challenge`: show, next, abort. `create`, `plan` and submissions have their own files.
 
 pub(super) mod create;
-mod entering;
-mod join;
+pub(super) mod entering;
 mod new;
 mod plan;
-mod preview;
 pub(super) mod run_time;
 pub(crate) mod sites;
 
@@ -14,35 +12,32 @@ use fieldmark_api::challenges::{
     OwnContribution, OwnSite, Recurring, RegisteredWindow, ShownReceipt, Stage, SubmissionRow,
     WindowProgress,
 };
+use fieldmark_api::clauses::names;
 use fieldmark_api::per_person;
 use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::task::{Eligibility, Task, TaskKind};
 
+use super::JoinCommand;
 use super::invite::data_option;
 use super::leaderboard::trend::trend_text;
-use super::preview::names;
 use super::series::{self, SeriesKind};
 use crate::args::Global;
-use crate::args::challenges::{Challenge, ChallengeAction, Next};
+use crate::args::challenges::{Challenge, ChallengeAction, Join, Next};
 use crate::args::series::Terms;
 use crate::client::{Client, encoded};
 use crate::output::Output;
 use crate::text;
 
 /// `challenge`
-pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyhow::Result<()> {
+pub(crate) fn challenge(global: &Global, args: &Challenge, join: JoinCommand<Join>, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         ChallengeAction::New(args) => new::new(global, args, out),
         ChallengeAction::Create(args) => create::create(global, &args.spec, out),
         ChallengeAction::Plan(args) => plan::plan(global, args, out),
         ChallengeAction::List(args) => series::list(global, SeriesKind::Challenge, args, out),
         ChallengeAction::Show(args) => show(global, SeriesKind::Challenge, &args.reference, out),
-        ChallengeAction::Join(args) => {
-            super::invite::received::when_ready(global, &args.challenge.reference, out, || {
-                join::join(global, args, out)
-            })
-        }
+        ChallengeAction::Join(args) => join(global, args, out),
         ChallengeAction::Leave(args) => series::leave(global, SeriesKind::Challenge, &args.reference, out),
         ChallengeAction::Stop(args) => series::stop(global, SeriesKind::Challenge, args, out),
         ChallengeAction::Receipt(args) => receipt(global, &args.reference, out),
@@ -99,10 +94,29 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
             format!("Compare your scores with the others': fieldmark leaderboard {name} --own{data}")
         }),
     );
-    parts.extend(preview::terms(challenge));
+    parts.extend(scoring_terms(challenge));
     parts.push(text::table(&["slice", "description"], &slices));
     parts.push(text::columns(challenge.committee.iter().map(seat)));
     parts.join("\n\n") + &trusting(challenge, data)
+}
+
+/// The prompt, the settings of the metric and the data contract of a challenge, if it has them.
+pub(super) fn scoring_terms(challenge: &ChallengeDetail) -> impl Iterator<Item = String> {
+    let prompt = challenge.prompt.iter().map(|prompt| {
+        let prompt = text::indented(&text::lines(prompt));
+        format!("Prompt and scorer for language models\n{prompt}")
+    });
+    let settings = challenge
+        .ranking
+        .iter()
+        .filter(|metric| !metric.settings.is_empty())
+        .map(|metric| {
+            let lines = Vec::from_iter(metric.settings.iter().map(|line| text::plain(line)));
+            format!("Metric: {}\n  {}", text::plain(&metric.label), lines.join("\n  "))
+        });
+    prompt
+        .chain(settings)
+        .chain(challenge.contract.as_deref().map(super::contract::describe))
 }
 
 /// How to trust those aggregators that are not trusted yet; `data` names the data folder.
@@ -318,7 +332,7 @@ pub(super) fn own_text(own: &OwnContribution) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
-fn send_time(own: &OwnContribution, at_ms: u64) -> String {
+pub(super) fn send_time(own: &OwnContribution, at_ms: u64) -> String {
     let bound = if own.may_send_sooner { " at the latest" } else { "" };
     format!("{}{bound}", text::when(at_ms))
 }
@@ -391,7 +405,7 @@ fn seat(seat: &ChallengeSeat) -> Vec<(&'static str, String)> {
 }
 
 /// What the node has to say about a challenge, beside the result.
-fn tell(notes: &[String], out: &Output) {
+pub(super) fn tell(notes: &[String], out: &Output) {
     for note in notes {
         out.note(&text::plain(note));
     }

@@ -6,7 +6,7 @@ mod report;
 use fieldmark_compress::search;
 use fieldmark_pipeline::{Prompting, Request};
 
-use super::datasets::reading;
+use super::reading;
 use super::{host, packages, releases};
 use crate::args::Global;
 use crate::args::compress::Compress;

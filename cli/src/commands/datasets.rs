@@ -1,9 +1,10 @@
 //! `dataset`
 
+pub(super) mod binding;
+mod chance;
+pub(super) mod check;
 mod contradictions;
 pub(super) mod joining;
-pub(super) mod piped;
-pub(super) mod reading;
 mod report;
 mod roles;
 pub(super) mod waiting;
@@ -22,9 +23,10 @@ use fieldmark_pipeline::binding::{Binding, Facts, Identifiers, Purpose, bind};
 use fieldmark_prediction::Signature;
 use serde_json::json;
 
-use self::piped::Piped;
-use super::binding::Review;
-use super::contract::{self, Check};
+use self::binding::Review;
+use self::check::Check;
+use super::piped::{self, Piped};
+use super::reading;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::datasets::{Dataset, DatasetAction, DatasetAdd, DatasetCheck, Views};
@@ -61,15 +63,15 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     let path = super::absolute(piped.as_ref().map_or(&args.file, |piped| &piped.path))?;
     let mut found = None;
     if let Some(name) = &args.task {
-        let task = contract::task_named(&client, name)?;
-        let models = contract::table_models(global, &task, out);
+        let task = check::task_named(&client, name)?;
+        let models = check::table_models(global, &task, out);
         let review = Review {
             global,
             client: &client,
             out,
             check: &Check::named(global, name, &task, out)?,
             runner: None,
-            may_ask: false,
+            map_accepted: None,
         };
         let checked = found.insert(check_for(&review, &models, &path, args)?);
         // The node finds the person itself, because a later version keeps the unit of the first.
@@ -78,7 +80,7 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
             person,
             ..roles::as_found(options, checked)
         };
-        options = with_missing(&models, contract::reading(&task, &path, options)?);
+        options = with_missing(&models, check::reading(&task, &path, options)?);
     }
     let copies = piped_copies(&client, &kept)?;
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
@@ -126,14 +128,13 @@ fn check_for(
         dataset: &args.name,
         registration: &args.registration,
         budget: args.epsilon,
-        cost: 0.0,
         has_scores: false,
         may_remap: false,
         models,
         refresh: None,
     };
     let found = review.bind(&joining::Named::File(path.to_owned(), args.name.clone()), &choice)?;
-    contract::confirm(&found, true, review.out)?;
+    check::confirm(&found, true, review.out)?;
     Ok(found)
 }
 
@@ -311,11 +312,11 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let task = args
         .task
         .as_ref()
-        .map(|name| contract::task_named(&Client::connect(global)?, name));
+        .map(|name| check::task_named(&Client::connect(global)?, name));
     let task = task.transpose()?;
     let models = Vec::from_iter(
         task.iter()
-            .flat_map(|task| contract::table_models(global, task, out)),
+            .flat_map(|task| check::table_models(global, task, out)),
     );
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
     let piped = Piped::read(&args.file, &std::env::temp_dir())?;
@@ -323,7 +324,7 @@ fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<(
     let mut label_map = BTreeMap::new();
     if let Some(task) = &task {
         label_map = joining::take_join_map(task, &mut options);
-        options = with_missing(&models, contract::reading(task, path, options)?);
+        options = with_missing(&models, check::reading(task, path, options)?);
     }
     let named = args.task.as_deref().zip(task.as_ref());
     let check = named
@@ -401,7 +402,7 @@ fn compare(
         out,
         check,
         runner: report.errors.is_empty().then_some(&runner),
-        may_ask: false,
+        map_accepted: None,
     };
     let mut found = review.bind_with(label_map, |map| check.file(path, report, map))?;
     if found.lacks_labels {

@@ -12,8 +12,8 @@ use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_node_data::TargetKind;
 use fieldmark_pipeline::{Host, Outcome, Prompting, Request};
 
-use super::datasets::piped::Piped;
-use super::datasets::reading;
+use super::piped::Piped;
+use super::reading;
 use super::host;
 use crate::args::{Evaluate, Global};
 use crate::failure::Failure;

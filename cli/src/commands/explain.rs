@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use fieldmark_pipeline::{Prompting, Request, explain};
 
-use super::datasets::reading;
+use super::reading;
 use super::evaluate::outcome;
 use super::host;
 use crate::args::Global;
@@ -21,7 +21,7 @@ use crate::text::plain;
 pub(crate) fn explain(global: &Global, args: &Explain, out: &Output) -> anyhow::Result<()> {
     outcome::check([&args.html])?;
     let mut dataset = args.dataset.clone();
-    let _piped = super::datasets::piped::Piped::replace(&mut dataset)?;
+    let _piped = super::piped::Piped::replace(&mut dataset)?;
     let request = Request {
         models: vec![args.reference.clone()],
         dataset,

@@ -5,13 +5,11 @@ pub(super) mod check;
 mod first_window;
 mod import;
 pub(super) mod intake;
-mod join;
 mod labelling;
 mod log;
 pub(super) mod series;
 pub(super) mod show;
 mod spec;
-mod terms;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -33,8 +31,9 @@ use fieldmark_protocol::ServedId;
 use fieldmark_results::traffic::satisfaction;
 use serde_json::json;
 
+use super::JoinCommand;
 use super::series::{SeriesKind, leave, list, stop};
-use crate::args::feedback::{Forget, Give, Prune};
+use crate::args::feedback::{Forget, Give, JoinWindows, Prune};
 use crate::args::{Feedback, FeedbackAction, Global, Label};
 use crate::client::{Client, data_dir, encoded};
 use crate::failure::{Exit, Failure, classify};
@@ -70,7 +69,7 @@ pub(crate) fn label(global: &Global, args: &Label, out: &Output) -> anyhow::Resu
 }
 
 /// `feedback`
-pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow::Result<()> {
+pub(crate) fn feedback(global: &Global, args: &Feedback, join: JoinCommand<JoinWindows>, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         FeedbackAction::Log(args) => log::log(global, args, out),
         FeedbackAction::Import(args) => import::import(global, args, out),
@@ -78,11 +77,7 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Show(args) => show::show(global, args, out),
         FeedbackAction::Check(args) => check::check(global, args, out),
         FeedbackAction::Report(args) => series::report(global, &args.reference, out),
-        FeedbackAction::Join(args) => {
-            super::invite::received::when_ready(global, &args.reference, out, || {
-                join::join(global, args, out)
-            })
-        }
+        FeedbackAction::Join(args) => join(global, args, out),
         FeedbackAction::Leave(args) => leave(global, SeriesKind::Feedback, &args.reference, out),
         FeedbackAction::Stop(args) => stop(global, SeriesKind::Feedback, args, out),
         FeedbackAction::Token { replica } => intake::token(global, *replica, out),

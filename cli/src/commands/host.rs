@@ -16,6 +16,7 @@ use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::series::consent;
 use fieldmark_package::{Original, Package, RunnerBuilder};
+use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Context, Host, Registered, TrainingSplit};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::release::{Files, Release};
@@ -250,4 +251,17 @@ impl Host for Command {
     fn secret(&self) -> [u8; 32] {
         self.home().map_or([0; 32], |home| home.dataset_secret)
     }
+}
+
+/// What published models take and return. Downloads them, unless they are large.
+pub(super) fn signatures(global: &Global, names: &[String], out: &Output) -> anyhow::Result<Vec<Signature>> {
+    super::challenges::run_time::fetch(&Client::connect(global)?, names, out)?;
+    let spinner = out.spinner("reading the models");
+    let models = Models::find(
+        &joining(global, &RunnerArgs::default(), out),
+        names,
+        &spinner,
+    );
+    spinner.finish_and_clear();
+    Ok(models?.signatures().into_iter().cloned().collect())
 }

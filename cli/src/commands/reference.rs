@@ -17,7 +17,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_serving::Model;
 use serde_json::json;
 
-use super::{datasets, inputs, packages};
+use super::{inputs, packages, reading};
 use crate::args::Global;
 use crate::args::scopes::Fact;
 use crate::args::serving::Reference as Args;
@@ -112,7 +112,7 @@ impl Records {
             .extension()
             .is_some_and(|ending| ending.eq_ignore_ascii_case("txt"));
         if !is_text || !Signature::of(package.manifest()).is_language {
-            let file = fieldmark_node_data::open_with(data, &datasets::reading::options(&args.reading)?)?;
+            let file = fieldmark_node_data::open_with(data, &reading::options(&args.reading)?)?;
             fieldmark_pipeline::refuse_structured(&data.to_string_lossy(), file.summary().target.kind())?;
             let columns = Signature::of(package.manifest()).table_columns().into_iter();
             let strings =

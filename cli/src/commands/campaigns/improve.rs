@@ -6,8 +6,7 @@ use anyhow::Context as _;
 use fieldmark_api::campaigns::{
     CampaignDetail, Campaigns, CreatedImprovement, HeldOutScores, ImproveModel, ImprovementForecast,
 };
-use fieldmark_node::training::features::OwnGain;
-use fieldmark_node_core::series::feedback::IMPROVEMENT_EPSILON;
+use fieldmark_node_core::series::join::resolve::MARGIN;
 use fieldmark_results::number::significant;
 use serde_json::json;
 
@@ -17,11 +16,6 @@ use crate::args::campaigns::Improve;
 use crate::client::Client;
 use crate::output::{Output, add_field};
 use crate::text;
-
-/// A join's limit as a multiple of the campaign's ε. It leaves room for a few repeated rounds.
-const MARGIN: f64 = 1.125;
-/// The limit of a join without `--budget`. It is a constant, so that no operator chooses it.
-pub(super) const LIMIT_DEFAULT: f64 = IMPROVEMENT_EPSILON * MARGIN;
 
 /// `campaign create --improve`
 pub(super) fn create(
@@ -176,18 +170,4 @@ pub(super) fn selection_text(verdict: &HeldOutScores) -> Option<String> {
             text::table(&verdict.header(), &rows)
         )
     })
-}
-
-pub(super) fn own_gain_text(gain: &OwnGain, is_kept: bool) -> String {
-    let metrics = gain.metrics.iter().map(|metric| {
-        let [parent, candidate] = [metric.parent, metric.candidate].map(|score| significant(score, 3));
-        format!("{} {parent} → {candidate}", metric.name)
-    });
-    format!(
-        "On your {} held-out records of '{}'{}: {}. These scores have no noise, and stay on this machine.",
-        gain.records,
-        gain.dataset,
-        if is_kept { "" } else { ", with the best candidate" },
-        Vec::from_iter(metrics).join(", ")
-    )
 }

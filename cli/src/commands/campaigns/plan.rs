@@ -18,7 +18,7 @@ use super::invalid;
 use crate::args::Global;
 use crate::args::campaigns::Plan as Args;
 use crate::client::data_dir;
-use crate::commands::{datasets, host, releases};
+use crate::commands::{host, reading, releases};
 use crate::output::Output;
 
 /// `campaign plan`
@@ -57,7 +57,7 @@ fn request(args: &Args) -> anyhow::Result<Request> {
         draft: file::draft(args, file::name(args)),
         model: args.model().to_owned(),
         dataset: args.dataset.clone(),
-        reading: datasets::reading::options(&args.reading)?,
+        reading: reading::options(&args.reading)?,
         classes: stated_classes(args)?,
         epsilons: args.epsilon.clone(),
         aggregators: args.aggregators(),

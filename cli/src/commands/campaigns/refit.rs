@@ -38,7 +38,7 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
         .unwrap_or_else(|| format!("{}-{written}", campaign.name()).into());
     releases::check_free(directory)?;
     let joined = |name: &str| {
-        crate::commands::binding::as_joined(&client, &campaign.round, registered(&client, name)?)
+        super::as_joined(&client, &campaign.round, registered(&client, name)?)
     };
     let dataset = &joined(&args.dataset)?;
     refit::check_records(&dataset.name, dataset.records)?;

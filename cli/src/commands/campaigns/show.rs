@@ -12,6 +12,7 @@ use fieldmark_api::campaigns::{
     StepKind, Verdict, WORSE_LABEL, worse_warning,
 };
 use fieldmark_api::per_person;
+use fieldmark_api::clauses::{eligible, names};
 use fieldmark_node::training::features::own_gain;
 use fieldmark_protocol::campaign::CampaignKind;
 
@@ -25,7 +26,6 @@ use crate::commands::challenges::{own_text, progress_text};
 use crate::commands::contract;
 use crate::commands::evaluate::outcome;
 use crate::commands::leaderboard::class_shares::shares_text;
-use crate::commands::preview::{eligible, names};
 use crate::commands::publishers::note_namesakes;
 use crate::failure::Failure;
 use crate::output::{Output, add_field};
@@ -135,7 +135,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
             .map(|joint| table::describe(campaign, joint, local.as_ref()))
             .chain(
                 gain.iter()
-                    .map(|gain| improve::own_gain_text(gain, !campaign.kept_nothing())),
+                    .map(|gain| gain.describe(!campaign.kept_nothing())),
             );
         Vec::from_iter([show_text(&found, args.verbose)].into_iter().chain(joint)).join("\n\n")
     })?;
@@ -392,7 +392,7 @@ fn upcoming_row(campaign: &CampaignSummary, round: &ScheduledRound) -> Vec<Strin
 fn withheld(step: &CampaignStep) -> Option<String> {
     let repeated = if step.repeated { "; it was repeated" } else { "" };
     (!step.withheld.is_empty()).then(|| {
-        let (title, names) = (step.title(), names(&step.withheld));
+        let (title, names) = (step.title(), text::plain(&names(&step.withheld)));
         format!("In {title}, a share was withheld by {names}{repeated}.")
     })
 }

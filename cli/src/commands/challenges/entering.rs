@@ -82,7 +82,7 @@ pub(super) fn list(global: &Global, reference: &str, out: &Output) -> anyhow::Re
 }
 
 /// A standing consent, what is left of it, and the windows that it skipped.
-pub(super) fn consent_text(consent: &StandingConsent) -> String {
+pub(in crate::commands) fn consent_text(consent: &StandingConsent) -> String {
     let windows = |count: u64| text::plural(usize::try_from(count).unwrap_or(usize::MAX), "window");
     let (most, delta) = (text::decimal(consent.epsilon_max), text::decimal(consent.delta));
     let mut fields = vec![

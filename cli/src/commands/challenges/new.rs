@@ -24,7 +24,7 @@ use crate::args::Global;
 use crate::args::challenges::New;
 use crate::client::{Client, data_dir, encoded};
 use crate::commands::network::{FIND_AGGREGATORS, TaskDefaults};
-use crate::commands::{access, contract};
+use crate::commands::{access, host};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -55,7 +55,7 @@ const CATEGORIES_MAX: usize = 250;
 
 /// `challenge new`
 pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<()> {
-    let models = contract::signatures(global, &args.models, out)
+    let models = host::signatures(global, &args.models, out)
         .map_err(|error| access::challenges::explain(error, global, &args.models, &args.name))?;
     let args = &with_regression_defaults(global, args, &models, out);
     let kind = match &args.metric {

@@ -49,7 +49,7 @@ pub(super) fn is_replayed(spec: &ChallengeSpec) -> bool {
 }
 
 /// Of a signed challenge, on a registered dataset if one is named.
-pub(super) fn of_challenge(
+pub(in crate::commands) fn of_challenge(
     client: &Client,
     challenge: &ChallengeDetail,
     (releases, dataset): (&[String], Option<&str>),
@@ -101,7 +101,7 @@ pub(crate) fn fetch(client: &Client, releases: &[String], out: &Output) -> anyho
 }
 
 /// A time in words, rounded up.
-pub(super) fn span(seconds: f64) -> String {
+pub(in crate::commands) fn span(seconds: f64) -> String {
     match Duration::try_from_secs_f64(seconds).unwrap_or_default() {
         time if time.as_secs() == 0 => format!("{} ms", time.as_millis() + 1),
         time => text::duration(time.as_secs() + 1),

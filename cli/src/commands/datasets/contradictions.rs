@@ -5,8 +5,8 @@ use fieldmark_node_data::ReadOptions;
 use serde_json::Value;
 
 use super::joining::DataChoice;
-use super::reading::fields;
 use crate::commands::invite::quoted;
+use crate::commands::reading::fields;
 use crate::failure::Failure;
 
 /// Refuses options that differ from those that a dataset was registered with, which other tasks may be using.

@@ -5,24 +5,25 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets, RefreshDataset};
+use fieldmark_api::joins::DescribedFile;
+use fieldmark_api::persons::DatasetPersons;
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::{bound_refusal, fingerprint, has_media, model_inputs, reading};
 use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::{self, Findings};
-use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_core::privacy::generations;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{Task, TaskKind};
 
+use super::check::{self, Check};
 use super::contradictions::{add_command, refuse_contradictions};
 use super::{roles, waiting};
 use crate::args::datasets::Registration;
 use crate::args::scopes::Fact;
 use crate::client::Client;
-use crate::commands::contract::{self, Check};
-use crate::commands::datasets::reading::fields;
 use crate::commands::invite::quoted;
+use crate::commands::reading::fields;
 use crate::failure::{Failure, classify};
 use crate::output::Output;
 use crate::text;
@@ -37,8 +38,6 @@ pub(in crate::commands) struct DataChoice<'a> {
     pub(in crate::commands) registration: &'a Registration,
     /// ε of the budget of a new source or population.
     pub(in crate::commands) budget: Option<f64>,
-    /// The ε that joining costs.
-    pub(in crate::commands) cost: f64,
     /// Whether files of scores are reported, to which `--id` and `--label` then refer.
     pub(in crate::commands) has_scores: bool,
     /// Whether `--label-map` may replace the map of a registered file that nothing is using.
@@ -54,8 +53,6 @@ pub(in crate::commands) struct DataChoice<'a> {
 pub(in crate::commands) struct Refresh {
     pub(in crate::commands) new_budget: bool,
     pub(in crate::commands) distinct_records: bool,
-    /// ε of the budget of a file under a new name, unless one is stated.
-    pub(in crate::commands) default_budget: Option<f64>,
 }
 
 /// The ids of a first export cannot be recorded later.
@@ -76,20 +73,12 @@ impl DataChoice<'_> {
 
     /// Whether the join reads a registered file again: it has changed, and its owner says that the records are new.
     fn finds_stale(&self, data: &Dataset) -> bool {
-        self.refresh.is_some() && fingerprint::has_changed(data)
+        self.refresh.is_some() && fingerprint::has_new_version(data)
     }
 
     /// Whether the owner asks for a new budget for the records of a registered dataset. Persons have their own already.
     fn renews(&self, data: &Dataset) -> bool {
         data.persons.is_none() && self.refresh.is_some_and(|refresh| refresh.new_budget)
-    }
-
-    /// ε of the budget that a file gets when it is registered, unless that is the default.
-    fn first_budget(&self) -> Option<f64> {
-        self.budget.or(self
-            .refresh
-            .and_then(|refresh| refresh.default_budget)
-            .filter(|_| !self.registration.names_persons(self.dataset.as_ref())))
     }
 
     /// The entries of `--label-map` that belong to the join.
@@ -142,6 +131,14 @@ impl Named {
         }
     }
 
+    /// The dataset, if it is registered as the join needs it.
+    pub(in crate::commands) fn registered(&self) -> Option<&Dataset> {
+        match self {
+            Self::Registered(data) => Some(data),
+            Self::Remapped(..) | Self::File(..) | Self::Unknown(_) => None,
+        }
+    }
+
     /// Compares the data with the task. Nothing is registered for that.
     pub(in crate::commands) fn findings(
         &self,
@@ -171,24 +168,6 @@ impl Named {
         found
     }
 
-    /// Whether joining would register the data, or its new bound. Until then, the node cannot tell what a join costs.
-    pub(in crate::commands) fn is_pending(&self, args: &DataChoice<'_>) -> bool {
-        match self {
-            Self::File(..) => true,
-            Self::Registered(data) | Self::Remapped(data, _) => args.may_remap && has_new_bounds(data, args),
-            Self::Unknown(_) => false,
-        }
-    }
-
-    /// Whether each person is a unit of the data, or will be once it is registered.
-    pub(in crate::commands) fn has_persons(&self, stated: &Registration) -> bool {
-        match self {
-            Self::Registered(data) | Self::Remapped(data, _) => data.persons.is_some(),
-            Self::File(path, _) => stated.names_persons(path),
-            Self::Unknown(_) => false,
-        }
-    }
-
     /// Whether joining has the node parse the file.
     pub(in crate::commands) fn is_parsed(&self, args: &DataChoice<'_>) -> bool {
         match self {
@@ -199,8 +178,13 @@ impl Named {
     }
 
     /// Whether the join gives a registered dataset new bounds.
-    fn takes_bounds(&self, args: &DataChoice<'_>) -> bool {
-        sets_bounds(args.task) && !matches!(self, Self::File(..)) && self.is_pending(args)
+    pub(in crate::commands) fn takes_bounds(&self, args: &DataChoice<'_>) -> bool {
+        match self {
+            Self::Registered(data) | Self::Remapped(data, _) => {
+                sets_bounds(args.task) && args.may_remap && has_new_bounds(data, args)
+            }
+            Self::File(..) | Self::Unknown(_) => false,
+        }
     }
 
     /// Whether its records are images or recordings. None is read for that.
@@ -208,45 +192,94 @@ impl Named {
         match self {
             Self::Registered(data) | Self::Remapped(data, _) => has_media(data.path.as_ref(), &reading(data)),
             Self::File(path, _) => (args.options().ok())
-                .and_then(|options| contract::reading(args.task, path, options).ok())
+                .and_then(|options| check::reading(args.task, path, options).ok())
                 .is_some_and(|options| has_media(path, &options)),
             Self::Unknown(_) => false,
         }
     }
 
-    /// Refuses what would keep a file from joining once it is registered.
-    pub(in crate::commands) fn check_options(&self, args: &DataChoice<'_>) -> anyhow::Result<()> {
-        match self {
-            Self::File(..) => check_options(self, args),
-            _ => Ok(()),
-        }
+    /// What joining would register, as the node plans with it: a file of which nothing has been read, or a dataset with new bounds.
+    pub(in crate::commands) fn described(&self, args: &DataChoice<'_>) -> anyhow::Result<Option<DescribedFile>> {
+        Ok(match self {
+            Self::File(path, name) => Some(DescribedFile {
+                registration: new_file(path, name, &args.options()?, args)?,
+                contents: None,
+            }),
+            Self::Registered(data) | Self::Remapped(data, _) if self.takes_bounds(args) => Some(DescribedFile {
+                registration: with_bounds(data, args)?,
+                contents: Some(Dataset::clone(data)),
+            }),
+            _ => None,
+        })
     }
 
-    /// Registers the file or its new options, and returns the dataset with the label map that it was `found` to join with.
-    pub(in crate::commands) fn register(
+    /// A file with what a dry run has `found` in it, and its number of persons; `None` if it has errors, or is registered.
+    pub(in crate::commands) fn counted(
         &self,
         client: &Client,
         found: &Findings,
         args: &DataChoice<'_>,
+    ) -> anyhow::Result<Option<DescribedFile>> {
+        let usable = found.data.as_deref().filter(|_| found.errors.is_empty());
+        let (Self::File(path, name), Some(data)) = (self, usable) else {
+            return Ok(None);
+        };
+        let mut contents = Dataset {
+            name: name.clone(),
+            label_map: BTreeMap::new(),
+            ..data.clone()
+        };
+        if reading(data).person.is_some() {
+            let (count, rows_without_person) = super::count_persons(&conformance::open(client.home(), data)?)?;
+            contents.persons = Some(DatasetPersons {
+                count,
+                rows_without_person,
+                ..DatasetPersons::default()
+            });
+        }
+        let stated = roles::as_found(args.options()?, found);
+        let request = |options: &ReadOptions| new_file(path, name, options, args);
+        Ok(Some(DescribedFile {
+            registration: read_for(path, (args.task, args), stated, request)?,
+            contents: Some(contents),
+        }))
+    }
+
+    /// Registers the file or its new options. The dataset then has the label map that it was `found` to join with. A new source gets
+    /// a budget of ε = `data_budget`.
+    pub(in crate::commands) fn register(
+        self,
+        client: &Client,
+        found: &Findings,
+        args: &DataChoice<'_>,
+        data_budget: Option<f64>,
         out: &Output,
-    ) -> anyhow::Result<Option<Dataset>> {
-        let bounded = match self {
+    ) -> anyhow::Result<Self> {
+        let bounded = match &self {
             Self::Registered(data) | Self::Remapped(data, _) if self.takes_bounds(args) => {
                 Some(state_bounds(client, data, args, out)?)
             }
             _ => None,
         };
         let dataset = match self {
-            Self::Registered(data) if args.finds_stale(data) => read_again(client, data, args, out)?,
-            Self::Registered(data) => bounded.unwrap_or_else(|| Dataset::clone(data)),
-            Self::Remapped(known, options) => remap(client, known, options, out)?,
+            Self::Registered(data) if args.finds_stale(&data) => read_again(client, &data, args, out)?,
+            Self::Registered(data) => bounded.unwrap_or(*data),
+            Self::Remapped(known, options) => remap(client, &known, &options, out)?,
             Self::File(path, name) => {
-                check_options(self, args)?;
-                register(client, (path, name), found, args, out)?
+                let add = |options: &ReadOptions| {
+                    add_file(client, new_file(&path, &name, options, args)?, data_budget, args, out)
+                };
+                let stated = roles::as_found(args.options()?, found);
+                let added = out.during(&format!("reading {}", args.dataset), || {
+                    read_for(&path, (args.task, args), stated, add)
+                })?;
+                print_added(&added, found, args, out);
+                added.dataset
             }
-            Self::Unknown(_) => return Ok(None),
+            Self::Unknown(name) => return Ok(Self::Unknown(name)),
         };
-        Ok(Some(dataset.with_label_map(&found.binding.label_map)))
+        let dataset = dataset.with_label_map(&found.binding.label_map);
+        Ok(Self::Registered(Box::new(dataset)))
     }
 }
 
@@ -277,7 +310,7 @@ pub(in crate::commands) fn find(
     };
     if let Some(dataset) = registered {
         out.observe(&[(Fact::Registered, true)]);
-        if let Some(warning) = fingerprint::warning(dataset).filter(|_| args.refresh.is_none()) {
+        if let Some(warning) = fingerprint::warning(dataset).filter(|_| !args.finds_stale(dataset)) {
             out.warning(&warning);
         }
         let (is_stale, renews) = (args.finds_stale(dataset), args.renews(dataset));
@@ -315,8 +348,6 @@ pub(in crate::commands) fn find(
         }
         return Ok(Named::Unknown(args.dataset.to_owned()));
     };
-    // Before any contact with others, between which the time of this reading would show.
-    args.registration.names_persons(&path);
     let name = free_name(&path, &known);
     Ok(Named::File(path, name))
 }
@@ -439,17 +470,21 @@ fn state_bounds(
     args: &DataChoice<'_>,
     out: &Output,
 ) -> anyhow::Result<Dataset> {
-    let body = AddDataset {
-        rows_max: args.registration.rows_max,
-        persons_max: args.registration.persons_max,
-        ..same_file(dataset, &ReadOptions::of_note(&dataset.reading)?)?
-    };
-    let added = add_again(client, &body, out)?;
+    let added = add_again(client, &with_bounds(dataset, args)?, out)?;
     out.note(&format!(
         "dataset '{}' now has this bound in all tasks; its budget and spending are unchanged",
         dataset.name
     ));
     Ok(added.dataset)
+}
+
+/// The request that gives a registered dataset the stated bounds.
+fn with_bounds(dataset: &Dataset, args: &DataChoice<'_>) -> anyhow::Result<AddDataset> {
+    Ok(AddDataset {
+        rows_max: args.registration.rows_max,
+        persons_max: args.registration.persons_max,
+        ..same_file(dataset, &ReadOptions::of_note(&dataset.reading)?)?
+    })
 }
 
 /// Only a campaign gives a registered dataset new bounds.
@@ -605,9 +640,9 @@ fn read_for<T>(
             None => error,
         })
     };
-    stated.by_row = stated.person.is_some() && stated.corruptions.is_empty();
+    stated.key_by_person();
     stated.keeps_named_id = true;
-    let options = contract::reading(task, path, stated.clone())?;
+    let options = check::reading(task, path, stated.clone())?;
     let reads_model_inputs = match task.kind() {
         TaskKind::Challenge => false,
         TaskKind::Feedback(_) => true,
@@ -629,66 +664,48 @@ fn read_for<T>(
     })
 }
 
-/// Refuses options with which a file could not join once it is registered.
-fn check_options(file: &Named, args: &DataChoice<'_>) -> anyhow::Result<()> {
-    let task = args.task;
-    if task.statistics.extra.per_person && !file.has_persons(args.registration) {
-        let message = format!(
-            "'{}' requires one contribution per person; name the column of {} that identifies them with --person COLUMN",
-            task.name, args.dataset
-        );
-        return Err(Failure::usage(message).into());
-    }
-    let (needed, budget) = (args.cost, args.first_budget().unwrap_or(EPSILON_DEFAULT));
-    // A budget is fixed once its source exists.
-    if budget < needed {
-        let message = format!(
-            "joining costs ε = {needed}, more than the budget of ε = {budget} that {} would get; choose one with --budget",
-            args.dataset
-        );
-        return Err(Failure::new("budget", message).into());
-    }
-    Ok(())
+/// The request that registers a file, without its budget.
+fn new_file(path: &Path, name: &str, options: &ReadOptions, args: &DataChoice<'_>) -> anyhow::Result<AddDataset> {
+    // The node finds the person again, and knows whether that would affect earlier data. A stated source has no persons.
+    let is_inferred = args.registration.reading.person.is_none() && args.registration.source.is_none();
+    let options = ReadOptions {
+        person: options.person.clone().filter(|_| !is_inferred),
+        ..options.clone()
+    };
+    let refresh = args.refresh.unwrap_or_default();
+    Ok(AddDataset {
+        new_budget: refresh.new_budget,
+        distinct_records: refresh.distinct_records,
+        ..args.registration.request(path.to_owned(), name, None, &options)?
+    })
 }
 
-/// Registers a file, with the label column and type that the task needs.
-fn register(
+/// Registers a file. A new source gets a budget of this `epsilon`.
+fn add_file(
     client: &Client,
-    (path, name): (&PathBuf, &str),
-    found: &Findings,
+    body: AddDataset,
+    epsilon: Option<f64>,
     args: &DataChoice<'_>,
     out: &Output,
-) -> anyhow::Result<Dataset> {
-    let task = args.task;
-    let add = |options: &ReadOptions| {
-        // The node finds the person again, and knows whether that would affect earlier data. A stated source has no persons.
-        let is_inferred = args.registration.reading.person.is_none() && args.registration.source.is_none();
-        let options = &ReadOptions {
-            person: options.person.clone().filter(|_| !is_inferred),
-            ..options.clone()
-        };
-        let post = |epsilon| {
-            let refresh = args.refresh.unwrap_or_default();
-            let body = AddDataset {
-                new_budget: refresh.new_budget,
-                distinct_records: refresh.distinct_records,
-                ..args.registration.request(path.clone(), name, epsilon, options)?
-            };
-            waiting::explained(client.home(), out, || {
-                client.post::<AddedDataset>("datasets", &body)
-            })
-        };
-        match post(args.first_budget()) {
-            // An existing source or population keeps its budget, and --budget only limits this join.
-            Err(error) if args.budget.is_some() && classify(&error).1 == "conflict" => post(None),
-            added => added,
-        }
+) -> anyhow::Result<AddedDataset> {
+    let post = |body: &AddDataset| {
+        waiting::explained(client.home(), out, || {
+            client.post::<AddedDataset>("datasets", body)
+        })
     };
-    let added = out
-        .during(&format!("reading {}", args.dataset), || {
-            read_for(path, (task, args), roles::as_found(args.options()?, found), add)
-        })?
-        .into_read();
+    let added = match post(&AddDataset {
+        epsilon,
+        ..body.clone()
+    }) {
+        // An existing source or population keeps its budget, and --budget only limits this join.
+        Err(error) if args.budget.is_some() && classify(&error).1 == "conflict" => post(&body),
+        added => added,
+    };
+    Ok(added?.into_read())
+}
+
+/// Says what a file was registered as, and prints the warnings that were not `found` before.
+fn print_added(added: &AddedDataset, found: &Findings, args: &DataChoice<'_>, out: &Output) {
     if let Some(kind) = DataKind::named(&added.views.kind) {
         out.observe(&Fact::of_data(kind));
     }
@@ -706,7 +723,7 @@ fn register(
     ));
     out.note(&super::storage_text(&added.dataset));
     let data = &added.dataset;
-    if task.scores_requests()
+    if args.task.scores_requests()
         && data.snapshot.is_some()
         && data.persons.is_none()
         && generations::id_column(data).is_none()
@@ -724,5 +741,4 @@ fn register(
     {
         out.note(&format!("warning: {}", text::plain(warning)));
     }
-    Ok(added.dataset)
 }

@@ -6,16 +6,15 @@ use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_data::{ColumnHeader, ReadOptions};
 use fieldmark_prediction::Signature;
 
+use super::check::{self, Check};
 use super::joining::DataChoice;
-use crate::commands::contract::{self, Check};
 
 /// The stated options of a file that is not registered, with its person and its label.
 pub(super) fn of_file(check: &Check<'_>, path: &Path, args: &DataChoice<'_>) -> anyhow::Result<ReadOptions> {
     let stated = args.options()?;
-    let under_task = contract::reading(args.task, path, stated.clone())?;
-    let (header, mut found) = args
-        .registration
-        .header(path, under_task, &inputs(check.models()));
+    let mut found = check::reading(args.task, path, stated.clone())?;
+    let no_population = args.registration.population.no_population;
+    let header = ColumnHeader::of_registration(path, &mut found, &inputs(check.models()), no_population);
     settle(&header, path, &mut found)?;
     Ok(with_roles(stated, found))
 }
@@ -28,7 +27,7 @@ pub(super) fn of_checked(
 ) -> anyhow::Result<ReadOptions> {
     let header = ColumnHeader::read_private(path, &options, &inputs(check.map_or(&[], Check::models)));
     settle(&header, path, &mut options)?;
-    options.by_row |= options.person.is_some() && options.corruptions.is_empty();
+    options.key_by_person();
     options.keeps_named_id = check.is_some();
     Ok(options.inferring())
 }

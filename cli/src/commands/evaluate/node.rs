@@ -13,7 +13,7 @@ use serde_json::Map;
 
 use crate::args::{Evaluate, Global};
 use crate::client::{Client, encoded};
-use crate::commands::datasets::reading;
+use crate::commands::reading;
 use crate::commands::pull;
 use crate::commands::servables::is_path;
 use crate::output::Output;

@@ -90,11 +90,9 @@ pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTim
     lines.join("\n")
 }
 
-pub(super) const PERSON_SCOPE: &str = "each window that a person enters";
-
-pub(super) fn cost_scope(forecast: &Forecast) -> String {
+fn cost_scope(forecast: &Forecast) -> String {
     if forecast.per_person.is_some() {
-        return PERSON_SCOPE.to_owned();
+        return "each window that a person enters".to_owned();
     }
     text::plural(forecast.windows as usize, "window") + ", charged once, because a record enters only one"
 }
@@ -107,7 +105,7 @@ fn margin(half_width: f64) -> String {
     }
 }
 
-pub(super) fn precision(forecast: &Forecast) -> String {
+pub(in crate::commands) fn precision(forecast: &Forecast) -> String {
     let assumed = format!(
         "with {} reports of {} {} each",
         forecast.reports,

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::args::{Global, Search};
 use crate::client::Client;
-use crate::commands::datasets::reading;
+use crate::commands::reading;
 use crate::commands::evaluate::report;
 use crate::commands::{host, policy, pull};
 use crate::failure::Failure;

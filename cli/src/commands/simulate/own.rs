@@ -12,7 +12,7 @@ use fieldmark_protocol::task::Extra;
 
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
-use crate::commands::datasets::reading;
+use crate::commands::reading;
 use crate::commands::host;
 use crate::failure::Failure;
 use crate::output::Output;

@@ -56,7 +56,7 @@ pub(super) fn local(
 ) -> anyhow::Result<LocalTable> {
     let (joint, dataset) = (released(found)?, registered(client, dataset)?);
     let campaign = signed(found)?;
-    let dataset = crate::commands::binding::as_joined(client, &campaign.round, dataset)?;
+    let dataset = crate::commands::campaigns::as_joined(client, &campaign.round, dataset)?;
     let layout = Setup::of(&campaign)?.layout;
     let secret = Home::open(&data_dir(global)?)?.dataset_secret;
     let file = fieldmark_node::datasets::open(client.home(), &dataset)?;

@@ -1,38 +1,36 @@
 //! The one way in which `data check --for`, `data add --for`, the three joins and their dry runs compare data with a task.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use fieldmark_api::challenges::Mode;
-use fieldmark_api::datasets::Dataset;
 use fieldmark_api::series::Consents;
 use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::binding::map_option;
-use fieldmark_protocol::task::Task;
 
 use super::chance;
-use super::contract::Check;
-use super::datasets::joining::{DataChoice, Named};
+use super::check::Check;
+use super::joining::{DataChoice, Named};
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
 use crate::client::Client;
 use crate::output::Output;
 
 /// The circumstances of a comparison. Nothing else differs between the commands.
-pub(super) struct Review<'a> {
-    pub(super) global: &'a Global,
-    pub(super) client: &'a Client,
-    pub(super) out: &'a Output,
-    pub(super) check: &'a Check<'a>,
+pub(in crate::commands) struct Review<'a> {
+    pub(in crate::commands) global: &'a Global,
+    pub(in crate::commands) client: &'a Client,
+    pub(in crate::commands) out: &'a Output,
+    pub(in crate::commands) check: &'a Check<'a>,
     /// How the models run on a sample; `None` if they may not, as in a join by a script or one that the node would refuse.
-    pub(super) runner: Option<&'a RunnerArgs>,
-    /// Whether a user at a terminal may be asked what labels mean.
-    pub(super) may_ask: bool,
+    pub(in crate::commands) runner: Option<&'a RunnerArgs>,
+    /// Set when a user at a terminal accepts a label map; `None` if nobody may be asked what labels mean.
+    pub(in crate::commands) map_accepted: Option<&'a Cell<bool>>,
 }
 
 impl Review<'_> {
     /// Binds the data that a command line names. Nothing is registered for that.
-    pub(super) fn bind(&self, named: &Named, choice: &DataChoice<'_>) -> anyhow::Result<Findings> {
+    pub(in crate::commands) fn bind(&self, named: &Named, choice: &DataChoice<'_>) -> anyhow::Result<Findings> {
         let mut map = choice.label_map()?;
         if let Named::Registered(data) | Named::Remapped(data, _) = named
             && map.is_empty()
@@ -56,11 +54,12 @@ impl Review<'_> {
         found
             .errors
             .extend(found.binding.map_refusal.iter().map(ToString::to_string));
-        if self.may_ask
+        if let Some(map_accepted) = self.map_accepted
             && found.errors.is_empty()
             && takes_label_map(self.check.task)
             && let Some(chosen) = choose(&found, |question| self.out.confirm(question))?
         {
+            map_accepted.set(true);
             found = compare(&chosen);
         }
         if let Some(runner) = self.runner {
@@ -68,12 +67,6 @@ impl Review<'_> {
         }
         Ok(found)
     }
-}
-
-/// A dataset with the label map that it has in a campaign, for commands that read it locally.
-pub(super) fn as_joined(client: &Client, round: &Task, dataset: Dataset) -> anyhow::Result<Dataset> {
-    let map = earlier_map(client, &Check::new(round, Mode::Isolated), &dataset.name)?;
-    Ok(dataset.with_label_map(&map))
 }
 
 fn earlier_map(

@@ -12,12 +12,12 @@ use fieldmark_pipeline::models::Models;
 use fieldmark_results::CommandError;
 use fieldmark_supervisor::Device;
 
-use super::challenges::run_time;
-use super::contract::Check;
-use super::host;
+use super::check::Check;
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
 use crate::client::Client;
+use crate::commands::challenges::run_time;
+use crate::commands::host;
 use crate::output::{Output, causes};
 
 /// Adds warnings about the models that score below chance on the data of `found`, or notes on why that was not checked. It adds no

@@ -17,14 +17,14 @@ const START_BYTES: u64 = 8192;
 
 /// A copy of standard input, which is removed when this is dropped.
 #[derive(Debug)]
-pub(in crate::commands) struct Piped {
-    pub(in crate::commands) path: PathBuf,
+pub(super) struct Piped {
+    pub(super) path: PathBuf,
     folder: TempDir,
 }
 
 impl Piped {
     /// Copies standard input into a new directory in `parent`, if `file` is `-`.
-    pub(in crate::commands) fn read(file: &Path, parent: &Path) -> anyhow::Result<Option<Self>> {
+    pub(super) fn read(file: &Path, parent: &Path) -> anyhow::Result<Option<Self>> {
         if file != Path::new("-") {
             return Ok(None);
         }
@@ -57,7 +57,7 @@ impl Piped {
     }
 
     /// Replaces a dataset called `-` with the path of a temporary copy.
-    pub(in crate::commands) fn replace(dataset: &mut Option<String>) -> anyhow::Result<Option<Self>> {
+    pub(super) fn replace(dataset: &mut Option<String>) -> anyhow::Result<Option<Self>> {
         let piped = Self::read(
             Path::new(dataset.as_deref().unwrap_or_default()),
             &std::env::temp_dir(),

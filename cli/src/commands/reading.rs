@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_api::datasets::AddDataset;
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node_data::{
-    ColumnHeader, CorruptionRule, Decimal, ImageShape, Mapping, NO_COLUMN, Range, ReadOptions, SliceRule,
+    CorruptionRule, Decimal, ImageShape, Mapping, NO_COLUMN, Range, ReadOptions, SliceRule,
     TargetKind, read_text_file,
 };
 use fieldmark_prediction::CLASS_SEPARATOR;
@@ -17,7 +17,7 @@ use crate::args::models;
 use crate::failure::Failure;
 
 /// The reader's options, for a command that cannot apply weights.
-pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failure> {
+pub(super) fn options(args: &Reading) -> Result<ReadOptions, Failure> {
     match weighted(args)? {
         (options, None) => Ok(options),
         (_, Some(_)) => Err(Failure::usage(format!("invalid --weight: {NO_WEIGHTS}"))),
@@ -25,7 +25,7 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
 }
 
 /// The reader's options, and the stated column of weights.
-pub(in crate::commands) fn weighted(args: &Reading) -> Result<(ReadOptions, Option<String>), Failure> {
+pub(super) fn weighted(args: &Reading) -> Result<(ReadOptions, Option<String>), Failure> {
     let target = TargetKind::try_from(args.target.clone())
         .map_err(|detail| Failure::usage(format!("invalid --target {detail}")))?;
     let decimal = |sign: &String| {
@@ -73,31 +73,8 @@ pub(in crate::commands) fn weighted(args: &Reading) -> Result<(ReadOptions, Opti
 
 impl Registration {
     /// The reader's options.
-    pub(in crate::commands) fn options(&self) -> Result<ReadOptions, Failure> {
+    pub(super) fn options(&self) -> Result<ReadOptions, Failure> {
         self.corpus.options(&self.reading)
-    }
-
-    /// The header of a file that is not registered, and its options with `--no-population` as a statement that it has no persons.
-    pub(in crate::commands) fn header(
-        &self,
-        path: &Path,
-        mut options: ReadOptions,
-        inputs: &[String],
-    ) -> (ColumnHeader, ReadOptions) {
-        let header = ColumnHeader::read_private(path, &options, inputs);
-        options.no_person |=
-            self.population.no_population && header.person(&options) != Ok(options.person.clone());
-        (header, options)
-    }
-
-    /// Whether the file that this command registers will have persons. Its header is read once.
-    pub(in crate::commands) fn names_persons(&self, path: &Path) -> bool {
-        *self.has_persons.get_or_init(|| {
-            self.options().is_ok_and(|options| {
-                let (header, options) = self.header(path, options, &[]);
-                header.person(&options).is_ok_and(|person| person.is_some())
-            })
-        })
     }
 
     /// The request that registers a file. `epsilon` is the budget of a new source or population.
@@ -140,7 +117,7 @@ impl CorpusArgs {
 }
 
 impl MappingArgs {
-    pub(in crate::commands) fn parse(&self) -> Result<Mapping, Failure> {
+    pub(super) fn parse(&self) -> Result<Mapping, Failure> {
         let columns = pairs("--column", "THEIRS=OURS, such as Betrag=amount", &self.column)?;
         if columns.iter().any(|(from, to)| from.is_empty() || to.is_empty()) {
             return Err(Failure::usage(
@@ -285,12 +262,12 @@ fn split_unescaped(text: &str, delimiter: char) -> Vec<&str> {
 }
 
 /// Whether nothing is stated.
-pub(in crate::commands) fn is_default(args: &Reading) -> anyhow::Result<bool> {
+pub(super) fn is_default(args: &Reading) -> anyhow::Result<bool> {
     Ok(args.weight.is_none() && fields(&options(args)?)? == fields(&ReadOptions::default())?)
 }
 
 /// The options by name, as the node's API takes them.
-pub(in crate::commands) fn fields(options: &ReadOptions) -> anyhow::Result<Map<String, Value>> {
+pub(super) fn fields(options: &ReadOptions) -> anyhow::Result<Map<String, Value>> {
     match serde_json::to_value(options)? {
         Value::Object(fields) => Ok(fields),
         other => anyhow::bail!("expected the reader options to be an object, found {other}"),
@@ -330,7 +307,7 @@ fn rule(text: &str) -> Result<SliceRule, Failure> {
 
 /// Parses `blur=2` and `mist:blur=2`; `sensor-noise` is another word for `noise`, and keeps its name as
 /// the slice's.
-pub(in crate::commands) fn corruption(text: &str) -> Result<CorruptionRule, Failure> {
+pub(super) fn corruption(text: &str) -> Result<CorruptionRule, Failure> {
     let wrong = |detail: String| Failure::usage(format!("--severity-of '{text}': {detail}"));
     let (name, severity) = text
         .split_once('=')

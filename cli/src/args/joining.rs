@@ -1,0 +1,38 @@
+//! Options that `challenge join`, `feedback join` and `campaign join` share.
+
+use clap::Args;
+use fieldmark_api::joins::{JoinOptions, JoinRequest};
+use fieldmark_api::series::JoinKind;
+
+#[derive(Debug, Args)]
+pub(crate) struct JoinArgs {
+    /// Preview without joining or spending privacy budget
+    ///
+    /// Shows what would be sent and to whom, the most it could reveal, its privacy cost, and whether the node would join.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Join without a question
+    ///
+    /// Accepts the terms and any warnings, and does not first run the models on a sample of the data.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Accept that anyone may report to the series
+    ///
+    /// One party could then send all other reports, and read your totals. One window of a challenge does not need this option.
+    #[arg(long, hide_short_help = true)]
+    pub(crate) open: bool,
+}
+
+impl JoinArgs {
+    /// A request with these options, to which each command adds its own.
+    pub(crate) fn request(&self, kind: JoinKind, series: &str) -> JoinRequest {
+        JoinRequest {
+            options: JoinOptions {
+                open: self.open,
+                dry_run: self.dry_run,
+                ..JoinOptions::default()
+            },
+            ..JoinRequest::new(kind, series)
+        }
+    }
+}
