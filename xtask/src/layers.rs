@@ -396,6 +396,7 @@ impl fmt::Display for Violation {
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let graph = Graph::from_metadata(&workspace.metadata()?)?;
     let mut violations = modules::check(workspace.root())?;
+    violations.extend(modules::check_commands(workspace.root())?);
     violations.extend(versions::check(workspace.root())?);
     violations.extend(kinds::check(workspace.root())?);
     violations.extend(check(&graph).iter().map(Violation::to_string));

@@ -18,6 +18,18 @@ const ORDERS: &[(&str, &str)] = &[
     ),
 ];
 
+/// Modules of `cli/src/commands`, highest first. Each may be used only by those before it, so none is in an import cycle.
+const TOP_COMMANDS: [&str; 2] = ["joining", "datasets"];
+
+/// Code by which a command would decide something about a join, which is the node's job.
+const NODE_DECISIONS: [&str; 5] = [
+    "privacy::exposure",
+    "exposure::allow_up_to",
+    "exposure::for_persons",
+    "earlier_choice",
+    ".by_row",
+];
+
 /// Describes every violation in the workspace at `root`.
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     let mut violations = Vec::new();
@@ -47,6 +59,33 @@ fn check_module(path: &Path, depth: usize, allowed: &[&str], violations: &mut Ve
         }
     }
     children(&code).try_for_each(|child| check_module(&path.join(child), depth + 1, allowed, violations))
+}
+
+/// Describes every violation among the commands of the workspace at `root`.
+pub(super) fn check_commands(root: &Path) -> Result<Vec<String>> {
+    let directory = root.join("cli/src/commands");
+    let mut violations = Vec::new();
+    for module in children(&production_code(&directory.with_extension("rs"))?) {
+        let higher = Vec::from_iter(TOP_COMMANDS.into_iter().take_while(|name| *name != module));
+        check_command(&directory.join(module), 1, &higher, &mut violations)?;
+    }
+    Ok(violations)
+}
+
+/// Checks a module that is `depth` levels below `commands`, and its descendants.
+fn check_command(path: &Path, depth: usize, higher: &[&str], violations: &mut Vec<String>) -> Result<()> {
+    let file = path.with_extension("rs");
+    let code = production_code(&file)?;
+    for root in ["crate::commands::", &"super::".repeat(depth)] {
+        let used = code.split(root).skip(1).flat_map(first_segments);
+        for name in used.filter(|name| higher.contains(name)) {
+            violations.push(format!("{}: commands::{name} is a higher layer", file.display()));
+        }
+    }
+    for decision in NODE_DECISIONS.iter().filter(|decision| code.contains(**decision)) {
+        violations.push(format!("{}: `{decision}` belongs in the node's plan of a join", file.display()));
+    }
+    children(&code).try_for_each(|child| check_command(&path.join(child), depth + 1, higher, violations))
 }
 
 /// A file without its comment lines and its top-level test items.
@@ -129,6 +168,33 @@ mod tests {
         let code = "/// [`crate::io`]\nuse crate::{kernel::{io, node}, privacy};\nuse super::series;\n\
                     #[cfg(test)]\nmod tests {\n    use a;\n\n    use crate::driver;\n}";
         assert_eq!(violations("pub mod privacy;", code), [""; 0]);
+    }
+
+    /// The violations in a command line whose module `command` has a child with this code.
+    fn command_violations(command: &str, code: &str) -> Vec<String> {
+        let root = tempfile::tempdir().unwrap();
+        let source = root.path().join("cli/src");
+        fs::create_dir_all(source.join("commands").join(command)).unwrap();
+        fs::write(source.join("commands.rs"), format!("mod {command};")).unwrap();
+        fs::write(source.join(format!("commands/{command}.rs")), "mod child;").unwrap();
+        fs::write(source.join(format!("commands/{command}/child.rs")), code).unwrap();
+        check_commands(root.path()).unwrap()
+    }
+
+    #[test]
+    fn no_command_imports_joining_or_decides_about_a_join() {
+        for (command, code, count) in [
+            ("feedback", "use crate::commands::{host, joining};", 1),
+            ("feedback", "use super::super::datasets::check;", 1),
+            ("datasets", "use crate::commands::joining::Session;", 1),
+            ("joining", "fn f() { earlier_choice(store, id) }", 1),
+            ("datasets", "fn f() { options.by_row = true; }", 1),
+            ("datasets", "use super::joining;\nuse crate::commands::{datasets, host};", 0),
+            ("joining", "use crate::commands::{datasets, joining};", 0),
+        ] {
+            let found = command_violations(command, code);
+            assert_eq!(found.len(), count, "{code}: {found:?}");
+        }
     }
 
     #[test]
