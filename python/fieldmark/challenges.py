@@ -1,11 +1,11 @@
-"""Creating challenges and training campaigns. `Node.join` contributes to a challenge."""
+"""Creating challenges and training campaigns. `Joining` contributes to them."""
 
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, TypeAlias
 
 from fieldmark import exporting
-from fieldmark.connection import Connection, Data, LabelMap, Names, StrPath, mappings, option, options, until, warned
+from fieldmark.connection import Connection, Data, Names, StrPath, option, options, until, warned
 from fieldmark.series import series_table
 from fieldmark.table import Row, Table
 
@@ -151,31 +151,6 @@ class Challenges(Connection):
         words = options(improve=model, epsilon=epsilon, companies=companies, records=records, name=name)
         words += options(committee=committee, eligible=eligible, endorsed_by=endorsed_by, open=open, dry_run=dry_run)
         return warned(self._ask("campaign", "create", *words))
-
-    def join_campaign(
-        self,
-        campaign: str,
-        dataset: StrPath,
-        *,
-        epsilon: float | None = None,
-        trust_models: bool = False,
-        label: str | None = None,
-        person: str | None = None,
-        weight: str | None = None,
-        population: str | None = None,
-        label_map: LabelMap | None = None,
-        columns: Mapping[str, str] | None = None,
-        dry_run: bool = False,
-    ) -> Row:
-        """Contributes a registered dataset or a file to every round, at a total of at most `epsilon` for each record.
-
-        `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
-        `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,
-        `person`, `weight` and `population` are as in `join`.
-        """
-        words = options(dataset=dataset, budget=epsilon, trust_models=trust_models, dry_run=dry_run)
-        words += options(label=label, person=person, weight=weight, population=population)
-        return warned(self._ask("campaign", "join", *words, *mappings(label_map, columns), "--", campaign))
 
     def show_campaign(self, campaign: str, *, wait: float | None = None) -> Row:
         """Returns the JSON of `fieldmark campaign show`, waiting up to `wait` seconds until it is finished or stopped.

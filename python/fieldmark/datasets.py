@@ -8,6 +8,8 @@ from fieldmark.connection import Connection, Data, LabelMap, Names, mappings, op
 from fieldmark.program import FieldmarkError
 from fieldmark.table import Row, Table, selected
 
+NO_SNAPSHOT = "the node keeps no copy of this kind of data; save it to a file, and pass the path"
+
 
 class Datasets(Connection):
     """The methods of `Node` that wrap `fieldmark data` and `budget`."""
@@ -64,7 +66,7 @@ class Datasets(Connection):
         warned({"warnings": dict.fromkeys([*added.get("warnings", []), *added["profile"].get("warnings", [])])})
         if not isinstance(data, str | os.PathLike) and not added["dataset"].get("snapshot"):
             self.remove_dataset(name)
-            raise FieldmarkError("the node keeps no copy of this kind of data; save it to a file, and pass the path", "usage")
+            raise FieldmarkError(NO_SNAPSHOT, "usage")
         return added
 
     def list_datasets(self) -> Table:

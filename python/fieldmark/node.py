@@ -14,6 +14,7 @@ from fieldmark.challenges import Challenges
 from fieldmark.connection import Data, LabelMap, StrPath, mappings, option, options
 from fieldmark.datasets import Datasets
 from fieldmark.evaluation import Evaluation
+from fieldmark.joining import Joining
 from fieldmark.networks import Networks
 from fieldmark.program import FieldmarkError, Isolation, ask, report, sandboxed, several
 from fieldmark.results import Results, condition_table, finding_table, verdict_table
@@ -24,7 +25,7 @@ from fieldmark.table import Row, Scores, Table
 _ANSWERING = ("answers_per_second", "half_within", "unread", "truncated", "reused", "engine", "quantization")
 
 
-class Node(Access, Challenges, Datasets, Networks, Results, Series):
+class Node(Access, Challenges, Datasets, Joining, Networks, Results, Series):
     """The node of a data directory.
 
     Methods use the node that is running in the directory. If there is none, they start one, which exits when no Python
@@ -590,88 +591,6 @@ class Node(Access, Challenges, Datasets, Networks, Results, Series):
         """
         words = option("for", name) + option("role", role)
         return str(self._ask("invite", *words, *([] if challenge is None else ["--", challenge]))["invite"])
-
-    def join(
-        self,
-        what: str,
-        data: StrPath | None = None,
-        *,
-        epsilon: float | None = None,
-        delta: float | None = None,
-        person: str | None = None,
-        weight: str | None = None,
-        population: str | None = None,
-        no_population: bool = False,
-        distinct_persons: bool = False,
-        trust_models: bool = False,
-        scores: StrPath | None = None,
-        metric: str | None = None,
-        label: str | None = None,
-        label_map: LabelMap | None = None,
-        columns: Mapping[str, str] | None = None,
-        accept_license: bool = False,
-        name: str | None = None,
-        yes: bool = False,
-        start: bool = False,
-    ) -> str | None:
-        """Joins a network by its URL or with an invite from `fieldmark invite`, or joins a challenge with a dataset.
-
-        Joining by URL trusts the network's aggregators and endorsers. Without `yes=True`, the call changes nothing, and raises
-        an error that lists them. `name` is the public name of a new data directory. `start` leaves a node running after Python
-        exits.
-
-        `data` is a file or the name of a registered dataset; `add_dataset` registers a DataFrame. A file is registered as a
-        dataset under its own name, with a lifetime privacy budget of `epsilon` (default 4) and `delta` (default 1e-6).
-        Records that the node already knows keep their existing budget; omit both arguments in that case.
-
-        `person` is the file's column that identifies persons, by default one named like `patient_id`, or "none". The budget is
-        then that of each person of the `population`. A file with sample weights needs `weight="none"`.
-        A file with a population's person column needs `person`, or `no_population` for a separate budget. `distinct_persons`
-        accepts new identifiers whose spelling or rows resemble known ones.
-
-        With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a
-        file of per-record scores from another tool. Both assume that a model scores each record from that record alone.
-        `metric` selects the scores in that file, and `label` names its ground-truth column if it holds predictions.
-        `label_map` and `columns` map your labels and column names to the challenge's, as in `evaluate`.
-        `accept_license` accepts the licences of the challenge's restricted models.
-
-        If the node's policy requires approval, returns the console address at which the request waits, and otherwise None.
-
-        >>> fieldmark.join("digits-by-night", "till-9.csv", epsilon=8)
-        """
-        if data is None:
-            # Before a node starts, because this makes a data folder for the invite's network if there is none.
-            joined = ask([*self._home, "join", *options(name=name, yes=yes, start=start), "--", what])
-            if start and joined.get("pid"):
-                print(f"The node runs in the background as process {joined['pid']}.", file=sys.stderr)
-            self._ask("status")
-            return None
-        if name is not None or yes or start:
-            raise FieldmarkError("name, yes and start apply to joining a network; omit them with data", "usage")
-        if not isinstance(data, str | os.PathLike):
-            raise FieldmarkError(
-                "data must be a file or a dataset's name; register a DataFrame with add_dataset first", "usage"
-            )
-        dataset = os.fspath(data)
-        mode = options(trust_models=trust_models, scores=scores)
-        mode += option("metric", metric) + option("label", label)
-        mapped = mappings(label_map, columns)
-        persons = options(person=person, weight=weight, population=population)
-        persons += ["--no-population"] if no_population else []
-        persons += ["--distinct-persons"] if distinct_persons else []
-        if persons and not Path(dataset).exists():
-            raise FieldmarkError("person, weight and population apply to a file; a registered dataset keeps its own", "usage")
-        if mode and delta is None and not persons:
-            # The command knows which columns the challenge's prompt needs.
-            mode += option("budget", epsilon)
-        elif Path(dataset).exists():
-            dataset, path = Path(dataset).stem, dataset
-            budget = option("budget", epsilon) + option("delta", delta)
-            self._ask("data", "add", f"--name={dataset}", *budget, *persons, *mapped, "--", path)
-            mapped = []
-        words = [*options(dataset=dataset, accept_license=accept_license), *mode, *mapped]
-        url: str | None = self._ask("challenge", "join", *words, "--", what).get("approval_url")
-        return url
 
     def leaderboard(self, challenge: str, *, wait: int | None = None, latest: bool = False) -> Scores:
         """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.

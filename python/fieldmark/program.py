@@ -101,7 +101,7 @@ def ask(words: Sequence[str | os.PathLike[str]], *, lines: bool = False) -> Any:
 def report(kind: str, text: str) -> None:
     """Prints a warning or a note of a command."""
     # The temporary file of a registered DataFrame is always gone, and its snapshot is meant to be read.
-    if not re.search(rf"/{SCRATCH}\w+/data\.\w+'? no longer exists; .* snapshot", text):
+    if not re.search(rf"/{SCRATCH}\w+/(?:data|frame-\w+)\.\w+'? no longer exists; .* snapshot", text):
         print(f"{kind}: {_spoken(text)}", file=sys.stderr, flush=True)
 
 
@@ -162,6 +162,8 @@ def _spoken(text: str) -> str:
     text = text.replace("to adopt them without a terminal, pass --yes", "to adopt them, pass yes=True")
     text = text.replace("--announce HOST, or pass --address", "`fieldmark node run --announce HOST`, or pass addresses=")
     text = text.replace("join with --trust-models", "join with trust_models=True")
+    text = re.sub(r"\b(pass|needs) --open\b", r"\1 open=True", text)
+    text = re.sub(rf"({scratch})frame-\w+", r"\1data", text)
     if re.search(rf"{scratch}data\.csv", text):
         # The first line of a table is its header, and the first row of a DataFrame is row 0.
         text = re.sub(r"\bline (\d+)", lambda found: f"row {int(found[1]) - 2}", text)

@@ -1,11 +1,10 @@
 """Feedback series: a researcher creates one, and companies report their labelled requests to it."""
 
-import os
 from collections.abc import Iterable
 
 from fieldmark import exporting
 from fieldmark.connection import Connection, Data, Names, option, options, until, warned
-from fieldmark.program import FieldmarkError, Isolation, sandboxed, several
+from fieldmark.program import FieldmarkError, several
 from fieldmark.table import Row, Table, selected
 
 # States of a report in `fieldmark feedback windows`.
@@ -84,53 +83,6 @@ class Series(Connection):
     def stop_series(self, series: str, reason: str) -> None:
         """Stops one of your series with a public reason, and aborts its unfinished windows."""
         self._ask("feedback", "stop", f"--reason={reason}", "--", series)
-
-    def join_series(
-        self,
-        series: str,
-        *,
-        dataset: str | os.PathLike[str] | None = None,
-        label: str | None = None,
-        person: str | None = None,
-        weight: str | None = None,
-        new_records: bool = False,
-        new_budget: bool = False,
-        distinct_records: bool = False,
-        version_windows: int | None = None,
-        source: str | None = None,
-        epsilon: float | None = None,
-        delta: float | None = None,
-        population: str | None = None,
-        no_population: bool = False,
-        trust_models: bool = False,
-        model: Names = (),
-        dry_run: bool = False,
-        force: bool = False,
-        isolation: Isolation | None = None,
-    ) -> Row:
-        """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict` from now on.
-
-        `label`, `person` and `weight` are as in `join`.
-        `dataset` is a file or a registered dataset. It enters one result for each
-        set of releases; `new_records` states that it has other records than your earlier reports, and allows one more. The node
-        must run until the report is sent; `list_reports` shows its state. `source` names a data source that has the same
-        records, whose budget they then share. `version_windows` (default 1) limits how many new versions the dataset scores at
-        once beside their parents, each at the full cost. `new_budget` and `distinct_records` are as in `add_dataset`, and
-        `new_budget` implies `new_records`.
-
-        `epsilon` (default 4) and `delta` limit what all series together may cost one request. `trust_models` is required for
-        ratings and for logs without inputs; privacy then assumes that the model scores each record from that record alone.
-        `model` names your traffic, if it is not logged under the series' models. `force` joins even if no score is expected.
-
-        The result's `preview` states what is sent and to whom, and `dry_run` returns it without joining. If the node's policy
-        requires approval, the result has the `approval_url` instead. `isolation` is as in `evaluate`.
-        """
-        words = options(budget=epsilon, delta=delta, population=population, no_population=no_population)
-        words += options(dataset=dataset, label=label, person=person, weight=weight, new_records=new_records, source=source)
-        words += options(version_windows=version_windows, new_budget=new_budget, distinct_records=distinct_records)
-        words += options(trust_models=trust_models, model=model, dry_run=dry_run, force=force)
-        with sandboxed(isolation):
-            return warned(self._ask("feedback", "join", *words, "--", series))
 
     def report_series(self, series: str, *, wait: float | None = None) -> Row:
         """Reports the requests that you have logged since joining to a series' first window, and returns `starts_at_ms`.

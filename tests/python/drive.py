@@ -7,11 +7,12 @@ import nbformat
 from nbclient import NotebookClient
 
 import fieldmark.access
+import fieldmark.joining
 import fieldmark.node
 import fieldmark.simulation
 import fieldmark.table
 
-for module in (fieldmark, fieldmark.access, fieldmark.node, fieldmark.simulation, fieldmark.table):
+for module in (fieldmark, fieldmark.access, fieldmark.joining, fieldmark.node, fieldmark.simulation, fieldmark.table):
     flags = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
     found = doctest.testmod(module, extraglobs={"fieldmark": fieldmark}, optionflags=flags)
     print(f"{module.__name__}: {found.attempted} examples")
