@@ -28,7 +28,12 @@ use crate::output::Output;
 use crate::text;
 
 /// `campaign`
-pub(crate) fn campaign(global: &Global, args: &Campaign, join: JoinCommand<Join>, out: &Output) -> anyhow::Result<()> {
+pub(crate) fn campaign(
+    global: &Global,
+    args: &Campaign,
+    join: JoinCommand<Join>,
+    out: &Output,
+) -> anyhow::Result<()> {
     match &args.action {
         CampaignAction::Plan(args) => plan::plan(global, args, out),
         CampaignAction::Create(args) => match &args.file {

@@ -30,7 +30,12 @@ use crate::output::Output;
 use crate::text;
 
 /// `challenge`
-pub(crate) fn challenge(global: &Global, args: &Challenge, join: JoinCommand<Join>, out: &Output) -> anyhow::Result<()> {
+pub(crate) fn challenge(
+    global: &Global,
+    args: &Challenge,
+    join: JoinCommand<Join>,
+    out: &Output,
+) -> anyhow::Result<()> {
     match &args.action {
         ChallengeAction::New(args) => new::new(global, args, out),
         ChallengeAction::Create(args) => create::create(global, &args.spec, out),

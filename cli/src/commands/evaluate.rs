@@ -12,9 +12,9 @@ use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_node_data::TargetKind;
 use fieldmark_pipeline::{Host, Outcome, Prompting, Request};
 
+use super::host;
 use super::piped::Piped;
 use super::reading;
-use super::host;
 use crate::args::{Evaluate, Global};
 use crate::failure::Failure;
 use crate::output::Output;

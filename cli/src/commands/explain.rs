@@ -8,9 +8,9 @@ use std::path::Path;
 use anyhow::Context as _;
 use fieldmark_pipeline::{Prompting, Request, explain};
 
-use super::reading;
 use super::evaluate::outcome;
 use super::host;
+use super::reading;
 use crate::args::Global;
 use crate::args::explain::Explain;
 use crate::args::scopes::Fact;

@@ -69,7 +69,12 @@ pub(crate) fn label(global: &Global, args: &Label, out: &Output) -> anyhow::Resu
 }
 
 /// `feedback`
-pub(crate) fn feedback(global: &Global, args: &Feedback, join: JoinCommand<JoinWindows>, out: &Output) -> anyhow::Result<()> {
+pub(crate) fn feedback(
+    global: &Global,
+    args: &Feedback,
+    join: JoinCommand<JoinWindows>,
+    out: &Output,
+) -> anyhow::Result<()> {
     match &args.action {
         FeedbackAction::Log(args) => log::log(global, args, out),
         FeedbackAction::Import(args) => import::import(global, args, out),

@@ -257,11 +257,7 @@ impl Host for Command {
 pub(super) fn signatures(global: &Global, names: &[String], out: &Output) -> anyhow::Result<Vec<Signature>> {
     super::challenges::run_time::fetch(&Client::connect(global)?, names, out)?;
     let spinner = out.spinner("reading the models");
-    let models = Models::find(
-        &joining(global, &RunnerArgs::default(), out),
-        names,
-        &spinner,
-    );
+    let models = Models::find(&joining(global, &RunnerArgs::default(), out), names, &spinner);
     spinner.finish_and_clear();
     Ok(models?.signatures().into_iter().cloned().collect())
 }

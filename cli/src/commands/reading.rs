@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use fieldmark_api::datasets::AddDataset;
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node_data::{
-    CorruptionRule, Decimal, ImageShape, Mapping, NO_COLUMN, Range, ReadOptions, SliceRule,
-    TargetKind, read_text_file,
+    CorruptionRule, Decimal, ImageShape, Mapping, NO_COLUMN, Range, ReadOptions, SliceRule, TargetKind,
+    read_text_file,
 };
 use fieldmark_prediction::CLASS_SEPARATOR;
 use serde_json::{Map, Value};

@@ -39,7 +39,10 @@ pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
             ("kind", consent.kind.name().to_owned()),
             ("dataset", consent.dataset.clone()),
             ("mode", consent.mode.name().to_owned()),
-            ("recurs", text::yes(consent.follows && consent.blocked.is_none()).to_owned()),
+            (
+                "recurs",
+                text::yes(consent.follows && consent.blocked.is_none()).to_owned(),
+            ),
             ("ε spent", format_epsilon(consent.epsilon_spent)),
             ("budget", budget),
             ("id", consent.series.short()),

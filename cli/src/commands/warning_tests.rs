@@ -322,7 +322,10 @@ fn of_quoted_scores(warnings: &[Warning]) -> Outputs {
     let own = serde_json::from_value(own).unwrap();
     vec![
         ("own scores", leaderboard::own::own_text(&own, false)),
-        ("own scores page", format!("{:?}", pages::console::scores(&[own], &[]))),
+        (
+            "own scores page",
+            format!("{:?}", pages::console::scores(&[own], &[])),
+        ),
         ("show", models::show_text(&model.overview, None, false)),
         (
             "search",

@@ -263,7 +263,9 @@ fn badge(state: &str) -> Markup {
     let class = match state {
         "approved" | "granted" | "redeemed" | "reported" | "trusted" | "counted" | "uploaded"
         | "finished" => "good",
-        "waiting for approval" | "requested" | "not reported" | "not trusted" | "skipped" | "stopped" => "warn",
+        "waiting for approval" | "requested" | "not reported" | "not trusted" | "skipped" | "stopped" => {
+            "warn"
+        }
         "failed" | "declined" | "denied" | "aborted" | "removed" => "bad",
         "open" | "gathering" | "training" => "live",
         _ => "",

@@ -110,7 +110,10 @@ pub(crate) async fn enrol(node: &NodeHandle, series: &str, request: EnrolRelease
         node.clone(),
         series,
         super::extract::Query(Default::default()),
-        Json(EnrolRelease { open: true, ..request }),
+        Json(EnrolRelease {
+            open: true,
+            ..request
+        }),
     ))
     .await
     .map(drop)

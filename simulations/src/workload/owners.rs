@@ -86,7 +86,11 @@ impl Owners {
         if let Some(latest) = windows.first()
             && feedback::enrolments(store)?.is_empty()
         {
-            commands.push(Join::with_traffic(latest.id, TrafficChoice::default()).open().into());
+            commands.push(
+                Join::with_traffic(latest.id, TrafficChoice::default())
+                    .open()
+                    .into(),
+            );
         }
         if restore::reconciled(store)?.is_err() {
             commands.push(SeriesCommand::Reconcile(self.reconcile(company)).into());

@@ -83,7 +83,10 @@ fn check_command(path: &Path, depth: usize, higher: &[&str], violations: &mut Ve
         }
     }
     for decision in NODE_DECISIONS.iter().filter(|decision| code.contains(**decision)) {
-        violations.push(format!("{}: `{decision}` belongs in the node's plan of a join", file.display()));
+        violations.push(format!(
+            "{}: `{decision}` belongs in the node's plan of a join",
+            file.display()
+        ));
     }
     children(&code).try_for_each(|child| check_command(&path.join(child), depth + 1, higher, violations))
 }
@@ -189,7 +192,11 @@ mod tests {
             ("datasets", "use crate::commands::joining::Session;", 1),
             ("joining", "fn f() { earlier_choice(store, id) }", 1),
             ("datasets", "fn f() { options.by_row = true; }", 1),
-            ("datasets", "use super::joining;\nuse crate::commands::{datasets, host};", 0),
+            (
+                "datasets",
+                "use super::joining;\nuse crate::commands::{datasets, host};",
+                0,
+            ),
             ("joining", "use crate::commands::{datasets, joining};", 0),
         ] {
             let found = command_violations(command, code);

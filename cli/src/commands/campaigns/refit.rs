@@ -37,9 +37,7 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
         .clone()
         .unwrap_or_else(|| format!("{}-{written}", campaign.name()).into());
     releases::check_free(directory)?;
-    let joined = |name: &str| {
-        super::as_joined(&client, &campaign.round, registered(&client, name)?)
-    };
+    let joined = |name: &str| super::as_joined(&client, &campaign.round, registered(&client, name)?);
     let dataset = &joined(&args.dataset)?;
     refit::check_records(&dataset.name, dataset.records)?;
     let other = args.score_on.as_deref().map(joined).transpose()?;

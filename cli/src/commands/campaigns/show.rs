@@ -11,8 +11,8 @@ use fieldmark_api::campaigns::{
     CampaignDetail, CampaignStep, CampaignSummary, Campaigns, NamedRelease, OwnPart, ScheduledRound,
     StepKind, Verdict, WORSE_LABEL, worse_warning,
 };
-use fieldmark_api::per_person;
 use fieldmark_api::clauses::{eligible, names};
+use fieldmark_api::per_person;
 use fieldmark_node::training::features::own_gain;
 use fieldmark_protocol::campaign::CampaignKind;
 
@@ -133,10 +133,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
             .table
             .iter()
             .map(|joint| table::describe(campaign, joint, local.as_ref()))
-            .chain(
-                gain.iter()
-                    .map(|gain| gain.describe(!campaign.kept_nothing())),
-            );
+            .chain(gain.iter().map(|gain| gain.describe(!campaign.kept_nothing())));
         Vec::from_iter([show_text(&found, args.verbose)].into_iter().chain(joint)).join("\n\n")
     })?;
     warn(&found, out);

@@ -30,7 +30,11 @@ pub(in crate::commands) struct Review<'a> {
 
 impl Review<'_> {
     /// Binds the data that a command line names. Nothing is registered for that.
-    pub(in crate::commands) fn bind(&self, named: &Named, choice: &DataChoice<'_>) -> anyhow::Result<Findings> {
+    pub(in crate::commands) fn bind(
+        &self,
+        named: &Named,
+        choice: &DataChoice<'_>,
+    ) -> anyhow::Result<Findings> {
         let mut map = choice.label_map()?;
         if let Named::Registered(data) | Named::Remapped(data, _) = named
             && map.is_empty()

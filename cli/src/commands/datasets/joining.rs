@@ -199,16 +199,21 @@ impl Named {
     }
 
     /// What joining would register, as the node plans with it: a file of which nothing has been read, or a dataset with new bounds.
-    pub(in crate::commands) fn described(&self, args: &DataChoice<'_>) -> anyhow::Result<Option<DescribedFile>> {
+    pub(in crate::commands) fn described(
+        &self,
+        args: &DataChoice<'_>,
+    ) -> anyhow::Result<Option<DescribedFile>> {
         Ok(match self {
             Self::File(path, name) => Some(DescribedFile {
                 registration: new_file(path, name, &args.options()?, args)?,
                 contents: None,
             }),
-            Self::Registered(data) | Self::Remapped(data, _) if self.takes_bounds(args) => Some(DescribedFile {
-                registration: with_bounds(data, args)?,
-                contents: Some(Dataset::clone(data)),
-            }),
+            Self::Registered(data) | Self::Remapped(data, _) if self.takes_bounds(args) => {
+                Some(DescribedFile {
+                    registration: with_bounds(data, args)?,
+                    contents: Some(Dataset::clone(data)),
+                })
+            }
             _ => None,
         })
     }
@@ -230,7 +235,8 @@ impl Named {
             ..data.clone()
         };
         if reading(data).person.is_some() {
-            let (count, rows_without_person) = super::count_persons(&conformance::open(client.home(), data)?)?;
+            let (count, rows_without_person) =
+                super::count_persons(&conformance::open(client.home(), data)?)?;
             contents.persons = Some(DatasetPersons {
                 count,
                 rows_without_person,
@@ -267,7 +273,13 @@ impl Named {
             Self::Remapped(known, options) => remap(client, &known, &options, out)?,
             Self::File(path, name) => {
                 let add = |options: &ReadOptions| {
-                    add_file(client, new_file(&path, &name, options, args)?, data_budget, args, out)
+                    add_file(
+                        client,
+                        new_file(&path, &name, options, args)?,
+                        data_budget,
+                        args,
+                        out,
+                    )
                 };
                 let stated = roles::as_found(args.options()?, found);
                 let added = out.during(&format!("reading {}", args.dataset), || {
@@ -665,7 +677,12 @@ fn read_for<T>(
 }
 
 /// The request that registers a file, without its budget.
-fn new_file(path: &Path, name: &str, options: &ReadOptions, args: &DataChoice<'_>) -> anyhow::Result<AddDataset> {
+fn new_file(
+    path: &Path,
+    name: &str,
+    options: &ReadOptions,
+    args: &DataChoice<'_>,
+) -> anyhow::Result<AddDataset> {
     // The node finds the person again, and knows whether that would affect earlier data. A stated source has no persons.
     let is_inferred = args.registration.reading.person.is_none() && args.registration.source.is_none();
     let options = ReadOptions {

@@ -13,8 +13,8 @@ use serde_json::Map;
 
 use crate::args::{Evaluate, Global};
 use crate::client::{Client, encoded};
-use crate::commands::reading;
 use crate::commands::pull;
+use crate::commands::reading;
 use crate::commands::servables::is_path;
 use crate::output::Output;
 

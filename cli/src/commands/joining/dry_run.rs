@@ -131,7 +131,10 @@ impl Session<'_> {
             anyhow::bail!("the node's response has no terms");
         };
         let first = expected.first_window_at_ms.map(text::when).unwrap_or_default();
-        let fields = text::fields(&[("traffic", text::joined(&expected.traffic)), ("first window", first)]);
+        let fields = text::fields(&[
+            ("traffic", text::joined(&expected.traffic)),
+            ("first window", first),
+        ]);
         let mut parts = vec![
             format!("{}\n{fields}", self.verdict(None)).trim_end().to_owned(),
             terms::in_full(&plan.clauses),

@@ -193,7 +193,11 @@ mod tests {
         ] {
             let line = Line::try_parse_from(format!("join c {options}").split(' ')).unwrap();
             let invocation = Invocation::of_challenge(&line.join);
-            assert_eq!(invocation.check_following(false).is_ok(), is_complete, "{options}");
+            assert_eq!(
+                invocation.check_following(false).is_ok(),
+                is_complete,
+                "{options}"
+            );
             assert!(invocation.check_following(true).is_ok(), "{options}");
         }
     }

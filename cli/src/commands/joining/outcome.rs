@@ -42,7 +42,10 @@ impl Session<'_> {
         scored: &Scored,
     ) -> anyhow::Result<()> {
         let mut sent = serde_json::to_value(response)?;
-        let mut value = sent.get_mut(self.kind().name()).map(Value::take).unwrap_or_default();
+        let mut value = sent
+            .get_mut(self.kind().name())
+            .map(Value::take)
+            .unwrap_or_default();
         add_field(&mut value, "changes", &prepared.plan.changes);
         let seconds = prepared.padded.map(|time| time.as_secs_f64());
         add_field(&mut value, "reading_seconds", seconds);
@@ -319,7 +322,9 @@ impl Session<'_> {
             None if kind.has_backbone() => {
                 " in isolated mode; the features are computed once, in its first round".to_owned()
             }
-            None if kind.caches_outputs() => " in isolated mode; the model runs once, in the first round".to_owned(),
+            None if kind.caches_outputs() => {
+                " in isolated mode; the model runs once, in the first round".to_owned()
+            }
             None => String::new(),
         };
         let outcome = format!(
@@ -335,10 +340,18 @@ impl Session<'_> {
 }
 
 /// Adds the findings and the node's warnings to the JSON of a feedback series. Returns those warnings that the findings lack.
-pub(super) fn add_series_findings(value: &mut Value, expected: &EnrolledRelease, found: &Findings) -> Vec<String> {
+pub(super) fn add_series_findings(
+    value: &mut Value,
+    expected: &EnrolledRelease,
+    found: &Findings,
+) -> Vec<String> {
     let mut own = expected.warnings.clone();
     own.retain(|warning| !found.warnings.contains(warning) && !found.notes.contains(warning));
-    add_field(value, "warnings", Vec::from_iter(found.warnings.iter().chain(&own)));
+    add_field(
+        value,
+        "warnings",
+        Vec::from_iter(found.warnings.iter().chain(&own)),
+    );
     if found.data.is_some() {
         add_field(value, "binding", found.binding.to_json());
     }

@@ -256,8 +256,15 @@ impl Session<'_> {
         named: Option<Named>,
         mut found: Findings,
     ) -> anyhow::Result<Prepared> {
-        let draws = named.iter().filter_map(Named::registered).any(|data| self.draws(data));
-        let stage = if draws { JoinStage::Sample } else { JoinStage::Terms };
+        let draws = named
+            .iter()
+            .filter_map(Named::registered)
+            .any(|data| self.draws(data));
+        let stage = if draws {
+            JoinStage::Sample
+        } else {
+            JoinStage::Terms
+        };
         let plan = self.plan(&self.request(stage, named.as_ref(), Some(&found))?)?;
         self.refuse_planned(&plan, named.as_ref())?;
         if let Some(notice) = plan.preview.per_site.map(PerSite::notice) {
@@ -267,11 +274,16 @@ impl Session<'_> {
             found.warnings.insert(0, notice);
         }
         let was_asked = self.asks && first.needs_consent;
-        let mut shown = if was_asked { first.warnings.clone() } else { Vec::new() };
+        let mut shown = if was_asked {
+            first.warnings.clone()
+        } else {
+            Vec::new()
+        };
         let is_feedback = self.kind() == JoinKind::Feedback;
         // Without a question, the warnings of a feedback series follow its result.
         for warning in plan.warnings.iter().filter(|_| self.asks || !is_feedback) {
-            if !shown.contains(warning) && !found.warnings.contains(warning) && !found.notes.contains(warning) {
+            if !shown.contains(warning) && !found.warnings.contains(warning) && !found.notes.contains(warning)
+            {
                 self.out.warning(warning);
                 shown.push(warning.clone());
             }

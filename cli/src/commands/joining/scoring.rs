@@ -60,7 +60,8 @@ impl Session<'_> {
             return Ok(None);
         }
         let runs_releases = !self.task.statistics.releases.is_empty() && !self.invocation.has_scores();
-        let runners = runs_releases.then(|| isolation::supervisor(self.global, self.invocation.runner.isolation));
+        let runners =
+            runs_releases.then(|| isolation::supervisor(self.global, self.invocation.runner.isolation));
         Ok(Some(RemoteScoring {
             hosts: self.invocation.hosts().to_vec(),
             isolation: runners.transpose()?.map(|runners| runners.sandbox.level()),
@@ -86,7 +87,12 @@ impl Session<'_> {
     }
 
     /// Scores all records, and prints the warnings that were not `shown` before.
-    fn sums(&self, challenge: &ChallengeDetail, dataset: &Dataset, shown: &[String]) -> anyhow::Result<Scored> {
+    fn sums(
+        &self,
+        challenge: &ChallengeDetail,
+        dataset: &Dataset,
+        shown: &[String],
+    ) -> anyhow::Result<Scored> {
         let draw = self.draw(challenge.row.task, dataset)?;
         let (sums, mut warnings) = self
             .score(challenge, dataset, draw.as_ref(), None)
@@ -109,7 +115,10 @@ impl Session<'_> {
         draw: Option<&Draw>,
         limit: Option<u32>,
     ) -> anyhow::Result<(ScoredSums, Vec<String>)> {
-        let args = self.invocation.challenge.context("only a challenge takes scores")?;
+        let args = self
+            .invocation
+            .challenge
+            .context("only a challenge takes scores")?;
         let request = Request {
             limit,
             ..evaluation(args)

@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 
 use crate::args::{Global, Search};
 use crate::client::Client;
-use crate::commands::reading;
 use crate::commands::evaluate::report;
+use crate::commands::reading;
 use crate::commands::{host, policy, pull};
 use crate::failure::Failure;
 use crate::output::{Output, causes};

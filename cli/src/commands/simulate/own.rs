@@ -12,8 +12,8 @@ use fieldmark_protocol::task::Extra;
 
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
-use crate::commands::reading;
 use crate::commands::host;
+use crate::commands::reading;
 use crate::failure::Failure;
 use crate::output::Output;
 

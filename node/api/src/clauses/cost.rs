@@ -33,7 +33,11 @@ pub fn recurs(preview: &JoinPreview, chosen: &Chosen) -> bool {
 }
 
 pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
-    let Terms { preview, facts, chosen } = *terms;
+    let Terms {
+        preview,
+        facts,
+        chosen,
+    } = *terms;
     let has_dataset = !matches!(chosen.data, ChosenData::Unchosen | ChosenData::Traffic);
     let may_be_large = matches!(chosen.data, ChosenData::Unchosen | ChosenData::UnreadFile);
     let campaign = facts.campaign.as_ref().filter(|_| may_be_large);
@@ -75,7 +79,10 @@ fn guarantee(terms: &Terms<'_>) -> Clause {
     // Both are rounded up, because they are bounds.
     let accuracy = (reveals.right_guess_max * 1_000.0).ceil() / 10.0;
     let odds = (reveals.odds_factor * 100.0).ceil() / 100.0;
-    let summary = format!("ε = {} at δ = {delta:e} per {unit}", format_epsilon(reveals.epsilon));
+    let summary = format!(
+        "ε = {} at δ = {delta:e} per {unit}",
+        format_epsilon(reveals.epsilon)
+    );
     Clause::new(ClauseCode::Guarantee, summary)
         .line(format!(
             "This is differential privacy ({}); smaller values protect more.",
@@ -110,7 +117,10 @@ fn accounting(preview: &JoinPreview) -> Vec<String> {
                 true => "the most affected person",
                 false => "each record",
             };
-            lines.push(format!("Earlier spending: ε = {} for {payer}.", format_epsilon(earlier.epsilon)));
+            lines.push(format!(
+                "Earlier spending: ε = {} for {payer}.",
+                format_epsilon(earlier.epsilon)
+            ));
             lines.push(format!(
                 "Including earlier spending: {total}. If tasks were chosen because of earlier results, only the budget's limit is guaranteed."
             ));
@@ -119,7 +129,9 @@ fn accounting(preview: &JoinPreview) -> Vec<String> {
         (None, _) => {}
     }
     if preview.costs.as_ref().is_some_and(|price| price.period.is_some()) {
-        lines.push("The budget starts again in each period, but the losses of different periods add up.".to_owned());
+        lines.push(
+            "The budget starts again in each period, but the losses of different periods add up.".to_owned(),
+        );
     }
     lines
 }
@@ -128,10 +140,16 @@ fn cost(terms: &Terms<'_>) -> Clause {
     let Terms { preview, chosen, .. } = *terms;
     let limit = chosen.choice.budget.filter(|_| chosen.follows);
     let epsilon = format_epsilon(preview.reveals.epsilon);
-    let mut sentences = vec![format!("ε = {epsilon} per {}{}", terms.unit(), repetition(terms, limit))];
+    let mut sentences = vec![format!(
+        "ε = {epsilon} per {}{}",
+        terms.unit(),
+        repetition(terms, limit)
+    )];
     let own_limit = preview.costs.as_ref().map(|price| price.epsilon_limit);
     if let Some(lower) = own_limit.filter(|own| limit.is_some_and(|limit| *own < limit)) {
-        sentences.push(format!("The data's own budget of ε = {lower} is lower, and applies too"));
+        sentences.push(format!(
+            "The data's own budget of ε = {lower} is lower, and applies too"
+        ));
     }
     if preview.noisy_send_time {
         sentences.push("A tenth of each charge pays for the send time, and is never refunded".to_owned());
@@ -140,7 +158,8 @@ fn cost(terms: &Terms<'_>) -> Clause {
     let unchosen = "The cost can be higher for a dataset that has to be sampled.";
     let unregistered = "There is no budget to charge until the dataset is registered.";
     // A feedback series also has no price if the dataset waits for a later window.
-    let lacks_budget = own_limit.is_none() && !preview.dataset.is_empty() && chosen.kind != JoinKind::Feedback;
+    let lacks_budget =
+        own_limit.is_none() && !preview.dataset.is_empty() && chosen.kind != JoinKind::Feedback;
     Clause::new(ClauseCode::Cost, sentences.join(". "))
         .lines(recurs(preview, chosen).then_some(each_window))
         .lines((chosen.data == ChosenData::Unchosen).then_some(unchosen))
@@ -157,7 +176,11 @@ fn repetition(terms: &Terms<'_>, limit: Option<f64>) -> String {
             format!(", and again for each later window, up to ε = {limit} in total")
         }
         (JoinKind::Feedback, Some(limit)) => {
-            let releases = if terms.facts.follows_releases { "for each new release or " } else { "" };
+            let releases = if terms.facts.follows_releases {
+                "for each new release or "
+            } else {
+                ""
+            };
             format!(", and again {releases}if a window fails without a refund, up to ε = {limit} in total")
         }
         (JoinKind::Campaign, Some(limit)) => {
@@ -171,14 +194,20 @@ fn repetition(terms: &Terms<'_>, limit: Option<f64>) -> String {
 /// What a charge takes of one budget, as fractions of the whole, because ε does not add up.
 fn budget(price: &Price) -> Clause {
     let percent = |rho: f64| format!("{:.1}%", 100.0 * rho / price.rho_limit);
-    let Price { source, epsilon_limit, .. } = price;
+    let Price {
+        source,
+        epsilon_limit,
+        ..
+    } = price;
     let cost = percent(price.rho_cost);
     let summary = if price.per_person {
         let outcome = price
             .rho_after
             .map_or("nobody can afford it", |_| "whoever cannot afford it is left out");
         let period = Period::suffix(price.period);
-        format!("{cost} of each person's budget in population '{source}' (ε = {epsilon_limit}{period}); {outcome}")
+        format!(
+            "{cost} of each person's budget in population '{source}' (ε = {epsilon_limit}{period}); {outcome}"
+        )
     } else {
         let whose = match source.is_empty() {
             true => "the organisation's budget".to_owned(),
@@ -191,25 +220,38 @@ fn budget(price: &Price) -> Clause {
         let before = percent(price.rho_before);
         format!("{cost} of {whose} (ε = {epsilon_limit}): {before} remaining before, {after}")
     };
-    let severity = price.rho_after.map_or(ClauseSeverity::Warning, |_| ClauseSeverity::Info);
+    let severity = price
+        .rho_after
+        .map_or(ClauseSeverity::Warning, |_| ClauseSeverity::Info);
     Clause::new(ClauseCode::Budget, summary).at(severity)
 }
 
 /// The budget that a dataset needs if it also trains a new version.
 fn loop_budget(terms: &Terms<'_>) -> Option<Clause> {
-    let Terms { preview, facts, chosen } = *terms;
+    let Terms {
+        preview,
+        facts,
+        chosen,
+    } = *terms;
     let [campaign, needed] = facts.loop_budget?;
     let known = preview.costs.as_ref().map(|price| price.epsilon_limit);
     let planned = known.or(chosen.data_budget).or(chosen.choice.budget);
     let advice = match (chosen.data, known) {
         (ChosenData::Registered, Some(limit)) if limit < needed => {
-            format!("; this dataset's is fixed at {limit}, so such a campaign may leave nothing for these reports")
+            format!(
+                "; this dataset's is fixed at {limit}, so such a campaign may leave nothing for these reports"
+            )
         }
-        (ChosenData::UnreadFile | ChosenData::CountedFile, _) if planned.is_some_and(|limit| limit < needed) => {
-            format!("; to allow that, pass --budget {needed} now, because a dataset's budget cannot be raised")
+        (ChosenData::UnreadFile | ChosenData::CountedFile, _)
+            if planned.is_some_and(|limit| limit < needed) =>
+        {
+            format!(
+                "; to allow that, pass --budget {needed} now, because a dataset's budget cannot be raised"
+            )
         }
         _ => String::new(),
     };
-    let summary = format!("these reports and a campaign at ε = {campaign} need a budget of ε = {needed}{advice}");
+    let summary =
+        format!("these reports and a campaign at ε = {campaign} need a budget of ε = {needed}{advice}");
     Some(Clause::new(ClauseCode::LoopBudget, summary))
 }

@@ -17,15 +17,22 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
     vec![
         Some(data(terms)),
         is_file.then(|| {
-            let summary = "joining registers the file, and if the node already knows its rows, it shares their budget";
+            let summary =
+                "joining registers the file, and if the node already knows its rows, it shares their budget";
             Clause::new(ClauseCode::Unregistered, summary)
         }),
         conditions.map(|names| {
-            Clause::new(ClauseCode::Conditions, format!("tested: the score overall, and by {names}"))
+            Clause::new(
+                ClauseCode::Conditions,
+                format!("tested: the score overall, and by {names}"),
+            )
         }),
         Some(report(terms)),
         (!chosen.send_data_to.is_empty()).then(|| {
-            let summary = format!("the records themselves are sent to {}", chosen.send_data_to.join(", "));
+            let summary = format!(
+                "the records themselves are sent to {}",
+                chosen.send_data_to.join(", ")
+            );
             Clause::new(ClauseCode::RecordsSent, summary)
                 .at(ClauseSeverity::Danger)
                 .line("None of the protections in these terms applies to those servers.")
@@ -48,7 +55,11 @@ fn data(terms: &Terms<'_>) -> Clause {
 
 /// How much of which data is in a report.
 fn extent(terms: &Terms<'_>) -> String {
-    let Terms { preview, facts, chosen } = *terms;
+    let Terms {
+        preview,
+        facts,
+        chosen,
+    } = *terms;
     let most = match facts.records_max {
         0 => String::new(),
         most => format!("up to {most} "),
@@ -96,19 +107,28 @@ fn report(terms: &Terms<'_>) -> Clause {
     let leaves = &terms.preview.leaves;
     let sums = plural(leaves.numbers as u64, "sum");
     let report = match terms.chosen.kind {
-        JoinKind::Campaign => "in each step, an encrypted report of sums, such as clipped gradients".to_owned(),
+        JoinKind::Campaign => {
+            "in each step, an encrypted report of sums, such as clipped gradients".to_owned()
+        }
         JoinKind::Challenge | JoinKind::Feedback => format!("an encrypted report of {sums}"),
     };
     let part = |part: &ReportPart| {
-        let words = if part.words.is_empty() { &part.name } else { &part.words };
+        let words = if part.words.is_empty() {
+            &part.name
+        } else {
+            &part.words
+        };
         format!("{words} ({})", plural(part.numbers as u64, "sum"))
     };
-    Clause::new(ClauseCode::Report, format!("{report}, with no records, labels or predictions"))
-        .line(format!(
-            "Each window or round gets one encrypted report of {} with {sums} over all records:",
-            size(leaves.bytes)
-        ))
-        .lines(leaves.parts.iter().map(part))
+    Clause::new(
+        ClauseCode::Report,
+        format!("{report}, with no records, labels or predictions"),
+    )
+    .line(format!(
+        "Each window or round gets one encrypted report of {} with {sums} over all records:",
+        size(leaves.bytes)
+    ))
+    .lines(leaves.parts.iter().map(part))
 }
 
 /// `512 B`, `2.00 KiB`, `1.50 MiB`.

@@ -12,7 +12,9 @@ pub fn scope(preview: &JoinPreview, chosen: &Chosen) -> Vec<String> {
     let campaign = preview.series.as_ref().and_then(|facts| facts.campaign.as_ref());
     let mut sentences = Vec::from_iter(campaign.map(campaign_outcome));
     sentences.push(match (chosen.data, chosen.kind) {
-        (ChosenData::Unchosen, JoinKind::Campaign) => "The ε shown is for all steps of the campaign.".to_owned(),
+        (ChosenData::Unchosen, JoinKind::Campaign) => {
+            "The ε shown is for all steps of the campaign.".to_owned()
+        }
         (ChosenData::Unchosen, _) => "The ε shown is for one window.".to_owned(),
         (ChosenData::Traffic, _) => traffic_scope(preview),
         _ => dataset_scope(chosen),
@@ -60,7 +62,11 @@ fn traffic_scope(preview: &JoinPreview) -> String {
         true => "each window that a person enters",
         false => "all windows, because a record enters only one",
     };
-    let later = match preview.series.as_ref().is_some_and(|facts| facts.follows_releases) {
+    let later = match preview
+        .series
+        .as_ref()
+        .is_some_and(|facts| facts.follows_releases)
+    {
         true => " Later windows may evaluate newer releases of these models, without a new approval.",
         false => "",
     };
@@ -97,14 +103,21 @@ fn dataset_scope(chosen: &Chosen) -> String {
 }
 
 fn until(terms: &Terms<'_>) -> Clause {
-    let Terms { preview, facts, chosen } = *terms;
+    let Terms {
+        preview,
+        facts,
+        chosen,
+    } = *terms;
     let end = match (chosen.kind, &facts.ends_on, &facts.campaign) {
         (JoinKind::Challenge, ..) if chosen.follows => String::new(),
         (JoinKind::Challenge, ..) => "the report is sent, or ".to_owned(),
         (JoinKind::Feedback, Some(day), _) => format!("the series ends on {day}, or "),
         (JoinKind::Feedback, None, _) => "the series ends, or ".to_owned(),
         (JoinKind::Campaign, _, Some(campaign)) => {
-            format!("the campaign ends, after {}, or ", plural(campaign.rounds.into(), "round"))
+            format!(
+                "the campaign ends, after {}, or ",
+                plural(campaign.rounds.into(), "round")
+            )
         }
         (JoinKind::Campaign, _, None) => "the campaign ends, or ".to_owned(),
     };

@@ -7,13 +7,15 @@ use super::{Clause, ClauseCode, ClauseSeverity, Terms};
 use crate::challenges::{JoinPreview, Mode, PreviewedModel};
 use crate::marketplace::fingerprinted;
 
-const NO_MODEL: &str = "The node computes each report itself, and sends it at a time that does not depend on your records.";
+const NO_MODEL: &str =
+    "The node computes each report itself, and sends it at a time that does not depend on your records.";
 const ISOLATED: &str = "Each record gets its own process and a fixed time, so that a model cannot carry information from one record to \
     another. A model that this node verifies to be stateless needs neither.";
 const CONFINED: &str = "The guarantee holds against hostile models.";
 const OBSERVABLE: &str = "Without namespaces, other processes can count the records. Do not serve untrusted Python models during the evaluation.";
 const UNCONFINED: &str = "these models could read your files at this isolation level, so your records are private only if the models are honest";
-const VENDOR_CODE: &str = "a Python model runs its own code, which isolation cannot check, so you must trust its vendor";
+const VENDOR_CODE: &str =
+    "a Python model runs its own code, which isolation cannot check, so you must trust its vendor";
 /// What trusted mode assumes, in the words of `docs/explanation/privacy.md`.
 const TRUSTED: [&str; 3] = [
     "One assumption replaces a process for each record and a padded send time, and Fieldmark does not enforce it: the model scores each \
@@ -56,10 +58,13 @@ fn models(preview: &JoinPreview) -> Clause {
         Some(format!("{} was withdrawn: {reason}", name(model)))
     });
     let external = "Models marked “your own” run outside Fieldmark, which does not isolate them.";
-    Clause::new(ClauseCode::Models, Vec::from_iter(preview.models.iter().map(name)).join(", "))
-        .lines(preview.models.iter().map(describe))
-        .lines(withdrawn)
-        .lines((!preview.models.iter().all(PreviewedModel::is_release)).then_some(external))
+    Clause::new(
+        ClauseCode::Models,
+        Vec::from_iter(preview.models.iter().map(name)).join(", "),
+    )
+    .lines(preview.models.iter().map(describe))
+    .lines(withdrawn)
+    .lines((!preview.models.iter().all(PreviewedModel::is_release)).then_some(external))
 }
 
 fn name(model: &PreviewedModel) -> String {
@@ -87,7 +92,11 @@ fn isolated(preview: &JoinPreview) -> Clause {
         .line(ISOLATED)
         .lines(level_line(preview))
         .lines((confining.is_some() && is_checkable).then_some(CONFINED))
-        .lines(confining.is_some_and(|level| level < IsolationLevel::Full).then_some(OBSERVABLE))
+        .lines(
+            confining
+                .is_some_and(|level| level < IsolationLevel::Full)
+                .then_some(OBSERVABLE),
+        )
 }
 
 fn trusted(preview: &JoinPreview) -> Clause {

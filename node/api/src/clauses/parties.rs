@@ -58,8 +58,15 @@ pub fn shows(preview: &JoinPreview, task: &Task, totals: Option<&str>) -> Vec<St
         true => "your mean gradients or features, and scores",
         false => "your record count and each model's score",
     });
-    let mut lines = vec![format!("ε protects a single record or person, not your totals, such as {totals}.")];
-    lines.extend(disclosures(&task.eligibility, task.min_batch, is_campaign, PerSite::of(task)));
+    let mut lines = vec![format!(
+        "ε protects a single record or person, not your totals, such as {totals}."
+    )];
+    lines.extend(disclosures(
+        &task.eligibility,
+        task.min_batch,
+        is_campaign,
+        PerSite::of(task),
+    ));
     let extra = &task.statistics.extra;
     let fixed = [
         (!preview.models.is_empty(), FETCHED),
@@ -67,7 +74,12 @@ pub fn shows(preview: &JoinPreview, task: &Task, totals: Option<&str>) -> Vec<St
         (preview.operator_domain.is_some(), DOMAIN_CHECKED),
         (extra.starts_with_history, HISTORY),
     ];
-    lines.extend(fixed.into_iter().filter(|(applies, _)| *applies).map(|(_, line)| line.to_owned()));
+    lines.extend(
+        fixed
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, line)| line.to_owned()),
+    );
     lines.extend(extra.default_label.iter().map(|label| {
         format!(
             "A request that has no label after the series' label delay is scored as '{label}'. Import all other labels in time, \
@@ -90,7 +102,10 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
         purpose.or_else(|| Some(Clause::new(ClauseCode::Purpose, "not stated"))),
         stated(ClauseCode::Contact, "contact: ", facts.contact.as_deref()),
         Some(committee(terms)),
-        Some(Clause::new(ClauseCode::Eligibility, eligible(&preview.eligibility, &preview.eligible))),
+        Some(Clause::new(
+            ClauseCode::Eligibility,
+            eligible(&preview.eligibility, &preview.eligible),
+        )),
         (preview.eligibility == "open").then(|| {
             let summary = "a single party could send all other reports and read your totals";
             Clause::new(ClauseCode::Open, summary).at(ClauseSeverity::Warning)
@@ -129,7 +144,9 @@ fn committee(terms: &Terms<'_>) -> Clause {
     let all = seat_names(preview, |_| true);
     let seats = preview.committee.iter().map(seat);
     if !terms.is_protected() {
-        let summary = format!("{all}. You trust none of them, so nothing prevents them from colluding to read your report");
+        let summary = format!(
+            "{all}. You trust none of them, so nothing prevents them from colluding to read your report"
+        );
         return Clause::new(ClauseCode::UntrustedCommittee, summary)
             .at(ClauseSeverity::Danger)
             .lines(seats);
@@ -146,13 +163,18 @@ fn committee(terms: &Terms<'_>) -> Clause {
         ),
         Some(PerSite::Comparison) => (
             "they read only the noisy sum of each round, and your report to the comparison with noise",
-            format!("In a round they publish only the total of at least {least}, and in the comparison each report by itself"),
+            format!(
+                "In a round they publish only the total of at least {least}, and in the comparison each report by itself"
+            ),
         ),
     };
     let public = preview
         .per_site
         .map_or("the noisy sum of all reports", |_| "the noisy results");
-    let summary = format!("{all}, only if all collude{}; everyone sees {public}", assumptions(preview));
+    let summary = format!(
+        "{all}, only if all collude{}; everyone sees {public}",
+        assumptions(preview)
+    );
     Clause::new(ClauseCode::Committee, summary)
         .lines(seats)
         .line("Each aggregator gets a secret share of your report, which reveals nothing on its own.")
@@ -191,7 +213,10 @@ fn assumptions(preview: &JoinPreview) -> String {
             _ => format!("one of {members} is honest"),
         }
     });
-    format!(" (your trust policy assumes that {})", Vec::from_iter(assumed).join(", and that "))
+    format!(
+        " (your trust policy assumes that {})",
+        Vec::from_iter(assumed).join(", and that ")
+    )
 }
 
 fn company_totals(terms: &Terms<'_>) -> Clause {
@@ -202,11 +227,15 @@ fn company_totals(terms: &Terms<'_>) -> Clause {
         false => "the aggregators see that you take part".to_owned(),
     }];
     match preview.min_batch {
-        _ if preview.per_site == Some(PerSite::Report) => facts.push("anyone can estimate your totals".to_owned()),
+        _ if preview.per_site == Some(PerSite::Report) => {
+            facts.push("anyone can estimate your totals".to_owned())
+        }
         0 | 1 => facts.push("anyone can estimate your totals if you report alone".to_owned()),
         least => {
             // A minimum of two has its own clause.
-            facts.extend((least > 2).then(|| "the other companies together can estimate your totals".to_owned()));
+            facts.extend(
+                (least > 2).then(|| "the other companies together can estimate your totals".to_owned()),
+            );
             facts.push(match is_campaign {
                 true => "anyone can estimate your totals by subtracting a result without your report".to_owned(),
                 false => format!(
@@ -220,7 +249,12 @@ fn company_totals(terms: &Terms<'_>) -> Clause {
 }
 
 /// Who can isolate a company's report, and who sees that it took part.
-fn disclosures(eligibility: &Eligibility, min_batch: u32, is_campaign: bool, per_site: Option<PerSite>) -> Vec<String> {
+fn disclosures(
+    eligibility: &Eligibility,
+    min_batch: u32,
+    is_campaign: bool,
+    per_site: Option<PerSite>,
+) -> Vec<String> {
     let others = other_participants(eligibility).to_owned();
     let elimination = "companies that reveal their own rows narrow down which one is yours.";
     let mut lines = match per_site {
@@ -228,13 +262,25 @@ fn disclosures(eligibility: &Eligibility, min_batch: u32, is_campaign: bool, per
             format!("Anyone can read your totals, up to the noise, however many take part; {elimination}"),
             others,
         ],
-        None | Some(PerSite::Comparison) => vec![within_result(min_batch), others, between_results(min_batch, is_campaign)],
+        None | Some(PerSite::Comparison) => vec![
+            within_result(min_batch),
+            others,
+            between_results(min_batch, is_campaign),
+        ],
     };
     if per_site == Some(PerSite::Comparison) {
-        lines.push(format!("In the comparison, anyone can read your totals, up to the noise; {elimination}"));
+        lines.push(format!(
+            "In the comparison, anyone can read your totals, up to the noise; {elimination}"
+        ));
     }
-    let who = if is_campaign { "Everyone sees" } else { "The aggregators see" };
-    lines.push(format!("{who} that you took part, and when. The number of companies is public."));
+    let who = if is_campaign {
+        "Everyone sees"
+    } else {
+        "The aggregators see"
+    };
+    lines.push(format!(
+        "{who} that you took part, and when. The number of companies is public."
+    ));
     lines
 }
 
@@ -242,7 +288,9 @@ fn within_result(min_batch: u32) -> String {
     let subtraction = match min_batch {
         0 | 1 => "A result may consist of your report alone: anyone can then".to_owned(),
         2 => "A result may have only 2 companies: the other can then subtract its own report and".to_owned(),
-        count => format!("A result may have only {count} companies: the others together can subtract their reports and"),
+        count => format!(
+            "A result may have only {count} companies: the others together can subtract their reports and"
+        ),
     };
     format!("{subtraction} read your totals, up to the noise.")
 }
@@ -262,15 +310,21 @@ fn between_results(min_batch: u32, is_campaign: bool) -> String {
 
 fn other_participants(eligibility: &Eligibility) -> &'static str {
     match eligibility {
-        Eligibility::List(_) => "The eligible identities are public. Check that they are independent parties.",
+        Eligibility::List(_) => {
+            "The eligible identities are public. Check that they are independent parties."
+        }
         Eligibility::Invited(_) => {
             "The admitted identities are public. The operator can invite more later, including identities of its own."
         }
         Eligibility::Members => {
             "Every member may take part, including later ones. An administrator can admit identities of its own."
         }
-        Eligibility::EndorsedBy(_) => "The endorsed identities are public. An endorser can admit identities of its own.",
-        _ => "Anyone may take part, so all other reports could come from a single party, however many there are.",
+        Eligibility::EndorsedBy(_) => {
+            "The endorsed identities are public. An endorser can admit identities of its own."
+        }
+        _ => {
+            "Anyone may take part, so all other reports could come from a single party, however many there are."
+        }
     }
 }
 
@@ -284,7 +338,12 @@ mod tests {
         for (eligibility, min_batch, is_campaign, expected) in [
             (Eligibility::List(keys()), 1, false, "your report alone"),
             (Eligibility::List(keys()), 2, false, "subtract its own report"),
-            (Eligibility::List(keys()), 3, true, "Everyone sees that you took part"),
+            (
+                Eligibility::List(keys()),
+                3,
+                true,
+                "Everyone sees that you took part",
+            ),
             (Eligibility::EndorsedBy(keys()), 3, false, "identities of its own"),
             (Eligibility::Open, 50, false, "only 50 companies"),
         ] {

@@ -28,7 +28,10 @@ impl Assumed {
     /// The outer error when the store fails or is damaged, and the inner one if the source would not take the dataset.
     pub fn writes(&self, store: &dyn Read) -> Checked<Batch> {
         let Dataset {
-            name, source, persons, ..
+            name,
+            source,
+            persons,
+            ..
         } = &self.dataset;
         let has_budget = or_refuse!(budgets::closed(budgets::filter(store, source))?).is_some();
         let budget = SourceBudget {

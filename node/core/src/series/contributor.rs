@@ -456,7 +456,9 @@ impl Contributor {
             return not_found("task", task.short());
         };
         let mode = match &join.scored {
-            Some(scored) if scored.task != task => return refuse("invalid", "the sums are for another window"),
+            Some(scored) if scored.task != task => {
+                return refuse("invalid", "the sums are for another window");
+            }
             Some(_) => or_refuse!(supports(&view.task, Mode::Trusted).map(|()| Mode::Trusted)),
             None if join.is_dry_run => join.mode,
             None => Mode::Isolated,
@@ -469,7 +471,12 @@ impl Contributor {
         if join.scored.as_ref().is_some_and(|scored| scored.vendor_trust) {
             consent.rest_on(&task, Some(TrustBasis::Vendors));
         }
-        let joined = self.join_under(ctx, &mut consent, (&view, join.dataset()), (mode, join.scored.clone()))?;
+        let joined = self.join_under(
+            ctx,
+            &mut consent,
+            (&view, join.dataset()),
+            (mode, join.scored.clone()),
+        )?;
         if !join.is_dry_run {
             self.advance(ctx, blobs, view.batch())?;
         }

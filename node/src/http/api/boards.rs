@@ -167,7 +167,11 @@ pub(crate) async fn cosign(handle: NodeHandle, Path(reference): Path<String>) ->
 pub(crate) async fn bind_name(handle: NodeHandle, request: Request, next: Next) -> Response {
     let rest = request.uri().path().strip_prefix("/api/v1/challenges/");
     if let Some(reference) = rest.and_then(|rest| rest.split('/').next()) {
-        bind(&handle, percent_decode_str(reference).decode_utf8_lossy().into_owned()).await;
+        bind(
+            &handle,
+            percent_decode_str(reference).decode_utf8_lossy().into_owned(),
+        )
+        .await;
     }
     next.run(request).await
 }

@@ -3,8 +3,8 @@
 use std::fs::File;
 
 use fieldmark_api::campaigns::{
-    CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, LeftCampaign, OwnPart,
-    StepCharge, StopCampaign, StoppedCampaign, VerifiedCampaign,
+    CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, LeftCampaign, OwnPart, StepCharge,
+    StopCampaign, StoppedCampaign, VerifiedCampaign,
 };
 use fieldmark_api::challenges::{Mistake, ShowWindow};
 use fieldmark_api::series::JoinKind;

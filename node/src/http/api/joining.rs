@@ -87,7 +87,8 @@ pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
     for release in view.task.statistics.releases.iter().filter(|_| needs_files) {
         is_fetching |= !blobs::is_runnable(&handle.store, release)?;
     }
-    let data = file_of(&handle.store, &view.task, &own.dataset)?.map(|data| data.with_label_map(&own.label_map));
+    let data =
+        file_of(&handle.store, &view.task, &own.dataset)?.map(|data| data.with_label_map(&own.label_map));
     Ok(Some(OwnContribution {
         state: own.name().to_owned(),
         detail: own.explained(),
@@ -128,7 +129,9 @@ pub(crate) async fn run_time(
         .await?
         .task
         .task;
-    let data = dataset.map(|name| file_of(&handle.store, &task, &name)).transpose()?;
+    let data = dataset
+        .map(|name| file_of(&handle.store, &task, &name))
+        .transpose()?;
     let records = data
         .as_ref()
         .map_or(Records::Typical, |data| Records::Known(data.as_ref()));

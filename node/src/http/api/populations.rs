@@ -101,7 +101,11 @@ fn declare_records(node: &NodeHandle, add: &AddDataset, dataset: &mut Dataset) -
 }
 
 /// Counts the persons of a dataset, and those whom its population knows.
-pub(super) fn count_persons(node: &NodeHandle, dataset: &Dataset, roster: &Roster) -> Result<DatasetPersons, Failure> {
+pub(super) fn count_persons(
+    node: &NodeHandle,
+    dataset: &Dataset,
+    roster: &Roster,
+) -> Result<DatasetPersons, Failure> {
     let mut count = 0;
     let mut known = KnownPersons::default();
     in_chunks(roster, |persons| {

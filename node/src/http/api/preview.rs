@@ -93,7 +93,9 @@ pub(super) fn of(
             for_window(node, &store, &mut shown, &found.task, data.as_ref())?;
             if let Some(data) = data.as_ref().filter(|_| depth == Depth::Records) {
                 findings = private_eval::warnings(node, task, data);
-                findings.warnings.extend(private_eval::input_warnings(node, task, data));
+                findings
+                    .warnings
+                    .extend(private_eval::input_warnings(node, task, data));
             }
         }
     }
@@ -102,7 +104,9 @@ pub(super) fn of(
     }
     add_totals(&store, &mut shown, join)?;
     shown.shows = clauses::shows(&shown, task, totals(offer));
-    shown.shows.extend(protection(&task.statistics.extra).map(str::to_owned));
+    shown
+        .shows
+        .extend(protection(&task.statistics.extra).map(str::to_owned));
     shown.shows.extend(data_read(&task.statistics.extra));
     Ok((shown, findings))
 }
@@ -123,8 +127,10 @@ fn for_window(
         let rho = contributor::with_time(view, rho);
         shown.reveals = reveals(task, epsilon_of(rho, delta), Some(rho))?;
     }
-    let may_spend_time = shown.mode == Mode::Isolated && read_policy(node.home.path()).allows_noisy_send_time();
-    let (costs, organisation) = contributor::window_prices(store, view, &shown.dataset, may_spend_time)?.unzip();
+    let may_spend_time =
+        shown.mode == Mode::Isolated && read_policy(node.home.path()).allows_noisy_send_time();
+    let (costs, organisation) =
+        contributor::window_prices(store, view, &shown.dataset, may_spend_time)?.unzip();
     shown.costs = costs;
     shown.organisation = organisation.flatten();
     Ok(())
@@ -198,7 +204,9 @@ fn totals(offer: &Offer) -> Option<&'static str> {
         true if campaign.runs_model() => {
             "your record count, the distribution of each column and how it relates to the model's errors, and scores"
         }
-        true => "your record count, the distribution of each column and how it relates to the label, and scores",
+        true => {
+            "your record count, the distribution of each column and how it relates to the label, and scores"
+        }
         false => "your record count and the distribution of each column and of the label",
     })
 }
@@ -209,7 +217,9 @@ fn draw(node: &NodeHandle, preview: &mut JoinPreview, task: &Task, data: &Datase
     let costs_more = !task.covers_exchange() || task.statistics.extra.positives_max != 0;
     preview.sampled = costs_more && data.declaration().exceeds(task.statistics.records_max);
     match depth {
-        Depth::Terms { opens_media: true } if datasets::has_media(data.path.as_ref(), &datasets::reading(data)) => {
+        Depth::Terms { opens_media: true }
+            if datasets::has_media(data.path.as_ref(), &datasets::reading(data)) =>
+        {
             drop(node.checked.open(&data.path, &datasets::reading(data)));
         }
         Depth::Terms { .. } => {}

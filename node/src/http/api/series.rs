@@ -28,7 +28,10 @@ fn consent_rows(node: &NodeHandle) -> Result<Vec<ConsentRow>, Failure> {
     let mut rows = consent::list(&node.store)?;
     if read_policy(node.home.path()).requires_approval() {
         let unapproved = approval::unapproved(&node.store, node.runners.config().sandbox.level())?;
-        for row in rows.iter_mut().filter(|row| row.follows && unapproved.contains(&row.series)) {
+        for row in rows
+            .iter_mut()
+            .filter(|row| row.follows && unapproved.contains(&row.series))
+        {
             let reason = format!(
                 "'{}' is stopped, because policy.toml requires approval and none covers it; join it again to request one",
                 row.name

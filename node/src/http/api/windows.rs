@@ -50,7 +50,9 @@ pub(super) fn expected(
             let has_source = matches!(&plan.join.source, Source::Traffic(chosen) if chosen.source.is_some());
             shown.costs = (price.per_person || has_source).then(|| Price::clone(price));
             let mut expected = expectation(node, found, shown.clone(), outlook.warnings)?;
-            expected.warnings.extend(dataset::reported_before(node, &found.task)?);
+            expected
+                .warnings
+                .extend(dataset::reported_before(node, &found.task)?);
             expected.traffic.clone_from(&enrolment.traffic);
             expected.own_forecast = outlook.forecast;
             expected.first_window_at_ms = Some(*opens_at_ms);
@@ -210,7 +212,13 @@ pub(super) async fn add_run_time(
     };
     let is_here = |release| blobs::is_runnable(&handle.store, release).is_ok_and(|is_here| is_here);
     if is_timed && task.statistics.releases.iter().all(is_here) {
-        match Box::pin(joining::timed(handle, task, private_eval::Records::Known(data.as_ref()))).await {
+        match Box::pin(joining::timed(
+            handle,
+            task,
+            private_eval::Records::Known(data.as_ref()),
+        ))
+        .await
+        {
             Err(failure) if failure.code == "conflict" => expected.warnings.push(failure.message),
             timed => expected.run_time = Some(timed?.0),
         }

@@ -145,7 +145,10 @@ fn changed_terms_and_a_skipped_window_are_reported() {
         needs_open: true,
     });
     let remedy = check(&consent).problems.remove(0).remedy;
-    assert!(remedy.contains("`fieldmark challenge join live --follow --open`"), "{remedy}");
+    assert!(
+        remedy.contains("`fieldmark challenge join live --follow --open`"),
+        "{remedy}"
+    );
     consent.follows = false;
     assert_eq!(names(check(&consent).problems), "");
 }

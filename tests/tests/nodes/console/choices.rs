@@ -175,8 +175,10 @@ impl<'a> Owner<'a> {
         fs::write(self.network.path(&format!("{name}.csv")), text)?;
         let persons = population.map(|name| format!("--person customer --population {name}"));
         let persons = persons.unwrap_or_default();
-        self.ask(&format!("data add {name}.csv --name {name} --budget 20 {persons}"))
-            .map(drop)
+        self.ask(&format!(
+            "data add {name}.csv --name {name} --budget 20 {persons}"
+        ))
+        .map(drop)
     }
 
     /// Clicks an element, and waits for the next page.
@@ -213,12 +215,15 @@ impl<'a> Owner<'a> {
         self.ensure_shows("#join:disabled")?;
         self.ensure_shows("#stale:not([hidden])")?;
         // A browser without scripts leaves the button enabled.
-        self.page.eval("document.getElementById('join').disabled = false")?;
+        self.page
+            .eval("document.getElementById('join').disabled = false")?;
         self.press("#join")?;
         self.page.wait_for_text("#notice", "nothing was joined")?;
         assert_eq!(self.consent(self.series)?, None);
         assert_eq!(self.ask("consents")?.pointer("/approvals/0"), None);
-        let shown = self.page.eval(&format!("document.querySelector({field:?}).value"))?;
+        let shown = self
+            .page
+            .eval(&format!("document.querySelector({field:?}).value"))?;
         assert_eq!(shown, submitted);
         self.ensure_shows("#join:enabled")
     }

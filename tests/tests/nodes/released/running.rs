@@ -116,7 +116,10 @@ impl Network {
         let listed = self.ask(name, "consents")?;
         let consents = at(&listed, "/consents")?.as_array().context("no consents")?;
         let is_running = |consent: &Value| consent.get("blocked").is_none_or(Value::is_null);
-        ensure!(!consents.is_empty() && consents.iter().all(is_running), "{listed}");
+        ensure!(
+            !consents.is_empty() && consents.iter().all(is_running),
+            "{listed}"
+        );
         Ok(())
     }
 

@@ -63,7 +63,9 @@ fn dry_run(preview: &JoinPreview) -> String {
 }
 
 fn has(preview: &JoinPreview, chosen: &Chosen, code: ClauseCode) -> bool {
-    clauses::of(preview, chosen).iter().any(|clause| clause.code == code)
+    clauses::of(preview, chosen)
+        .iter()
+        .any(|clause| clause.code == code)
 }
 
 #[track_caller]
@@ -105,8 +107,17 @@ fn a_preview_with_results_for_each_site_does_not_promise_a_sum() {
     let text = dry_run(&preview);
     let first = text.lines().next().unwrap();
     assert_mentions(first, &["This challenge publishes your company's own totals"]);
-    assert_mentions(&text, &["The aggregators know which row is yours", "at most 300 positive records"]);
-    assert!(!text.contains("noisy sum") && !text.contains("no two results"), "{text}");
+    assert_mentions(
+        &text,
+        &[
+            "The aggregators know which row is yours",
+            "at most 300 positive records",
+        ],
+    );
+    assert!(
+        !text.contains("noisy sum") && !text.contains("no two results"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -146,13 +157,18 @@ fn protection_from_hostile_models_is_promised_only_where_they_are_confined() {
         let text = dry_run(&preview);
         assert!(text.contains(&format!("Isolation level: {level} (")), "{text}");
         assert_eq!(text.contains("holds against hostile"), is_promised, "{text}");
-        assert_eq!(text.contains("must trust its vendor"), runtime == "python", "{text}");
+        assert_eq!(
+            text.contains("must trust its vendor"),
+            runtime == "python",
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn trusted_mode_states_its_assumption_as_the_documentation_does() {
-    let assumption = "model scores each record from that record alone, and does not signal through its timing or failures";
+    let assumption =
+        "model scores each record from that record alone, and does not signal through its timing or failures";
     let documentation = include_str!("../../../../../docs/explanation/privacy.md");
     let documentation = Vec::from_iter(documentation.split_whitespace()).join(" ");
     assert!(documentation.contains(assumption) && !dry_run(&preview()).contains(assumption));
@@ -232,8 +248,14 @@ fn an_operators_words_are_cut_on_the_screen_and_never_reach_the_terminal_as_cont
     let all = clauses::of(&preview, &with_dataset(JoinKind::Challenge));
     let short = screen(JoinKind::Challenge, "signs", &all);
     let full = in_full(&all);
-    assert!(!short.contains("w the end") && full.contains("w the end"), "{short}\n{full}");
+    assert!(
+        !short.contains("w the end") && full.contains("w the end"),
+        "{short}\n{full}"
+    );
     for text in [short, full] {
-        assert!(!text.contains('\u{1b}') && !text.contains("\ncost  none"), "{text}");
+        assert!(
+            !text.contains('\u{1b}') && !text.contains("\ncost  none"),
+            "{text}"
+        );
     }
 }

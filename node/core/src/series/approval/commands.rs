@@ -325,7 +325,9 @@ fn carry_out(
     machines.consents.changed();
     match approved.target {
         // Only the command has the credentials of its model servers.
-        Target::Window(_) if approved.mode == Mode::Trusted && approved.scored.is_none() => Ok(Ok(Joined::Later)),
+        Target::Window(_) if approved.mode == Mode::Trusted && approved.scored.is_none() => {
+            Ok(Ok(Joined::Later))
+        }
         _ => join::run(ctx, machines, &approved),
     }
 }

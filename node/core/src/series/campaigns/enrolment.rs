@@ -155,7 +155,12 @@ pub(in crate::series) fn join(ctx: &mut Context<'_>, campaign: RecordId, join: &
 }
 
 /// Accepts a repeated join if it makes the same choice.
-fn join_again(ctx: &mut Context<'_>, view: &CampaignView, before: &Enrolment, join: &Join) -> Checked<Joined> {
+fn join_again(
+    ctx: &mut Context<'_>,
+    view: &CampaignView,
+    before: &Enrolment,
+    join: &Join,
+) -> Checked<Joined> {
     let has_same_map = before.label_map == join.label_map;
     let is_same = before.dataset == join.dataset() && Some(before.epsilon_max) == join.limit;
     if has_same_map && is_same && before.mode == join.mode {

@@ -32,7 +32,10 @@ impl Consent {
                 None => return Ok(None),
             }
         };
-        Ok(Some(format!("'{}' is paused at no cost, because {cause}", self.name)))
+        Ok(Some(format!(
+            "'{}' is paused at no cost, because {cause}",
+            self.name
+        )))
     }
 
     /// The join that it waits for, if an earlier release stored it on terms that today's defaults forbid. A campaign never waits,

@@ -139,7 +139,10 @@ impl Taking {
     }
 
     fn with(node: Node, work_ms: u64, result: &Result<Vec<u64>, String>) -> Self {
-        let join = Command::from(Join::with_dataset(Target::Window(tasks::tasks(node.store()).unwrap()[0].id), "july"));
+        let join = Command::from(Join::with_dataset(
+            Target::Window(tasks::tasks(node.store()).unwrap()[0].id),
+            "july",
+        ));
         let command = Box::new(join);
         Self {
             inputs: vec![(node.now, Input::Command { id: 1, command })],
@@ -231,7 +234,10 @@ fn whoever_is_too_late_by_a_wrong_clock_is_told_so() {
         result: Ok(wire::RpcResponse { body }.encode_to_vec()),
     };
     node.driver.step([(now, answer)]).unwrap();
-    let join = Command::from(Join::with_dataset(Target::Window(tasks::tasks(node.store()).unwrap()[0].id), "july"));
+    let join = Command::from(Join::with_dataset(
+        Target::Window(tasks::tasks(node.store()).unwrap()[0].id),
+        "july",
+    ));
     let refused = node.command(join).unwrap_err().message;
     let cause = "the window is closed; the clock of this machine is 61 minutes ahead of its only peer";
     assert_eq!(refused, cause);

@@ -162,8 +162,7 @@ impl Resolver<'_> {
                 "`scored` applies to one window of a challenge"
             }
             (Target::Window(task), _) if request.scored.iter().any(|scored| scored.task != task) => {
-                let message =
-                    "the window closed while the records were scored; nothing was charged, so join the next one";
+                let message = "the window closed while the records were scored; nothing was charged, so join the next one";
                 return Err(CommandError::new("conflict", message));
             }
             _ => return Ok(()),
@@ -186,8 +185,9 @@ impl Resolver<'_> {
 
     /// Trust in the vendors is found again, so that it still ends with them.
     fn traffic_mode(&self, join: &mut Join) {
-        let is_chosen =
-            |choice: &&JoinChoice| choice.dataset.is_none() && choice.trust_basis != Some(TrustBasis::Vendors);
+        let is_chosen = |choice: &&JoinChoice| {
+            choice.dataset.is_none() && choice.trust_basis != Some(TrustBasis::Vendors)
+        };
         let earlier = self.standing().filter(is_chosen).map(|choice| choice.mode);
         self.set_mode(join, self.request.mode.or(earlier));
     }
@@ -210,7 +210,9 @@ impl Resolver<'_> {
     fn campaign(&self, join: &mut Join) {
         let (request, kind) = (self.request, self.offered.campaign);
         let earlier = self.standing().and_then(|choice| choice.budget);
-        let default = kind.is_some_and(CampaignKind::is_improvement).then_some(LIMIT_DEFAULT);
+        let default = kind
+            .is_some_and(CampaignKind::is_improvement)
+            .then_some(LIMIT_DEFAULT);
         join.limit = request.limit.or(earlier).or(default);
         // If no model runs, there is none to trust.
         if !kind.is_some_and(CampaignKind::runs_model) {

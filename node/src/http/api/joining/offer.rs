@@ -95,7 +95,9 @@ impl Offer {
     fn trusts_vendors(&self, node: &NodeHandle) -> Result<bool, Failure> {
         let trust = node.home.trust_now()?;
         Ok(match &self.signed {
-            Signed::Window(found) => challenges::entries(&node.store, &found.task, &trust)?.1 == Mode::Trusted,
+            Signed::Window(found) => {
+                challenges::entries(&node.store, &found.task, &trust)?.1 == Mode::Trusted
+            }
             Signed::Campaign(view) => match view.campaign.base() {
                 Some(base) if view.campaign.kind().has_backbone() => catalogue::release(&node.store, &base)?
                     .is_some_and(|base| trust.models_by.contains(&base.author)),

@@ -40,7 +40,9 @@ impl JoinPlan {
         }
         let reply = handle.command(self.join.clone()).await?;
         let joined = reply.value::<Joined>().ok_or_else(models::unexpected)?;
-        Ok(Outcome::Done(Box::pin(self.response(handle, joined, facts)).await?))
+        Ok(Outcome::Done(
+            Box::pin(self.response(handle, joined, facts)).await?,
+        ))
     }
 
     /// The work that only a real join does before its approval. Returns the facts of a feedback series, whose response needs them.
@@ -63,7 +65,9 @@ impl JoinPlan {
         let mut facts = self.facts(handle, Depth::Records).await?;
         let expected = facts.expected.as_mut().ok_or_else(models::unexpected)?;
         let mut reading = self.reading;
-        reading.apart(Box::pin(windows::add_run_time(handle, self, expected))).await?;
+        reading
+            .apart(Box::pin(windows::add_run_time(handle, self, expected)))
+            .await?;
         self.reading = reading;
         if !self.join.options.force {
             windows::refuse_futile(expected)?;
@@ -124,7 +128,11 @@ impl JoinPlan {
         })
     }
 
-    async fn joined_challenge(&self, handle: &NodeHandle, joined: Joined) -> Result<JoinedChallenge, Failure> {
+    async fn joined_challenge(
+        &self,
+        handle: &NodeHandle,
+        joined: Joined,
+    ) -> Result<JoinedChallenge, Failure> {
         let found = self.offer.window()?;
         let challenge = found.challenge.id;
         let named = match tasks::resolve_challenge(&handle.store, &self.request.series) {
@@ -136,7 +144,9 @@ impl JoinPlan {
             _ => None,
         };
         let consent = match self.join.target {
-            Target::Following(_) => read(handle, move |store| Ok(consent::standing(store, &challenge)?)).await?,
+            Target::Following(_) => {
+                read(handle, move |store| Ok(consent::standing(store, &challenge)?)).await?
+            }
             _ => None,
         };
         let notes = match before {

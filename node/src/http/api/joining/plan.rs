@@ -190,7 +190,13 @@ impl JoinPlan {
             }
         }
         if let Some(view) = self.offer.table_campaign().filter(|_| stage >= JoinStage::DryRun) {
-            Box::pin(tables::prepare(handle, view, (name.as_str(), &self.join.label_map), true)).await?;
+            Box::pin(tables::prepare(
+                handle,
+                view,
+                (name.as_str(), &self.join.label_map),
+                true,
+            ))
+            .await?;
         }
         Ok(())
     }

@@ -65,7 +65,9 @@ impl JoinPlan {
             needs_consent: match self.join.target {
                 Target::Window(_) => self.is_new,
                 Target::Feedback(_) => true,
-                Target::Following(_) | Target::Campaign(_) => preview.standing.is_none() || !changes.is_empty(),
+                Target::Following(_) | Target::Campaign(_) => {
+                    preview.standing.is_none() || !changes.is_empty()
+                }
             },
             approves_first: self.approves_first(),
             data_budget: chosen.data_budget,
@@ -99,7 +101,10 @@ impl JoinPlan {
         let (data, traffic) = match &self.verdict {
             Ok(Joined::Traffic { enrolment, price, .. }) => {
                 preview.costs = Some(Price::clone(price));
-                preview.warnings = facts.expected.map(|expected| expected.warnings).unwrap_or_default();
+                preview.warnings = facts
+                    .expected
+                    .map(|expected| expected.warnings)
+                    .unwrap_or_default();
                 let population = price.per_person.then(|| price.source.clone());
                 let stand_in = Dataset {
                     no_population: enrolment.no_population,
@@ -135,7 +140,12 @@ impl JoinPlan {
         }
         if self.request.kind == JoinKind::Challenge && self.join.mode == Mode::Trusted {
             let scoring = self.request.scoring.as_ref().map(|scoring| scoring.isolation);
-            let own = self.join.scored.as_ref().map(|scored| scored.isolation).or(scoring);
+            let own = self
+                .join
+                .scored
+                .as_ref()
+                .map(|scored| scored.isolation)
+                .or(scoring);
             preview.isolation = own.unwrap_or(preview.isolation);
         }
         let expected = match self.request.stage >= JoinStage::Terms {
@@ -182,7 +192,8 @@ impl JoinPlan {
         let is_open = self.verdict.as_ref().is_err_and(|failure| {
             failure.code == NO_ACCESS || matches!(failure.remedy.as_deref(), Some(Remedy::MapColumns))
         });
-        stage <= JoinStage::Terms && (is_open || self.has_invalid_map) || stage == JoinStage::Offer && !self.is_new
+        stage <= JoinStage::Terms && (is_open || self.has_invalid_map)
+            || stage == JoinStage::Offer && !self.is_new
     }
 
     /// The model servers that receive the records themselves.
@@ -236,7 +247,8 @@ impl JoinPlan {
             mode: join.mode,
             trust_basis: TrustBasis::of(join.mode, join.vendor_trust),
             budget: join.limit,
-            version_windows: (join.options.version_windows).filter(|_| self.request.kind == JoinKind::Feedback),
+            version_windows: (join.options.version_windows)
+                .filter(|_| self.request.kind == JoinKind::Feedback),
             label_map: join.label_map.clone(),
         }
     }
@@ -247,7 +259,9 @@ impl JoinPlan {
         let is_later = match &self.verdict {
             Ok(Joined::Dataset(DatasetPlan::NextWindow { .. })) => options.new_records || options.new_budget,
             // Only a version window is open to it, if the latest scheduled one is already paid for.
-            Ok(Joined::Dataset(DatasetPlan::OpenWindow)) => preview.costs.iter().any(|price| price.rho_cost <= 0.0),
+            Ok(Joined::Dataset(DatasetPlan::OpenWindow)) => {
+                preview.costs.iter().any(|price| price.rho_cost <= 0.0)
+            }
             Ok(Joined::Dataset(next)) => next.has_report(),
             _ => false,
         };

@@ -59,7 +59,11 @@ impl JoinPlan {
         }
         // An approver accepts the node's isolation level, so the client must not run the model at a weaker one.
         let level = node.runners.config().sandbox.level();
-        let own = self.request.scoring.as_ref().and_then(|scoring| scoring.isolation);
+        let own = self
+            .request
+            .scoring
+            .as_ref()
+            .and_then(|scoring| scoring.isolation);
         if let Some(own) = own.filter(|own| self.requires_approval && *own < level) {
             let message = format!(
                 "an approval covers the node's isolation level, {level}, but this command has {own}; run it as the node runs"

@@ -216,10 +216,14 @@ async fn post(node: NodeHandle, kind: &str, reference: String, check: Check) -> 
     let response = match kind {
         "challenge" => {
             let body = Json(typed(json!({ "dataset": "rows" })));
-            Box::pin(join_challenge(node, path, at_start(), body)).await.into_response()
+            Box::pin(join_challenge(node, path, at_start(), body))
+                .await
+                .into_response()
         }
         "campaign" => {
-            let body = Json(typed(json!({ "dataset": "rows", "epsilon_max": 3.0, "open": true })));
+            let body = Json(typed(
+                json!({ "dataset": "rows", "epsilon_max": 3.0, "open": true }),
+            ));
             Box::pin(join_campaign(node, path, at_start(), body))
                 .await
                 .into_response()
@@ -252,7 +256,12 @@ fn request(kind: &str, reference: &str, check: Check) -> Value {
 }
 
 async fn post_join(node: &NodeHandle, request: Value) -> (u16, Value) {
-    parts(Box::pin(join(node.clone(), Json(typed(request)))).await.into_response()).await
+    parts(
+        Box::pin(join(node.clone(), Json(typed(request))))
+            .await
+            .into_response(),
+    )
+    .await
 }
 
 /// The plan of a request at an earlier stage.
@@ -330,7 +339,9 @@ async fn a_dry_run_agrees_with_the_join_for_every_check_and_kind() {
             let is_stored = consents.iter().any(|consent| consent.series == id);
             let (status, body) = post_join(&node, request(kind, &reference, check)).await;
             // A stranger's name is an error at every stage.
-            let refusal = plan.get("error").unwrap_or(&plan["planned"]["preview"]["refused"]);
+            let refusal = plan
+                .get("error")
+                .unwrap_or(&plan["planned"]["preview"]["refused"]);
             let holds = match exception(check, kind).unwrap_or(rule) {
                 Joins | Warns(_) => status == 200,
                 Refuses(text) => status >= 400 && refusal.to_string().contains(text),
@@ -356,7 +367,10 @@ async fn the_released_routes_and_the_one_route_file_equal_terms() {
         let facts = &body["approval"]["form"]["preview"]["series"];
         assert!(facts["records_max"].as_u64() > Some(0), "{kind}: {facts}");
         assert_eq!(facts["campaign"].is_object(), kind == "campaign");
-        assert_eq!(facts["ends_on"].is_string(), ["dataset", "traffic"].contains(&kind));
+        assert_eq!(
+            facts["ends_on"].is_string(),
+            ["dataset", "traffic"].contains(&kind)
+        );
         // Only traffic has requests from before the join.
         let shows = body["approval"]["form"]["preview"]["shows"].to_string();
         assert_eq!(shows.contains("of any age"), kind == "traffic", "{shows}");
@@ -371,7 +385,10 @@ async fn an_open_series_is_refused_at_the_offer_and_only_noted_in_a_dry_run() {
         let mut request = request(kind, kind, Check::Nothing);
         request["options"] = json!({});
         let offer = planned(&node, request.clone(), "offer").await;
-        assert_eq!(offer["preview"]["refused"]["remedy"]["kind"], "accept-open", "{offer}");
+        assert_eq!(
+            offer["preview"]["refused"]["remedy"]["kind"], "accept-open",
+            "{offer}"
+        );
         assert_eq!(offer["is_final"], true);
 
         request["options"] = json!({ "dry_run": true });
@@ -425,7 +442,11 @@ async fn a_described_file_gets_the_refusals_about_persons() {
     };
     for (mut registration, contents, expected) in [
         (json!({}), Some(&contents), None),
-        (json!({ "source": "shop" }), Some(&contents), Some("identifies persons")),
+        (
+            json!({ "source": "shop" }),
+            Some(&contents),
+            Some("identifies persons"),
+        ),
         (json!({ "persons_max": 2 }), Some(&contents), Some("more than")),
         // The models may yet explain the column.
         (json!({ "source": "shop" }), None, None),
@@ -438,7 +459,10 @@ async fn a_described_file_gets_the_refusals_about_persons() {
         let refusal = &plan["preview"]["refused"];
         match expected {
             Some(text) => assert!(refusal.to_string().contains(text), "{refusal}"),
-            None => assert!(refusal.is_null() && plan["preview"]["per_person"] == true, "{plan}"),
+            None => assert!(
+                refusal.is_null() && plan["preview"]["per_person"] == true,
+                "{plan}"
+            ),
         }
     }
 }
@@ -468,10 +492,15 @@ async fn each_join_of_one_dataset_keeps_its_own_label_map() {
     );
     let challenge = async |map: &Value| {
         let body = Json(typed(json!({ "dataset": "rows", "label_map": map })));
-        Box::pin(join_challenge(node.clone(), Path("challenge".to_owned()), at_start(), body))
-            .await
-            .into_response()
-            .status()
+        Box::pin(join_challenge(
+            node.clone(),
+            Path("challenge".to_owned()),
+            at_start(),
+            body,
+        ))
+        .await
+        .into_response()
+        .status()
     };
     assert_eq!(challenge(&first).await, 200);
     assert_eq!(challenge(&second).await, 409);
@@ -485,13 +514,7 @@ async fn each_join_of_one_dataset_keeps_its_own_label_map() {
     let body = Json(typed(
         json!({ "dataset": "rows", "epsilon": 3.0, "force": true, "open": true, "label_map": second }),
     ));
-    let enrolled = Box::pin(enrol(
-        node.clone(),
-        Path("dataset".to_owned()),
-        at_start(),
-        body,
-    ))
-    .await;
+    let enrolled = Box::pin(enrol(node.clone(), Path("dataset".to_owned()), at_start(), body)).await;
     assert_eq!(enrolled.into_response().status(), 200);
 
     let consents = consent::list(&node.store).unwrap();

@@ -300,7 +300,7 @@ impl Hospital {
     pub(super) fn join(&mut self, name: &str, records_max: u32, dataset: &str) {
         let task = self.create(name, records_max, (0, 600), |_| ());
         self.command(Command::from(Join::with_dataset(Target::Window(task), dataset)))
-        .unwrap();
+            .unwrap();
     }
 
     /// Creates a series of four feedback windows of a minute, and joins it with the population.

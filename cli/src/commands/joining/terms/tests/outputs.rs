@@ -161,7 +161,10 @@ impl Case {
                 ClauseCode::Scope => texts.contains(&clause.detail.join(" ")),
                 _ => clause.detail.iter().all(|line| texts.contains(line)),
             };
-            assert!(texts.contains(&clause.summary) && has_detail, "{clause:?} is missing from\n{texts:#?}");
+            assert!(
+                texts.contains(&clause.summary) && has_detail,
+                "{clause:?} is missing from\n{texts:#?}"
+            );
         }
     }
 }
@@ -169,7 +172,9 @@ impl Case {
 /// The unescaped texts of a page's clauses.
 fn texts(page: &str) -> BTreeSet<String> {
     let (_, article) = page.split_once("<article class=\"clauses\">").unwrap();
-    let texts = article.split('<').filter_map(|element| element.strip_prefix("bdi>"));
+    let texts = article
+        .split('<')
+        .filter_map(|element| element.strip_prefix("bdi>"));
     let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&amp;", "&")];
     BTreeSet::from_iter(texts.map(|text| {
         let unescape = |text: String, (entity, character): &(&str, &str)| text.replace(*entity, character);

@@ -197,7 +197,9 @@ fn nobody_reports_to_rounds_that_together_exceed_the_promise() {
         "{refused}"
     );
     let (task, _) = company.open(&round);
-    let alone = company.node.command(Command::from(Join::with_dataset(Target::Window(task), "july")));
+    let alone = company
+        .node
+        .command(Command::from(Join::with_dataset(Target::Window(task), "july")));
     assert_eq!(alone.unwrap_err().message, refused);
 }
 
@@ -253,7 +255,9 @@ fn a_later_round_may_differ_in_noise_but_a_window_comes_once() {
         let (task, trial) = company.open(&task);
         // The first round is not released yet.
         assert!(trial.is_none());
-        company.node.command(Command::from(Join::with_dataset(Target::Window(task), "july")))
+        company
+            .node
+            .command(Command::from(Join::with_dataset(Target::Window(task), "july")))
     };
     let refused = second(&mut company, 0).unwrap_err().message;
     assert!(refused.contains("the same window was created twice"), "{refused}");

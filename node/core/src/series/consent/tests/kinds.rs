@@ -300,7 +300,9 @@ fn announce(node: &mut Node, kind: &str, change: impl Fn(&mut Task)) -> (RecordI
     }
     let (mut terms, challenge) = feedback::tests::example_terms(node);
     terms.eligibility = Eligibility::Open;
-    terms.recurrence = terms.recurrence.filter(|_| matches!(kind, "feedback" | "dataset"));
+    terms.recurrence = terms
+        .recurrence
+        .filter(|_| matches!(kind, "feedback" | "dataset"));
     change(&mut terms);
     feedback::tests::calibrate(&mut terms);
     let task = node.learn(&operator, Kind::Task, terms.encode());

@@ -57,7 +57,9 @@ fn latest(node: &Node) -> TaskView {
 
 /// The join of a series with the dataset `cats`.
 fn with_cats(task: RecordId) -> Join {
-    Join::with_dataset(Target::Feedback(task), "cats").limited(9.0).open()
+    Join::with_dataset(Target::Feedback(task), "cats")
+        .limited(9.0)
+        .open()
 }
 
 fn join(node: &mut Node, has_new_records: bool) -> DatasetPlan {

@@ -55,11 +55,26 @@ fn a_challenge_takes_its_mode_from_the_vendors_unless_it_is_stated_or_followed()
     let earlier = standing(true, None);
     let (rows, follow) = (json!({ "dataset": "rows" }), json!({ "follow": true }));
     for (mut request, expected) in [
-        (json!({ "source": rows, "limit": 3.0 }), json!(["rows", "trusted", true, null])),
-        (json!({ "source": rows, "mode": "isolated" }), json!(["rows", "isolated", false, null])),
-        (json!({ "source": rows, "mode": "trusted" }), json!(["rows", "trusted", false, null])),
-        (json!({ "source": rows, "options": follow, "limit": 3.0 }), json!(["rows", "isolated", false, 3.0])),
-        (json!({ "options": follow }), json!(["old", "isolated", false, 7.0])),
+        (
+            json!({ "source": rows, "limit": 3.0 }),
+            json!(["rows", "trusted", true, null]),
+        ),
+        (
+            json!({ "source": rows, "mode": "isolated" }),
+            json!(["rows", "isolated", false, null]),
+        ),
+        (
+            json!({ "source": rows, "mode": "trusted" }),
+            json!(["rows", "trusted", false, null]),
+        ),
+        (
+            json!({ "source": rows, "options": follow, "limit": 3.0 }),
+            json!(["rows", "isolated", false, 3.0]),
+        ),
+        (
+            json!({ "options": follow }),
+            json!(["old", "isolated", false, 7.0]),
+        ),
     ] {
         request["kind"] = json!("challenge");
         let join = resolved(request.clone(), None, Some(&earlier), true).unwrap();
@@ -77,14 +92,39 @@ fn a_feedback_series_keeps_its_dataset_unless_an_option_is_about_requests() {
     let (isolated, vendors) = (standing(false, None), standing(false, Some(TrustBasis::Vendors)));
     let (traffic, rows) = (json!({ "traffic": {} }), json!({ "dataset": "rows" }));
     for (source, earlier, trusts_vendors, expected) in [
-        (&traffic, Some(&dataset), true, json!(["old", "isolated", false, 7.0])),
-        (&json!({ "traffic": { "no_population": true } }), Some(&dataset), true, json!(["", "trusted", true, null])),
+        (
+            &traffic,
+            Some(&dataset),
+            true,
+            json!(["old", "isolated", false, 7.0]),
+        ),
+        (
+            &json!({ "traffic": { "no_population": true } }),
+            Some(&dataset),
+            true,
+            json!(["", "trusted", true, null]),
+        ),
         (&traffic, Some(&left), false, json!(["", "isolated", false, null])),
         (&rows, Some(&left), true, json!(["rows", "isolated", false, 7.0])),
-        (&rows, None, true, json!(["rows", "isolated", false, EPSILON_DEFAULT])),
-        (&traffic, Some(&isolated), true, json!(["", "isolated", false, null])),
+        (
+            &rows,
+            None,
+            true,
+            json!(["rows", "isolated", false, EPSILON_DEFAULT]),
+        ),
+        (
+            &traffic,
+            Some(&isolated),
+            true,
+            json!(["", "isolated", false, null]),
+        ),
         (&traffic, Some(&vendors), true, json!(["", "trusted", true, null])),
-        (&traffic, Some(&vendors), false, json!(["", "isolated", false, null])),
+        (
+            &traffic,
+            Some(&vendors),
+            false,
+            json!(["", "isolated", false, null]),
+        ),
     ] {
         let request = json!({ "kind": "feedback", "source": source });
         let join = resolved(request, None, earlier, trusts_vendors).unwrap();
@@ -102,10 +142,30 @@ fn a_feedback_series_keeps_its_dataset_unless_an_option_is_about_requests() {
 fn a_campaign_keeps_its_mode_and_limit_and_only_an_improvement_has_a_default_limit() {
     let explicit = standing(true, Some(TrustBasis::Explicit));
     for (kind, mode, earlier, expected) in [
-        (CampaignKind::Head, None, None, json!(["rows", "trusted", true, null])),
-        (CampaignKind::Head, None, Some(&explicit), json!(["rows", "trusted", false, 7.0])),
-        (CampaignKind::Additive, Some(Mode::Trusted), None, json!(["rows", "isolated", false, null])),
-        (CampaignKind::Correction, Some(Mode::Isolated), None, json!(["rows", "isolated", false, LIMIT_DEFAULT])),
+        (
+            CampaignKind::Head,
+            None,
+            None,
+            json!(["rows", "trusted", true, null]),
+        ),
+        (
+            CampaignKind::Head,
+            None,
+            Some(&explicit),
+            json!(["rows", "trusted", false, 7.0]),
+        ),
+        (
+            CampaignKind::Additive,
+            Some(Mode::Trusted),
+            None,
+            json!(["rows", "isolated", false, null]),
+        ),
+        (
+            CampaignKind::Correction,
+            Some(Mode::Isolated),
+            None,
+            json!(["rows", "isolated", false, LIMIT_DEFAULT]),
+        ),
     ] {
         let request = json!({ "kind": "campaign", "source": { "dataset": "rows" }, "mode": mode });
         let join = resolved(request, Some(kind), earlier, true).unwrap();
@@ -126,7 +186,11 @@ fn joining_again_keeps_open_and_a_stated_map_that_it_repeats() {
         earlier.is_in_force = is_in_force;
         let request = json!({ "kind": "feedback", "source": { "dataset": dataset }, "label_map": map });
         let options = resolved(request, None, Some(&earlier), false).unwrap().options;
-        assert_eq!([options.open, options.label_map_stated], [is_in_force, is_stated], "{dataset} {map}");
+        assert_eq!(
+            [options.open, options.label_map_stated],
+            [is_in_force, is_stated],
+            "{dataset} {map}"
+        );
     }
 }
 
@@ -135,15 +199,27 @@ fn a_request_that_contradicts_itself_is_invalid() {
     let (rows, traffic) = (json!({ "dataset": "rows" }), json!({ "traffic": {} }));
     for (request, expected) in [
         (json!({ "kind": "challenge" }), "needs a registered dataset"),
-        (json!({ "kind": "challenge", "source": rows, "options": { "dry_run": true } }), "`stage`"),
-        (json!({ "kind": "feedback", "source": traffic, "options": { "new_records": true } }), "`new_records`"),
-        (json!({ "kind": "feedback", "source": traffic, "options": { "version_windows": 1 } }), "`version_windows`"),
+        (
+            json!({ "kind": "challenge", "source": rows, "options": { "dry_run": true } }),
+            "`stage`",
+        ),
+        (
+            json!({ "kind": "feedback", "source": traffic, "options": { "new_records": true } }),
+            "`new_records`",
+        ),
+        (
+            json!({ "kind": "feedback", "source": traffic, "options": { "version_windows": 1 } }),
+            "`version_windows`",
+        ),
         (
             json!({ "kind": "challenge", "source": rows, "options": { "follow": true }, "scoring": { "hosts": [] } }),
             "isolated mode",
         ),
     ] {
         let error = resolved(request, None, None, false).unwrap_err();
-        assert!(error.code == "invalid" && error.message.contains(expected), "{error:?}");
+        assert!(
+            error.code == "invalid" && error.message.contains(expected),
+            "{error:?}"
+        );
     }
 }

@@ -199,10 +199,15 @@ fn the_approval_of_a_standing_consent_does_not_cover_a_single_join() {
 fn a_consent_is_unapproved_until_an_approval_covers_its_data_and_isolation_level() {
     let unapproved = |company: &Company, level| approval::unapproved(company.node.store(), level).unwrap();
     let joined = Company::joining("challenge");
-    assert_eq!(unapproved(&joined, IsolationLevel::Full), BTreeSet::from([joined.series]));
+    assert_eq!(
+        unapproved(&joined, IsolationLevel::Full),
+        BTreeSet::from([joined.series])
+    );
     assert!(unapproved(&Company::joining("single"), IsolationLevel::Full).is_empty());
 
-    let mut company = requesting("challenge", |one| one.terms.isolation = Some(IsolationLevel::Full));
+    let mut company = requesting("challenge", |one| {
+        one.terms.isolation = Some(IsolationLevel::Full)
+    });
     company.command(verdict(&company, ApprovalAction::Approve));
     assert!(unapproved(&company, IsolationLevel::Full).is_empty());
     assert_eq!(unapproved(&company, IsolationLevel::Off).len(), 1);

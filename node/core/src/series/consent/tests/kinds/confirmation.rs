@@ -64,7 +64,11 @@ fn a_stored_consent_pauses_only_if_its_series_is_open_or_releases_two_of_more_co
                 "{case}"
             );
             let is_sent = cause.is_none();
-            assert_eq!((company.sends(), company.is_charged()), (is_sent, is_sent), "{case}");
+            assert_eq!(
+                (company.sends(), company.is_charged()),
+                (is_sent, is_sent),
+                "{case}"
+            );
         }
     }
 }

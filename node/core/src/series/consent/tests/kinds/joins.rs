@@ -26,7 +26,12 @@ fn company(kind: &str) -> Company {
 /// The rows that a join can write.
 fn rows(company: &Company) -> Vec<Vec<storage::Entry>> {
     let store = company.node.store();
-    let columns = [Column::Records, Column::Budgets, Column::Contributions, Column::Datasets];
+    let columns = [
+        Column::Records,
+        Column::Budgets,
+        Column::Contributions,
+        Column::Datasets,
+    ];
     let mut rows = Vec::from_iter(columns.map(|column| store.scan_all(column, b"").unwrap()));
     rows.extend([PREFIX, audit::PREFIX].map(|prefix| store.scan_all(Column::Meta, prefix).unwrap()));
     rows
@@ -59,10 +64,18 @@ fn without_data_a_dry_run_checks_the_trust_and_a_join_is_refused() {
             ..company.join_of(kind)
         };
         assert_eq!(company.node.join(join.clone()).unwrap_err().code, "invalid");
-        assert_eq!(company.node.join(join.clone().dry_run()), Ok(Joined::Later), "{kind}");
+        assert_eq!(
+            company.node.join(join.clone().dry_run()),
+            Ok(Joined::Later),
+            "{kind}"
+        );
         company.apply(Change::RemoveTrust);
         let refusal = company.node.join(join.dry_run()).unwrap_err();
-        assert_eq!(refusal.remedy.as_deref(), Some(&Remedy::TrustAggregator), "{kind}");
+        assert_eq!(
+            refusal.remedy.as_deref(),
+            Some(&Remedy::TrustAggregator),
+            "{kind}"
+        );
     }
 }
 
@@ -73,7 +86,11 @@ fn an_assumed_dataset_is_checked_against_the_budget_that_it_would_get() {
         let before = rows(&company);
         let july = datasets::dataset(company.node.store(), "july").unwrap().unwrap();
         // An existing source keeps its budget of 20.
-        for (source, epsilon, is_enough) in [("august", 0.1, false), ("august", 20.0, true), ("july", 0.1, true)] {
+        for (source, epsilon, is_enough) in [
+            ("august", 0.1, false),
+            ("august", 20.0, true),
+            ("july", 0.1, true),
+        ] {
             let assumed = Assumed {
                 dataset: Dataset {
                     name: "august".into(),
@@ -90,8 +107,16 @@ fn an_assumed_dataset_is_checked_against_the_budget_that_it_would_get() {
                 source: Source::Assumed(Box::new(assumed)),
                 ..company.join_of(kind)
             };
-            let code = company.node.join(join.dry_run()).err().map(|error| error.code.to_string());
-            assert_eq!(code.as_deref(), (!is_enough).then_some("budget"), "{kind}, {source}");
+            let code = company
+                .node
+                .join(join.dry_run())
+                .err()
+                .map(|error| error.code.to_string());
+            assert_eq!(
+                code.as_deref(),
+                (!is_enough).then_some("budget"),
+                "{kind}, {source}"
+            );
         }
         assert_eq!(rows(&company), before, "{kind}");
     }
@@ -120,7 +145,10 @@ fn approved_terms_give_the_join_that_was_filed() {
         let approved = Join::approved(&terms, &preview, outside_digest);
         assert_eq!((approved.target, approved.limit), (join.target, join.limit));
         assert_eq!(approved.dataset(), join.dataset());
-        assert_eq!((&approved.label_map, &approved.options), (&join.label_map, &join.options));
+        assert_eq!(
+            (&approved.label_map, &approved.options),
+            (&join.label_map, &join.options)
+        );
         assert_eq!(approved.terms(&preview, data, Vec::new(), Vec::new()), terms);
     }
 }
@@ -129,7 +157,9 @@ fn approved_terms_give_the_join_that_was_filed() {
 fn a_stand_in_joins_no_campaign_and_no_challenge() {
     for kind in ["single", "challenge", "campaign"] {
         let mut company = company(kind);
-        let view = tasks::task(company.node.store(), &company.batch.task).unwrap().unwrap();
+        let view = tasks::task(company.node.store(), &company.batch.task)
+            .unwrap()
+            .unwrap();
         company.command(Command::Privacy(PrivacyCommand::AddDataset {
             dataset: feedback::stand_in(&view, "served.cats", None),
             sketch: DatasetSketch::default(),
@@ -140,7 +170,10 @@ fn a_stand_in_joins_no_campaign_and_no_challenge() {
             ..company.join_of(kind)
         };
         let refusal = company.node.join(join).unwrap_err();
-        assert!(refusal.message.contains("only stands for the requests"), "{kind}: {refusal}");
+        assert!(
+            refusal.message.contains("only stands for the requests"),
+            "{kind}: {refusal}"
+        );
     }
 }
 
@@ -166,7 +199,11 @@ fn a_standing_consent_to_an_open_series_needs_the_owners_statement() {
         assert_eq!(rows(&company), before, "{kind}");
         company.apply(Change::RemoveTrust);
         let refusal = company.node.join(join).unwrap_err();
-        assert_eq!(refusal.remedy.as_deref(), Some(&Remedy::TrustAggregator), "{kind}");
+        assert_eq!(
+            refusal.remedy.as_deref(),
+            Some(&Remedy::TrustAggregator),
+            "{kind}"
+        );
     }
 }
 
