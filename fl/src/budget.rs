@@ -216,6 +216,8 @@ impl Filter {
     /// Sets ρ aside under an id. Reserving the same id again with the same ρ changes nothing and
     /// returns the charge as it stands.
     ///
+    /// Only Gaussian mechanisms may be charged, because label checks spend the [headroom](crate::privacy::headroom) that those leave.
+    ///
     /// # Errors
     /// The charge does not fit, the id was used with another ρ or refunded, or the filter is full.
     pub fn reserve(&mut self, id: ChargeId, rho: Rho) -> Result<Charge, BudgetError> {

@@ -37,6 +37,7 @@ pub mod holdout;
 pub mod improvement;
 pub mod interval;
 pub mod jobs;
+pub mod label_check;
 pub mod metrics;
 pub mod noise;
 pub mod normal;

@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::noise::SIGMA_SQUARED_MAX;
 
+pub mod headroom;
 pub mod meaning;
 pub mod params;
 pub mod relation;

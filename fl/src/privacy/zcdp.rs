@@ -60,6 +60,12 @@ impl Rho {
         self.0.checked_add(other.0).map(Self)
     }
 
+    /// The sum, or the largest ρ if it does not fit.
+    #[must_use]
+    pub fn saturating_add(self, other: Self) -> Self {
+        Self(self.0.saturating_add(other.0))
+    }
+
     /// The difference, zero at least.
     #[must_use]
     pub fn saturating_sub(self, other: Self) -> Self {
