@@ -120,9 +120,25 @@ fn table(found: &Budgets, is_verbose: bool) -> String {
             .any(|budget| budget.population.is_none() && budget.epsilon_spent > budget.epsilon_limit)
             .then(|| ABOVE.to_owned()),
     );
+    lines.extend(budgets().filter(|_| is_verbose).filter_map(label_checks));
     lines.extend(budgets().filter_map(persons));
     lines.extend(found.needs_reconciling.then(|| format!("\n{UNRECONCILED}")));
     lines.join("\n")
+}
+
+/// What label checks have spent, which only the odometer counts.
+fn label_checks(budget: &BudgetView) -> Option<String> {
+    let source = match budget.source.is_empty() {
+        true => ORGANISATION,
+        false => budget.source.as_str(),
+    };
+    (budget.rho_label_checks > 0.0).then(|| {
+        format!(
+            "Label checks of {}: ρ = {:.4}, which is within the limit and counts only in the odometer.",
+            text::plain(source),
+            budget.rho_label_checks
+        )
+    })
 }
 
 /// What the persons of a population have spent, or which population a source has joined.
@@ -240,6 +256,7 @@ mod tests {
             rho_refunded: 0.0,
             rho_limit: 0.5,
             rho_remaining: 0.125,
+            rho_label_checks: 0.0025,
             part_used: 0.75,
             charges: 3,
             accounting: "filter in zCDP".to_owned(),
@@ -277,12 +294,14 @@ mod tests {
             "25.0%",
             "0.0%",
             "zCDP",
+            "ρ = 0.0025",
         ] {
             assert!(shown.contains(part), "{part} is missing from\n{shown}");
         }
         assert!(!shown.contains(ABOVE), "{shown}");
         let mut above = budget("ward");
         above.epsilon_spent = 4.5;
+        above.rho_label_checks = 0.0;
         assert!(table(vec![above], None).ends_with(ABOVE));
         let without = table(Vec::new(), None);
         assert!(!without.contains(ORGANISATION), "{without}");

@@ -30,12 +30,13 @@ pub struct BudgetView {
     pub source: String,
     /// Datasets that belong to the source.
     pub datasets: Vec<String>,
-    /// ε of all charges together, including reserved ones, if they did not depend on earlier results. Commands show it as spent.
+    /// ε of all charges together, including reserved ones, if they did not depend on earlier results. Commands show it as spent. It
+    /// omits label checks.
     pub epsilon_composed: f64,
-    /// The privacy odometer, including reserved charges: the privacy loss never exceeds it, with probability 1 − δ. That is a
+    /// The privacy odometer, including reserved charges and label checks: the privacy loss never exceeds it, with probability 1 − δ. That is a
     /// stronger statement than the limit's, so it can be above `epsilon_limit` although the limit holds.
     pub epsilon_odometer: f64,
-    /// The smaller of the odometer and the limit; for a population that has spent anything, the limit. It is above the limit only
+    /// The smaller of the charges' odometer and the limit; for a population that has spent anything, the limit. It is above the limit only
     /// if that was exceeded.
     pub epsilon_spent: f64,
     /// Sum of the ε values that the tasks stated. With many charges, this overstates their combined privacy loss.
@@ -58,6 +59,9 @@ pub struct BudgetView {
     pub rho_refunded: f64,
     /// ρ that can still be spent.
     pub rho_remaining: f64,
+    /// ρ of label checks. They stay within `epsilon_limit`, and take nothing from `rho_remaining`.
+    #[serde(default)]
+    pub rho_label_checks: f64,
     /// Fraction of the budget used, including reserved charges: (limit − remaining)/limit in ρ.
     pub part_used: f64,
     /// Present for a population. The ε spent, ρ remaining and fraction used are then those of the person who has spent most.

@@ -6,6 +6,7 @@ pub mod datasets;
 pub mod exposure;
 pub mod generations;
 pub mod identities;
+pub mod label_checks;
 pub(crate) mod own_sums;
 pub mod persons;
 pub mod populations;

@@ -24,8 +24,8 @@ use crate::kernel::context::Context;
 use crate::kernel::damage::{NOTES, note, note_key};
 use crate::kernel::output::Event;
 use crate::{
-    aggregation::shares, privacy::budgets, privacy::datasets, privacy::persons, registry::blobs,
-    series::consent, series::contributor,
+    aggregation::shares, privacy::budgets, privacy::datasets, privacy::label_checks, privacy::persons,
+    registry::blobs, series::consent, series::contributor,
 };
 
 /// Bytes of a batch in a key: the task's id and the window's number.
@@ -64,7 +64,8 @@ fn parse(value: &[u8]) -> Option<SetAside> {
 /// Sets a value aside. Returns whether anything changed: if nothing did, the same step would fail again.
 pub(crate) fn set_aside(ctx: &mut Context<'_>, damage: &Damage) -> Result<bool, StoreError> {
     let is_of_persons = damage.column == Column::Meta && damage.key.starts_with(persons::PREFIX);
-    if damage.column == Column::Budgets || datasets::is_sketch(damage) || is_of_persons {
+    let is_of_checks = damage.column == Column::Meta && damage.key.starts_with(label_checks::PREFIX);
+    if damage.column == Column::Budgets || datasets::is_sketch(damage) || is_of_persons || is_of_checks {
         return Ok(false);
     }
     let value = ctx.view.get(damage.column, &damage.key)?;

@@ -7,6 +7,7 @@ pub mod contributor;
 pub mod feedback;
 pub mod invitations;
 pub mod jobs;
+pub mod label_check;
 pub mod monitor;
 pub mod restore;
 pub mod scheduler;
@@ -75,6 +76,8 @@ pub enum SeriesCommand {
     /// Trusted mode: hold the cost of a Task or Campaign record for the persons of a dataset. Replies with the number of the
     /// admission.
     Hold { task: RecordId, dataset: String },
+    /// Plan or decide the label check of a join.
+    CheckLabels(Box<label_check::Request>),
     /// File a join for approval. Replies with the `ApprovalRequest`, which may be approved already.
     RequestApproval(Box<approval::Application>),
     /// Approve and join, decline, or withdraw.
@@ -138,6 +141,7 @@ impl SeriesCommand {
             ),
             Self::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode),
             Self::Hold { task, dataset } => contributor::persons::hold(ctx, task, &dataset),
+            Self::CheckLabels(request) => request.run(ctx),
             Self::Reconcile(request) => {
                 Ok(restore::reconcile(ctx, &request)?.inspect(|_| consents.changed()))
             }

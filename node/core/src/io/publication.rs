@@ -102,6 +102,7 @@ fn of_series(command: &SeriesCommand) -> Option<Publication<'_>> {
         | SeriesCommand::Hold { .. }
         | SeriesCommand::RequestApproval(_)
         | SeriesCommand::DecideApproval(_)
+        | SeriesCommand::CheckLabels(_)
         | SeriesCommand::Reconcile(_)
         | SeriesCommand::CaughtUp
         | SeriesCommand::Enrol { .. }

@@ -2,7 +2,7 @@
 //!
 //! An attacker's guess is post-processing, so the two-point distributions of its true and false positive rates have a Rényi
 //! divergence of at most α·ρ, in both directions and at every order α ≥ 1. Any subset of the orders gives a valid bound. The curve
-//! of the continuous Gaussian is lower, but is not proven for vectors of discrete noise.
+//! of the Gaussian mechanism is lower, which leaves room for label checks.
 
 use fieldmark_fl::privacy::search::{FINE, grid_minimum};
 
@@ -93,6 +93,21 @@ mod tests {
                 assert!(
                     (expected..expected + tolerance).contains(&found),
                     "{rho}: {found}, not {expected}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_accuracy_at_a_limit_also_covers_its_label_checks() {
+        use fieldmark_fl::privacy::{Delta, Epsilon, headroom::headroom, rho_limit};
+        for delta in [0.1, 1e-6, 1e-30].map(|value| Delta::new(value).unwrap()) {
+            for epsilon in [0.01, 0.1, 0.5, 2.0, 8.0, 20.0, 75.0].map(|value| Epsilon::new(value).unwrap()) {
+                let limit = rho_limit(epsilon, delta);
+                let mu = libm::sqrt(2.0 * limit.saturating_add(headroom(epsilon, delta)).value() / 0.98);
+                assert!(
+                    fieldmark_fl::normal::cdf(mu / 2.0) <= accuracy_max(limit.value()),
+                    "{epsilon:?} {delta:?}"
                 );
             }
         }

@@ -15,6 +15,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use fieldmark_results::Remedy;
 
+use super::label_checks;
 use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 
@@ -205,6 +206,13 @@ pub(crate) fn set_organisation_limit(
             "epsilon {} at delta {:e}: {error}",
             epsilon.value(),
             delta.value()
+        );
+        return refuse("budget", message);
+    }
+    if label_checks::spent_by_all(&ctx.view, &promise)? > label_checks::headroom_of(&promise) {
+        let message = format!(
+            "label checks have already spent more than epsilon {} allows them",
+            epsilon.value()
         );
         return refuse("budget", message);
     }

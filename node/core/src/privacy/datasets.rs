@@ -382,7 +382,8 @@ fn is_unused(store: &dyn Read, known: &[Dataset], dataset: &Dataset) -> Result<b
     let others = known.iter().filter(|known| known.name != dataset.name);
     let is_alone = others.into_iter().all(|known| known.source != dataset.source);
     let filter = budgets::closed(budgets::filter(store, &dataset.source))?;
-    Ok(is_alone && matches!(filter, Ok(Some(filter)) if filter.charges().next().is_none()))
+    let is_checked = super::label_checks::exists(store, &dataset.source)?;
+    Ok(is_alone && !is_checked && matches!(filter, Ok(Some(filter)) if filter.charges().next().is_none()))
 }
 
 /// What is kept of a dataset's records, as hashes.

@@ -232,9 +232,10 @@ pub(super) fn first(
         return Ok(Some(new));
     };
     let before = datasets::dataset(store, &dataset.name)?;
+    let is_unused = filter.charges().next().is_none() && !super::label_checks::exists(store, source)?;
     Ok(readable(store, source)?.map(|old| {
         let is_unchanged = old.has(dataset) && before.is_none_or(|before| old.has(&before));
-        let keeps_ids = old.dataset == dataset.name && (is_unchanged || filter.charges().next().is_none());
+        let keeps_ids = old.dataset == dataset.name && (is_unchanged || is_unused);
         Generation {
             has_all_ids: old.has_all_ids && keeps_ids,
             ..new

@@ -162,6 +162,11 @@ impl Population {
         period_number(self.period(), at_ms) > period_number(self.period(), self.now)
     }
 
+    /// Whether a time is in an earlier one.
+    pub(super) fn is_earlier_period(&self, at_ms: u64) -> bool {
+        period_number(self.period(), at_ms) < period_number(self.period(), self.now)
+    }
+
     fn numbered(&self) -> impl DoubleEndedIterator<Item = (u32, &Admission)> {
         let all = self.ledger.admissions.iter().enumerate();
         all.map(|(number, admission)| (u32::try_from(number).unwrap_or(u32::MAX), admission))

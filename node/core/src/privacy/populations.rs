@@ -19,6 +19,7 @@ use super::budgets::{self, SourceBudget};
 use super::datasets::{self, Dataset, DatasetSketch, Declaration};
 use super::generations;
 use super::identities::Identities;
+use super::label_checks;
 use super::persons::{LEDGER_PREFIX, Period, Population};
 use crate::kernel::audit::{Action, Entry};
 use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
@@ -200,6 +201,7 @@ pub(super) fn is_unused(store: &dyn Read, population: &str, besides: &str) -> Re
     let is_used = |known: &Dataset| known.source == population && known.name != besides;
     Ok(
         filter.is_some_and(|filter| filter.is_per_person() && filter.charges().next().is_none())
+            && !label_checks::exists(store, population)?
             && !datasets::datasets(store)?.iter().any(is_used)
             && !JOINED
                 .all(store)?
@@ -322,7 +324,10 @@ impl Entering<'_> {
             return budgets::of_source(store, name, self.budget);
         }
         let taken = or_refuse!(budgets::closed(budgets::filter(store, name))?);
-        if taken.is_some_and(|filter| !sources.contains(name) || filter.charges().next().is_some()) {
+        let is_checked = label_checks::exists(store, name)?;
+        if taken
+            .is_some_and(|filter| !sources.contains(name) || is_checked || filter.charges().next().is_some())
+        {
             return refuse(
                 "conflict",
                 format!("'{name}' is a data source without persons; give the population another name"),

@@ -11,7 +11,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use crate::privacy::budgets::{closed, organisation_promise, over_sources, readable_filters};
 use crate::privacy::datasets::datasets;
 use crate::privacy::persons::Population;
-use crate::privacy::populations;
+use crate::privacy::{label_checks, populations};
 
 fn epsilon(filter: &Filter, spent: Rho) -> f64 {
     match spent.units() {
@@ -21,10 +21,11 @@ fn epsilon(filter: &Filter, spent: Rho) -> f64 {
 }
 
 /// Shows a population's budget as that of the person who has spent most. If that is unknown, it is the limit.
-fn show_largest(view: &mut BudgetView, filter: &Filter, largest: Rho) {
+fn show_largest(view: &mut BudgetView, filter: &Filter, largest: Rho, checks: Rho) {
     let composed = epsilon(filter, largest);
     view.epsilon_composed = composed;
-    view.epsilon_odometer = filter.odometer_at(largest);
+    view.epsilon_odometer = filter.odometer_at(largest.saturating_add(checks));
+    view.rho_label_checks = checks.value();
     view.epsilon_spent = if largest > Rho::ZERO {
         composed.max(view.epsilon_limit)
     } else {
@@ -71,7 +72,8 @@ fn show_persons(
             .checked_add(latest)
             .is_none_or(|total| total > filter.limit())
     };
-    show_largest(view, filter, largest);
+    let checks = label_checks::spent(store, &view.source, filter, Some(population))?;
+    show_largest(view, filter, largest, checks);
     view.population = Some(PopulationSpending {
         period: population.period(),
         persons,
@@ -93,13 +95,13 @@ fn show_persons(
     Ok(())
 }
 
-fn view(source: String, datasets: Vec<String>, filter: &Filter) -> BudgetView {
+fn view(source: String, datasets: Vec<String>, filter: &Filter, checks: Rho) -> BudgetView {
     let total = |state| filter.total(state).value();
     let mut view = BudgetView {
         source,
         datasets,
         epsilon_composed: epsilon(filter, filter.spent()),
-        epsilon_odometer: filter.odometer(),
+        epsilon_odometer: filter.odometer_at(filter.spent().saturating_add(checks)),
         epsilon_spent: match filter.spent() > filter.limit() {
             true => filter.odometer(),
             false => filter.odometer().min(filter.epsilon().value()),
@@ -117,12 +119,13 @@ fn view(source: String, datasets: Vec<String>, filter: &Filter) -> BudgetView {
         rho_committed: total(ChargeState::Committed) + total(ChargeState::ChargedAgain),
         rho_refunded: total(ChargeState::Refunded),
         rho_remaining: filter.remaining().value(),
+        rho_label_checks: checks.value(),
         part_used: filter.spent().value() / filter.limit().value(),
         population: None,
         joined: None,
     };
     if filter.is_per_person() {
-        show_largest(&mut view, filter, filter.spent().min(filter.limit()));
+        show_largest(&mut view, filter, filter.spent().min(filter.limit()), checks);
     }
     view
 }
@@ -152,9 +155,10 @@ pub fn budgets(store: &dyn Read) -> Result<Vec<BudgetView>, StoreError> {
     let shown = |(source, filter): (String, Filter)| {
         let of = datasets.iter().filter(|d| d.source == source);
         let names = of.map(|d| d.name.clone()).collect();
-        view(source, names, &filter)
+        let checks = label_checks::spent(store, &source, &filter, None);
+        checks.map(|checks| view(source, names, &filter, checks))
     };
-    Ok(readable_filters(store)?.into_iter().map(shown).collect())
+    readable_filters(store)?.into_iter().map(shown).collect()
 }
 
 /// The organisation's budget, if its owner set one.
@@ -169,5 +173,6 @@ pub fn organisation_budget(store: &dyn Read) -> Result<Option<BudgetView>, Store
     let whole = over_sources(&promise, &readable_filters(store)?);
     // It was checked at every charge; should it not fit all the same, the promise alone is shown.
     let whole = whole.unwrap_or(promise);
-    Ok(Some(view(String::new(), names, &whole)))
+    let checks = label_checks::spent_by_all(store, &whole)?;
+    Ok(Some(view(String::new(), names, &whole, checks)))
 }

@@ -55,8 +55,8 @@ use crate::privacy::own_sums;
 use crate::registry::blobs::Blobs;
 use crate::series::consent::Consent;
 
+pub(super) use admission::{checkable, may_report, permitted, suited};
 pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
-pub(super) use admission::{may_report, permitted, suited};
 pub use charge::cost;
 pub(super) use charge::{Payer, due, is_paid};
 pub use inclusion::{Included, Proof, proof};

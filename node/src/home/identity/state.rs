@@ -12,7 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use fieldmark_node_core::kernel::{audit, roster};
-use fieldmark_node_core::privacy::persons;
+use fieldmark_node_core::privacy::{label_checks, persons};
 use fieldmark_node_core::replication::admission;
 use fieldmark_node_core::replication::membership::invites;
 use fieldmark_node_core::series::{approval, consent, contributor, restore};
@@ -27,7 +27,7 @@ use crate::home::{self, files, network};
 pub(super) const MARKER: &str = "#state ";
 /// The keys that are carried. Other keys under `access/` are caches of one node. In the stream, a key outside `Column::Meta` follows
 /// the name of its column and a colon; earlier versions skip what they do not know.
-const CARRIED: [(Column, &[u8]); 14] = [
+const CARRIED: [(Column, &[u8]); 15] = [
     (Column::Meta, admission::VERIFIED_PREFIX),
     (Column::Meta, approval::PREFIX),
     (Column::Meta, roster::PREFIX),
@@ -36,6 +36,7 @@ const CARRIED: [(Column, &[u8]); 14] = [
     (Column::Meta, b"access/case/"),
     (Column::Meta, consent::PREFIX),
     (Column::Meta, persons::PREFIX),
+    (Column::Meta, label_checks::PREFIX),
     (Column::Meta, b"narrow/"),
     (Column::Meta, restore::KEY),
     (Column::Budgets, b""),

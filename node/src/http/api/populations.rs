@@ -128,8 +128,9 @@ fn person_column(dataset: &Dataset) -> Option<String> {
 
 /// Refuses a file that its population has with another person column, once that has spent anything.
 fn keeps_persons(node: &NodeHandle, new: &Dataset) -> Result<(), Failure> {
-    let is_spent =
-        budgets::filter(&node.store, &new.source)?.is_some_and(|filter| filter.charges().next().is_some());
+    let is_spent = budgets::filter(&node.store, &new.source)?
+        .is_some_and(|filter| filter.charges().next().is_some())
+        || fieldmark_node_core::privacy::label_checks::exists(&node.store, &new.source)?;
     let mut same = datasets::datasets(&node.store)?;
     same.retain(|known| is_spent && known.version == new.version && known.source == new.source);
     let other = same.iter().find_map(|known| {

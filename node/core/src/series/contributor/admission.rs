@@ -413,7 +413,7 @@ fn takes_unlabelled(task: &Task) -> Verdict<()> {
 
 /// Whether each model answers a record by that record alone: programs where this node's owner vouches for their author, others
 /// by how they run. Releases that are not known here yet are asked about again once they are.
-fn checkable(ctx: &Context<'_>, task: &Task) -> Checked<()> {
+pub(in crate::series) fn checkable(ctx: &Context<'_>, task: &Task) -> Checked<()> {
     for id in &task.statistics.releases {
         let Some(found) = catalogue::release(&ctx.view, id)? else {
             continue;

@@ -3,6 +3,7 @@
 //! `docs/explanation/privacy-reports.md` has the argument, and [`super::time_charge`] the accounting.
 
 use fieldmark_fl::noise::{DiscreteGaussian, Ratio};
+use fieldmark_fl::privacy::headroom::SIGMA_SQUARED_MIN;
 use fieldmark_fl::privacy::{Delta, Rho, calibrate_rho};
 use rand_core::CryptoRng;
 
@@ -57,7 +58,8 @@ impl NoisyTime {
     pub(super) fn new(plan: WorkPlan, rho: Rho, delta: Delta) -> Option<Self> {
         let sigma_squared = calibrate_rho(plan.unit_ms.checked_pow(2)?, rho)
             .ok()?
-            .sigma_squared;
+            .sigma_squared
+            .max(SIGMA_SQUARED_MIN);
         let margin_ms = tail_bound(sigma_squared, delta)?.checked_add(plan.unit_ms)?;
         let saving_ms = plan.variable_ms.min(plan.worst_ms).saturating_sub(margin_ms);
         let noise = DiscreteGaussian::new(Ratio::from(sigma_squared)).ok()?;
@@ -174,6 +176,15 @@ mod tests {
         }
         assert_eq!(time.duration_ms(u64::MAX, 0), PLAN.worst_ms);
         assert!(time.duration_ms(0, 2 * lowest) < 5_000);
+    }
+
+    #[test]
+    fn a_time_has_at_least_the_noise_that_the_headroom_assumes() {
+        let time = NoisyTime::new(WorkPlan { unit_ms: 1, ..PLAN }, rho(), delta(1e-6)).unwrap();
+        assert_eq!(
+            time.margin_ms,
+            1 + tail_bound(SIGMA_SQUARED_MIN, delta(1e-6)).unwrap()
+        );
     }
 
     #[test]
