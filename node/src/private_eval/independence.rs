@@ -218,8 +218,11 @@ impl Lone {
                     .zip(&without)
                     .map(|(with, without)| with.wrapping_sub(*without))
                     .collect();
-                // Trusted mode stops at a model that fails on every record, which a dataset of one record can be.
                 let own = self.report(&task, modes.first().unwrap(), alone).await;
+                if matches!(mode, Mode::Trusted(_)) {
+                    // The report leaves even if a model fails on its only record.
+                    assert_eq!(self.report(&task, mode, alone).await, own, "{}", alone.path);
+                }
                 assert_eq!(difference, own, "{} in {:?}", alone.path, task.statistics.extra);
                 // A record whose label is no class is counted by itself.
                 assert!(own.first() == Some(&1) || own.iter().sum::<u64>() == 1, "{own:?}");

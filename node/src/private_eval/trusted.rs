@@ -72,8 +72,9 @@ impl Trusted<'_> {
             None => self.run(host, &file)?,
         };
         let (values, counts) = sums.finish()?;
-        // With persons, this would be a refusal that depends on who is admitted.
-        if self.dataset.persons.is_none()
+        // Only a file of scores is refused for this, and with persons that would depend on who is admitted.
+        if self.request.scores.is_some()
+            && self.dataset.persons.is_none()
             && counts.records > 0
             && counts
                 .models
@@ -305,7 +306,8 @@ impl Trusted<'_> {
         let mut notes = Vec::from_iter(prompted.graded.iter().flat_map(|graded| graded.notes.clone()));
         notes.extend(rules.first().map(|_| held_out::NOTE.to_owned()));
         for candidate in &candidates {
-            notes.extend(candidate.complete()?);
+            // The report leaves even if a model has failed on every record.
+            notes.extend(candidate.complete().unwrap_or_else(|error| vec![error.message]));
         }
         notes.extend(self.binding_notes(entrants, file));
         Ok((sums, notes))

@@ -197,7 +197,7 @@ pub(crate) async fn vectors_of(
 /// `home`, unless that was already done in trusted mode.
 ///
 /// # Errors
-/// The dataset does not fit the campaign or has changed, the backbone fails on every record, or the cache cannot be written.
+/// The dataset does not fit the campaign or has changed, or the cache cannot be written.
 pub fn for_join(
     host: &Context,
     home: &Path,
@@ -211,7 +211,7 @@ pub fn for_join(
 /// The records for refitting, in the order of the file, and notes: those cached in either mode, or else as [`for_join`].
 ///
 /// # Errors
-/// As [`for_join`].
+/// As [`for_join`], or the backbone fails on every record.
 pub(super) fn for_refit(
     host: &Context,
     home: &Path,
@@ -281,7 +281,8 @@ fn cached_or_computed(
         )?;
         file = file.restricted_to(records);
     }
-    let batched = Batched::registered(dataset, &file, &base, host.secret());
+    let mut batched = Batched::registered(dataset, &file, &base, host.secret());
+    batched.is_reported = modes == [Mode::Trusted];
     let checkpoints = cache(Mode::Trusted).checkpoints();
     let (records, notes) = batched.with_progress(host, &models, Some(&checkpoints), |source, vectors| {
         base.record(source, &vectors, LabelRules::of(file.reading()))

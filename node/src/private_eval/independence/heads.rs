@@ -40,7 +40,6 @@ async fn check(model: &[u8], objective: Objective, usual: &[String], unusual: &[
     ];
     for ((larger, alone), (row, adds)) in pairs.iter().zip(unusual) {
         assert_eq!(Declared::of(larger), Declared::of(&smaller));
-        // Trusted mode stops at a model that fails on every record, which a dataset of one record can be.
         let own = campaign.isolated(alone, &forking).await;
         let with = [
             campaign.isolated(larger, &forking).await,

@@ -30,6 +30,8 @@ pub(crate) struct Batched<'a> {
     pub(super) selection: Selection,
     /// The key of corrupted views.
     pub(super) secret: [u8; 32],
+    /// Whether a report follows, which leaves even if the model fails on every record.
+    pub(super) is_reported: bool,
 }
 
 impl<'a> Batched<'a> {
@@ -56,6 +58,7 @@ impl<'a> Batched<'a> {
             extra: &base.statistics.extra,
             selection: Selection::All,
             secret,
+            is_reported: true,
         }
     }
 
@@ -78,6 +81,7 @@ impl<'a> Batched<'a> {
                 usize::try_from(file.summary().records).unwrap_or(usize::MAX),
             ),
             secret,
+            is_reported: false,
         }
     }
 
@@ -159,7 +163,12 @@ impl<'a> Batched<'a> {
                 .predict(candidates, &self.slices, &|done| advance(Some(done)), take)
                 .await;
             match result {
-                Ok(()) => return Ok((converted, candidate.complete()?)),
+                Ok(()) => {
+                    return match candidate.complete() {
+                        Err(error) if self.is_reported => Ok((converted, vec![error.message])),
+                        notes => Ok((converted, notes?)),
+                    };
+                }
                 // The model switches to single records at most once.
                 Err(error) if error.code == SCORE_AGAIN => advance(None),
                 Err(error) => return Err(error),
