@@ -1,5 +1,6 @@
 //! Words the remedies of the node's refusals as commands and flags.
 
+use fieldmark_node::private_eval::label_check;
 use fieldmark_results::Remedy;
 
 /// An error message, followed by the advice for its remedy.
@@ -39,6 +40,7 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::KeepSource { source } => &format!(
             "to replace the data, omit --source or set it to '{source}'; to keep both, give the new data a different --name"
         ),
+        Remedy::MapLabels { maps, unchanged } => &label_check::advice(maps, unchanged.as_ref()),
         Remedy::OmitBudget => "omit --budget and --delta",
         Remedy::AddPersons => {
             "add the dataset with `fieldmark data add FILE --name NAME --person COLUMN`, or join a feedback series with --population"

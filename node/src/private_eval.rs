@@ -44,6 +44,7 @@ mod edges;
 #[cfg(test)]
 mod independence;
 mod judge;
+pub mod label_check;
 pub(crate) mod levels;
 mod media;
 #[cfg(test)]

@@ -184,6 +184,8 @@ pub struct Person {
     pub records: Vec<RecordKey>,
     /// The number of all their records.
     pub count: u64,
+    /// With a [`Quota`], whether they have a negative record, and a positive one.
+    pub has_class: [bool; 2],
 }
 
 /// The persons of a dataset, in the order of their hashes.
@@ -312,6 +314,7 @@ impl Roster {
             if self.is_anonymous || !shares(16) {
                 let [mut ranked, positives, unlabelled] =
                     classes.each_mut().map(|(_, own)| std::mem::take(own));
+                let has_class = [!ranked.is_empty(), !positives.is_empty()];
                 ranked.extend(positives);
                 ranked.sort_unstable();
                 let ranked = if ranked.is_empty() { unlabelled } else { ranked };
@@ -319,6 +322,7 @@ impl Roster {
                     id: PersonId::new(id),
                     records: ranked.into_iter().map(|(_, record)| record).collect(),
                     count: std::mem::take(&mut count),
+                    has_class,
                 })?;
             }
         }

@@ -1,5 +1,7 @@
 //! The error of a command, with a stable code for programs.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -92,6 +94,13 @@ pub enum Remedy {
     IsolatedMode,
     KeepSource {
         source: String,
+    },
+    /// State what each label means.
+    MapLabels {
+        /// The plausible label maps.
+        maps: Vec<BTreeMap<String, String>>,
+        /// If the models score below chance, the map that confirms the labels as they are. It is empty if it would be too long.
+        unchanged: Option<BTreeMap<String, String>>,
     },
     OmitBudget,
     OmitOrder,

@@ -56,6 +56,16 @@ impl Drawing {
         })
     }
 
+    /// For a label check, which every person pays for, so that none needs an admission.
+    pub(crate) const fn ungated(sample: Sample) -> Self {
+        Self {
+            sample,
+            threshold: None,
+            gate: None,
+            is_preview: false,
+        }
+    }
+
     /// For the preview of the Task or Campaign record `id`.
     pub(crate) fn preview(
         store: &dyn Read,

@@ -10,6 +10,7 @@ mod datasets;
 mod formats;
 mod heads;
 mod kinds;
+mod label_check;
 mod neural;
 mod persons;
 mod scores;

@@ -383,7 +383,7 @@ fn input_warnings(models: &[Alone], prepared: &Prepared) -> Vec<String> {
 }
 
 /// The task's releases, checked against a dataset.
-fn fitted(
+pub(super) fn fitted(
     node: &NodeHandle,
     (task, prepared): (&Task, &Prepared),
     dataset: (&str, &DatasetSchema),
@@ -403,7 +403,7 @@ fn fitted(
 }
 
 /// The views of each record: those of each model in turn, by slice.
-async fn judge_all(
+pub(super) async fn judge_all(
     models: &[Alone],
     prepared: &Prepared,
     sources: &[Arc<Source>],

@@ -32,7 +32,7 @@ const CHARGE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The planned duration of work that fails before its dataset's size is known.
 const PLANNED_DEFAULT: Duration = Duration::from_secs(1);
 
-/// Shared by all work, and exclusive for a trial.
+/// Shared by all work, and exclusive for a trial or a label check.
 #[derive(Debug, Clone, Default)]
 struct Turns(Arc<RwLock<()>>);
 
@@ -48,10 +48,7 @@ impl Work {
     /// Waits until no isolated report is being prepared. Never call it during a trial, which it would wait for.
     pub(crate) async fn begin(node: &NodeHandle) -> Self {
         let turn = node.state::<Turns>().0.read_owned().await;
-        // The work itself reports a store that cannot be read.
-        while contributor::under_way(&node.store).is_ok_and(|all| busy_until_ms(&all) > now_ms()) {
-            sleep(REPORT_POLL).await;
-        }
+        await_reports(node).await;
         Self {
             node: node.clone(),
             turn: Some(turn),
@@ -98,6 +95,28 @@ impl Drop for Work {
         if has_tasks(&self.node.store).unwrap_or(true) {
             self.pad();
         }
+    }
+}
+
+/// The exclusive turn of a label check, whose holder pads its own time.
+pub(crate) struct Check {
+    _turn: OwnedRwLockWriteGuard<()>,
+}
+
+impl Check {
+    /// Waits until earlier work has ended, and no isolated report is being prepared.
+    pub(crate) async fn begin(node: &NodeHandle) -> Self {
+        let turn = node.state::<Turns>().0.write_owned().await;
+        await_reports(node).await;
+        Self { _turn: turn }
+    }
+}
+
+/// Waits until the reports that are under way have left.
+async fn await_reports(node: &NodeHandle) {
+    // The work itself reports a store that cannot be read.
+    while contributor::under_way(&node.store).is_ok_and(|all| busy_until_ms(&all) > now_ms()) {
+        sleep(REPORT_POLL).await;
     }
 }
 

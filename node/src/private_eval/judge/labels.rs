@@ -50,6 +50,19 @@ impl<'a> Question<'a> {
             }
     }
 
+    /// Whether a report can use a label, given the decoders of all models or of none; `None` if the label is missing or its map drops it.
+    pub(in crate::private_eval) fn usability(&self, decoders: &[Decoder], target: &Target) -> Option<bool> {
+        if target
+            .class()
+            .is_some_and(|label| label.is_empty() || self.rules.stated(label) == Some(""))
+        {
+            return None;
+        }
+        let is_matched =
+            decoders.is_empty() || decoders.iter().any(|decoder| !self.is_unmatched(decoder, target));
+        Some(is_matched && !self.is_unlabelled(target))
+    }
+
     /// Whether a label is outside the task's contract.
     pub(in crate::private_eval) fn is_unlabelled(&self, target: &Target) -> bool {
         let Some(contract) = &self.extra.contract else {
