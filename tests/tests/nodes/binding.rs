@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use crate::modes::{at, mentions};
 
 const MODEL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/binding/sign.onnx");
+/// Enough for the label check to refuse surely, although each file leaves the next one less headroom.
+const ROWS: usize = 1_000;
 const CAMPAIGN: &str = "name = 'census'\nkind = 'statistics'\nepsilon = 1.0\ndelta = 1e-6\ncompanies = 2\nrecords = 3000\n\
     class = [{ name = 'cat' }, { name = 'dog' }]\n\
     column = [{ name = 'x0', type = 'number', min = -2, max = 2 }, { name = 'x1', type = 'number', min = -2, max = 2 }]";
@@ -56,15 +58,15 @@ const COMMANDS: [Command; 14] = [
         has_classes: false,
         ..TASK
     },
-    task("data check FILE.csv --for both", 2, true),
+    task("data check FILE.csv --for both", 2, false),
     task("challenge join both --dataset FILE.csv --dry-run", 2, true),
-    task("challenge join both --dataset FILE.csv", 2, false),
+    task("challenge join both --dataset FILE.csv", 2, true),
     task(
         "feedback join pets-in-use --dataset FILE.csv --force --dry-run",
         1,
         true,
     ),
-    task("feedback join pets-in-use --dataset FILE.csv --force", 1, false),
+    task("feedback join pets-in-use --dataset FILE.csv --force", 1, true),
     task(
         "campaign join census --dataset FILE.csv --budget 2 --dry-run",
         0,
@@ -138,11 +140,12 @@ fn logged(at: usize) -> String {
     format!("2026-12-01T12:00:00Z,{guess}")
 }
 
-/// Writes the 400 rows of a file, on which `x0` is positive in every other row, and the same rows as a log. Returns their options.
-fn write(network: &Consortium, file: &str) -> Result<&'static str> {
+/// Writes so many rows of a file, on which `x0` is positive in every other row, and the same rows as a log. Returns their options.
+pub(crate) fn write(network: &Consortium, file: &str, rows: usize) -> Result<&'static str> {
     let labels = match file {
         "letters" => ["A", "B"].repeat(5),
         "codes" => ["0", "1"].repeat(5),
+        "inverted" => ["dog", "cat"].repeat(5),
         "puppies" => ["cat", "puppy"].repeat(5),
         "mixed" => [["dog", "cat"].repeat(4), vec!["fox", "owl"]].concat(),
         _ => ["cat", "dog"].repeat(5),
@@ -155,7 +158,7 @@ fn write(network: &Consortium, file: &str) -> Result<&'static str> {
             _ => "",
         }
     );
-    for (at, label) in labels.iter().cycle().take(400).enumerate() {
+    for (at, label) in labels.iter().cycle().take(rows).enumerate() {
         let sign = if at % 2 == 0 { "-" } else { "" };
         let second = if file == "gaps" && at % 3 == 0 {
             String::new()
@@ -186,7 +189,7 @@ fn write(network: &Consortium, file: &str) -> Result<&'static str> {
 }
 
 /// Publishes the model under a name, with these classes.
-fn publish(network: &Consortium, name: &str, classes: &str) -> Result<()> {
+pub(crate) fn publish(network: &Consortium, name: &str, classes: &str) -> Result<()> {
     let package = network.path(&format!("packages/{name}"));
     fs::create_dir_all(&package)?;
     let manifest = format!(
@@ -212,7 +215,7 @@ fn create_tasks(network: &Consortium, company: &str) -> Result<()> {
     publish(network, "wild", "cat,fox")?;
     network.create(
         "both",
-        "models = ['pets', 'wild']\nrecords_max = 400\nwindow_seconds = 3600",
+        "models = ['pets', 'wild']\nrecords_max = 1000\nwindow_seconds = 3600",
     )?;
     let (committee, eligible) = network.identities()?;
     let parties = format!(
@@ -233,7 +236,7 @@ fn create_tasks(network: &Consortium, company: &str) -> Result<()> {
     ] {
         node.ask_until_found(&words, Duration::from_secs(60), || Ok(()))?;
     }
-    let rows = (0..400).map(|at| format!("r{at},{}\n", logged(at)));
+    let rows = (0..ROWS).map(|at| format!("r{at},{}\n", logged(at)));
     fs::write(
         network.path("log.csv"),
         format!("id,time,guess\n{}", String::from_iter(rows)),
@@ -246,15 +249,21 @@ fn create_tasks(network: &Consortium, company: &str) -> Result<()> {
     Ok(fs::write(node.data.join("policy.toml"), "approval = 'required'")?)
 }
 
+/// Whether the label check refuses a command. A dry run only warns.
+fn is_refused_for_labels(command: &Command, file: &str) -> bool {
+    let joins = command.line.contains(" join ") && !command.line.contains("--dry-run");
+    joins && (["letters", "codes"].contains(&file) || file == "mixed" && command.may_run)
+}
+
 #[test]
-#[ignore = "slow: runs 14 commands on 7 files, and pads each check for scores below chance"]
+#[ignore = "slow: runs 14 commands on 7 files, and pads each test against chance"]
 fn every_check_of_data_applies_to_every_command() -> Result<()> {
     let (network, [acme, _]) = (Consortium::start()?, COMPANIES);
     create_tasks(&network, acme)?;
     let cases = Vec::from_iter(Check::ALL.iter().map(|check| (check, case(*check))));
     let mut wrong = Vec::new();
     for file in std::collections::BTreeSet::from_iter(cases.iter().map(|(_, case)| case.file)) {
-        let (options, mut dry_run) = (write(&network, file)?, None);
+        let (options, mut dry_run) = (write(&network, file, ROWS)?, None);
         for command in &COMMANDS {
             let options = if command.line.contains("FILE") {
                 options
@@ -264,15 +273,23 @@ fn every_check_of_data_applies_to_every_command() -> Result<()> {
             let line = command.line.replace("FILE", file) + options;
             let output = network.run(acme, &line)?;
             let text = format!("{}{}", output.stdout, output.stderr);
-            for (check, case) in cases.iter().filter(|(_, case)| case.file == file) {
+            let has_wrong_labels = is_refused_for_labels(command, file);
+            // A refused join prints only its error.
+            let is_printed = |check: &Check| {
+                !has_wrong_labels || [Check::NoMatchingLabel, Check::BelowChance].contains(check)
+            };
+            for (check, case) in cases
+                .iter()
+                .filter(|(check, case)| case.file == file && is_printed(check))
+            {
                 if text.contains(case.phrase) != (case.applies)(command) {
                     wrong.push(format!("{check:?} in `{line}`: {text:.3000}"));
                 }
             }
             let printed = output.json().unwrap_or_default();
             let is_refused = text.contains("{\"error\"") || !printed["refused"].is_null();
-            // A script's join is refused for its header and its options, and never for its labels.
-            if line.contains(" join ") && is_refused != ["gaps", "mapped", "weighted"].contains(&file) {
+            let has_wrong_options = ["gaps", "mapped", "weighted"].contains(&file);
+            if line.contains(" join ") && is_refused != (has_wrong_options || has_wrong_labels) {
                 wrong.push(format!("refused is {is_refused} for `{line}`: {text:.3000}"));
             }
             let messages = printed
@@ -280,7 +297,6 @@ fn every_check_of_data_applies_to_every_command() -> Result<()> {
                 .and_then(Value::as_array)
                 .cloned();
             let predicted = std::mem::replace(&mut dry_run, messages.filter(|_| line.contains("--dry-run")));
-            // A refused join prints only its error.
             for warning in predicted
                 .iter()
                 .filter(|_| !is_refused)
@@ -301,7 +317,7 @@ fn every_check_of_data_applies_to_every_command() -> Result<()> {
 #[ignore = "slow: waits for two isolated reports"]
 fn one_dataset_joins_two_models_with_a_map_for_each() -> Result<()> {
     let (network, [acme, _]) = (Consortium::start()?, COMPANIES);
-    write(&network, "letters")?;
+    write(&network, "letters", 400)?;
     fs::write(network.path("wild.json"), r#"{"A": ["fox", "cat"], "B": null}"#)?;
     for (model, classes, map, records) in [
         ("pets", "cat,dog", "A=cat,B=dog", 400),

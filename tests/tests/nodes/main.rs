@@ -20,6 +20,7 @@ mod invite_and_identity;
 mod invited;
 mod issues_and_news;
 mod join_over_https;
+mod label_check;
 mod labelling_in_a_browser;
 mod later_exports;
 mod leaderboard_attacks;

@@ -1,4 +1,4 @@
-//! Labels outside the data contract: a join names the label map to pass, and no label refuses it.
+//! Labels outside the data contract: a dry run names the label map to pass, and a join without it is refused.
 
 use std::fs;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use fieldmark_tests::{COMPANIES, Consortium, OPERATOR};
 use serde_json::json;
 
 use super::{create, write};
-use crate::modes::{at, mentions};
+use crate::modes::{at, mentions, refused};
 
 const HEADER: &str = "label,amount,channel";
 const CAMPAIGN: &str = "name = 'census'\nkind = 'statistics'\nepsilon = 1.0\ndelta = 1e-6\ncompanies = 2\nrecords = 3000\n\
@@ -27,7 +27,7 @@ fn create_campaign(network: &Consortium) -> Result<()> {
 }
 
 #[test]
-fn coded_labels_get_the_map_to_pass_and_never_refuse_a_join() -> Result<()> {
+fn coded_labels_get_the_map_to_pass_and_refuse_a_join_without_it() -> Result<()> {
     let (network, [acme, globex]) = (Consortium::start()?, COMPANIES);
     create(&network)?;
     create_campaign(&network)?;
@@ -57,7 +57,6 @@ fn coded_labels_get_the_map_to_pass_and_never_refuse_a_join() -> Result<()> {
         &json!({ "0": ["legit"], "1": ["fraud"] })
     );
 
-    // Refusing these would let one record with a valid label decide whether a report is sent.
     write(
         &network,
         "g.csv",
@@ -65,9 +64,13 @@ fn coded_labels_get_the_map_to_pass_and_never_refuse_a_join() -> Result<()> {
         ["B,400,web", "A,2,web", "A,4,shop", "A,6,shop"],
     )?;
     network.ask(globex, "data add g.csv --name own")?;
-    let joined = network.run(globex, join)?.success()?;
-    mentions(
-        &joined,
-        &["1000 of 1000 records", "fieldmark campaign leave census"],
-    )
+    for line in [join, "challenge join fraud --dataset own --trust-models"] {
+        refused(
+            &network,
+            globex,
+            line,
+            &["too few records", "('A', 'B')", "--label-map"],
+        )?;
+    }
+    Ok(())
 }

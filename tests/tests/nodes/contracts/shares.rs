@@ -1,4 +1,4 @@
-//! What a company learns before it joins: unexpected class shares, scores below chance, and that its totals are published.
+//! What a company learns before it joins: unexpected class shares, and that its totals are published.
 
 use std::fs;
 
@@ -41,8 +41,8 @@ fn create(network: &Consortium) -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow: starts a consortium, and a Python model twice"]
-fn inverted_labels_are_named_before_a_join_and_never_stop_a_script() -> Result<()> {
+#[ignore = "slow: starts a consortium, and a Python model"]
+fn inverted_labels_are_named_before_a_join_and_a_stated_map_is_not_refused() -> Result<()> {
     let (network, [acme, _]) = (Consortium::start()?, COMPANIES);
     create(&network)?;
     network.ask(acme, "challenge show fraud")?;
@@ -57,13 +57,10 @@ fn inverted_labels_are_named_before_a_join_and_never_stop_a_script() -> Result<(
 
     let sound = network.ask(acme, &format!("{check} --label-map 1=fraud,0=legit"))?;
     assert_eq!(sound["mismatches"]["warnings"], json!([]), "{sound}");
-    assert!(sound.to_string().contains("runs its vendor's code"), "{sound}");
-    let vendor = network.people.identities(&[OPERATOR])?.concat();
-    network.ask(acme, &format!("trust add --vendor {vendor}"))?;
     let inverted = "--label-map 0=fraud,1=legit";
     let share = "75% of the 1000 labelled records are 'fraud', but the data contract expects 10% to 45%";
     let checked = network.run(acme, &format!("{check} {inverted}"))?.success()?;
-    mentions(&checked, &[share, "AUROC 0.00", "the label map looks inverted"])?;
+    mentions(&checked, &[share, "the label map looks inverted"])?;
 
     let joined = network.ask(
         acme,

@@ -39,9 +39,15 @@ fn report(network: &Consortium, name: &str) -> Result<()> {
     for company in COMPANIES {
         let person = network.people.named(company)?;
         person.ask_until_found(&["challenge", "show", &series], LIMIT, || Ok(()))?;
+        // The label check refuses these files, unless their owners confirm them as they are.
+        let map = match (name, company) {
+            ("inverted", _) => " --label-map ham=ham,spam=spam",
+            ("codes", "globex") => " --label-map 0=,1=",
+            _ => "",
+        };
         network.ask(
             company,
-            &format!("feedback join {series} --dataset {name}-{company}.csv"),
+            &format!("feedback join {series} --dataset {name}-{company}.csv{map}"),
         )?;
     }
     Ok(())
