@@ -8,6 +8,7 @@ pub mod feedback;
 pub mod invitations;
 pub mod jobs;
 pub mod join;
+pub mod label_check;
 pub mod monitor;
 pub mod restore;
 pub mod scheduler;
@@ -51,6 +52,8 @@ pub enum SeriesCommand {
     /// Trusted mode: hold the cost of a Task or Campaign record for the persons of a dataset. Replies with the number of the
     /// admission.
     Hold { task: RecordId, dataset: String },
+    /// Plan or decide the label check of a join.
+    CheckLabels(Box<label_check::Request>),
     /// File a join for approval. Replies with the `ApprovalRequest`, which may be approved already.
     RequestApproval(Box<approval::Application>),
     /// Approve and join, decline, or withdraw.
@@ -83,6 +86,7 @@ impl SeriesCommand {
             Self::RequestApproval(application) => approval::request(ctx, machines, *application),
             Self::DecideApproval(verdict) => approval::decide(ctx, machines, &verdict),
             Self::Hold { task, dataset } => contributor::persons::hold(ctx, task, &dataset),
+            Self::CheckLabels(request) => request.run(ctx),
             Self::Reconcile(request) => {
                 Ok(restore::reconcile(ctx, &request)?.inspect(|_| machines.consents.changed()))
             }

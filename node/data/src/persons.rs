@@ -208,6 +208,8 @@ pub struct Person {
     pub count: u64,
     /// For a row without a person or an id, how many equal rows come before it; otherwise 0.
     pub copy: u64,
+    /// With a [`Quota`], whether they have a negative record, and a positive one.
+    pub has_class: [bool; 2],
 }
 
 /// The persons of a dataset, in the order of their hashes.
@@ -340,6 +342,7 @@ impl Roster {
             if self.is_anonymous || !shares(16) {
                 let [mut ranked, positives, unlabelled] =
                     classes.each_mut().map(|(_, own)| std::mem::take(own));
+                let has_class = [!ranked.is_empty(), !positives.is_empty()];
                 ranked.extend(positives);
                 ranked.sort_unstable();
                 let ranked = if ranked.is_empty() { unlabelled } else { ranked };
@@ -348,6 +351,7 @@ impl Roster {
                     records: ranked.into_iter().map(|(_, record)| record).collect(),
                     count: std::mem::take(&mut count),
                     copy,
+                    has_class,
                 })?;
             }
         }

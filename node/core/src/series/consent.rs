@@ -41,8 +41,8 @@ mod spending;
 mod terms;
 
 pub(super) use super::join::Choice;
-pub use dataset::{dataset_series, series_sources};
 pub(super) use dataset::join_with_dataset;
+pub use dataset::{dataset_series, series_sources};
 pub use earlier::{EarlierChoice, earlier_choice};
 pub(super) use history::report_history;
 pub use listing::{ConsentHealth, health, list, skipped, standing};

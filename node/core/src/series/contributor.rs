@@ -56,8 +56,8 @@ use crate::registry::blobs::Blobs;
 use crate::series::consent::{Consent, Occasion};
 use crate::series::join::{Join, Joined};
 
+pub(super) use admission::{checkable, may_report, offered, permitted, suited};
 pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
-pub(super) use admission::{may_report, offered, permitted, suited};
 pub use charge::cost;
 pub(super) use charge::{Payer, due, is_paid};
 pub use inclusion::{Included, Proof, proof};

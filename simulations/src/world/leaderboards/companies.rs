@@ -9,8 +9,8 @@ use fieldmark_api::challenges::NextWindow;
 use fieldmark_ledger::series;
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_core::privacy::generations::Renewal;
-use fieldmark_node_core::series::consent::{DatasetJoin, Request};
 use fieldmark_node_core::series::contributor::{Contribution, contributions};
+use fieldmark_node_core::series::join::{Join, Target};
 use fieldmark_node_core::series::{feedback, scheduler};
 use fieldmark_node_core::specs::challenges::Next;
 use fieldmark_protocol::id::ContentHash;
@@ -28,7 +28,7 @@ const C: HostId = ALL[2];
 const D: HostId = ALL[3];
 const E: HostId = ALL[4];
 /// The default for seven listed companies.
-const MIN_BATCH: u32 = 3;
+const MIN_BATCH: u32 = fieldmark_protocol::task::BATCH_DEFAULT;
 const EPSILON_MAX: f64 = 20.0;
 /// Enough for a window to open, and for everyone to learn how it ended.
 const MARGIN_MS: u64 = 16_000;
@@ -114,31 +114,25 @@ impl Run {
             .unwrap()
             .unwrap();
         let task = latest.task.id;
-        let command = match (self.variant, dataset) {
-            (Variant::Challenge, Some(dataset)) => Command::Consent(Request::Give {
-                challenge: latest.challenge.id,
-                dataset,
-                epsilon_max: EPSILON_MAX,
-                label_map: BTreeMap::new(),
-            }),
+        let join = match (self.variant, dataset) {
+            (Variant::Challenge, Some(dataset)) => {
+                Join::with_dataset(Target::Following(latest.challenge.id), &dataset).limited(EPSILON_MAX)
+            }
             (Variant::Feedback, Some(dataset)) => {
-                let join = DatasetJoin {
-                    dataset,
-                    epsilon_max: EPSILON_MAX,
-                    has_new_records,
-                    version_windows: 100,
-                    ..DatasetJoin::default()
-                };
-                Command::Series(SeriesCommand::EnrolDataset { task, join })
+                let mut join = Join::with_dataset(Target::Feedback(task), &dataset).limited(EPSILON_MAX);
+                join.options.new_records = has_new_records;
+                join.options.version_windows = Some(100);
+                join
             }
             (_, None) => {
-                let joining = feedback::Joining {
+                let traffic = feedback::TrafficChoice {
                     budget: budget(),
-                    ..feedback::Joining::default()
+                    ..feedback::TrafficChoice::default()
                 };
-                Command::Series(SeriesCommand::Enrol { task, joining })
+                Join::with_traffic(task, traffic)
             }
         };
+        let command = Command::from(join);
         self.world.try_command(company, command)?;
         self.joined.insert(company);
         Ok(())
@@ -165,7 +159,7 @@ impl Run {
             renewal: Renewal {
                 opens,
                 is_distinct: opens,
-                lacks_old_ids: false,
+                ..Renewal::default()
             },
         };
         self.world.try_command(company, Command::Privacy(command))?;

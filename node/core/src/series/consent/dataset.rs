@@ -344,7 +344,8 @@ impl Consent {
         }
         let reports = self.standing_reports(store, view)?;
         // Until the aggregators have responded, a result may lack the report.
-        let is_released = |(own, phase): &(Contribution, Phase)| *phase == Phase::Released && own.state.ended();
+        let is_released =
+            |(own, phase): &(Contribution, Phase)| *phase == Phase::Released && own.state.ended();
         Ok(match reports.iter().any(is_released) {
             true => Earlier::Released,
             false if reports.is_empty() => Earlier::Absent,

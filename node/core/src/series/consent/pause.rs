@@ -4,7 +4,7 @@
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{BATCH_MIN, Eligibility};
+use fieldmark_protocol::task::{Eligibility, default_min_batch};
 
 use super::{Consent, Scope};
 
@@ -49,8 +49,8 @@ impl Consent {
         };
         Ok(tasks::task(store, &self.terms)?.and_then(|agreed| {
             let needs_open = agreed.task.eligibility == Eligibility::Open;
-            let is_pair = matches!(&agreed.task.eligibility, Eligibility::List(listed) if listed.len() == 2);
-            let is_small = agreed.task.min_batch <= BATCH_MIN && !is_pair;
+            let is_small =
+                agreed.task.min_batch < default_min_batch(agreed.task.eligibility.listed_count(), None);
             (needs_open || is_small).then_some(Confirmation { kind, needs_open })
         }))
     }

@@ -122,7 +122,7 @@ impl JoinPlan {
         let renewal = Renewal {
             opens: options.new_budget,
             is_distinct: options.distinct_records,
-            lacks_old_ids: false,
+            ..Renewal::default()
         };
         if renewal.opens && generations::next(&handle.store, &data.name, renewal)??.is_some() {
             self.join.source = Source::Renewal(data.name);
