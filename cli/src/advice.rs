@@ -75,6 +75,14 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::RaiseBudget { epsilon: Some(cost) } => {
             &format!("to accept this cost, join with --budget {cost}")
         }
+        Remedy::SeparateTraffic { epsilon: None } => {
+            "if none of the dataset's records is among the requests, join with --distinct-traffic"
+        }
+        Remedy::SeparateTraffic {
+            epsilon: Some(needed),
+        } => &format!(
+            "join with --budget {needed} or, if none of the file's records is among the requests, with --distinct-traffic"
+        ),
         Remedy::RestrictAccess => "to restrict a new version, publish it with --access request",
         Remedy::RestrictForMirrors => "--mirror needs --access request or --access feedback",
         Remedy::SupplyScores => {

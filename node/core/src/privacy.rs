@@ -11,6 +11,7 @@ pub mod label_checks;
 pub(crate) mod own_sums;
 pub mod persons;
 pub mod populations;
+pub mod sharing;
 pub mod spending;
 
 use std::collections::{BTreeMap, BTreeSet};

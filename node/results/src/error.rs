@@ -115,6 +115,10 @@ pub enum Remedy {
     },
     RestrictAccess,
     RestrictForMirrors,
+    /// State that no record is among the requests, or register the file with a budget of this ε.
+    SeparateTraffic {
+        epsilon: Option<String>,
+    },
     /// State that no record was in an earlier generation.
     StateDistinct,
     SupplyScores,

@@ -15,7 +15,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Damage, Read, StoreError};
 use fieldmark_results::Remedy;
 
-use super::label_checks;
+use super::{label_checks, sharing};
 use crate::kernel::context::{Checked, CommandResult, Context, invalid, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Reply};
 
@@ -135,7 +135,7 @@ pub(crate) fn delete_filter(batch: &mut Batch, source: &str) {
     batch.delete(Column::Budgets, source.as_bytes());
 }
 
-/// The source's filter with a charge set aside, if it and the organisation's budget can pay. The caller
+/// The source's filter with a charge set aside, if it, the budgets that it shares and the organisation's can pay. The caller
 /// writes it in the same batch as what it pays for.
 pub(crate) fn charged(
     store: &dyn Read,
@@ -162,6 +162,7 @@ pub(crate) fn charged(
         let message = format!("the charge was not recorded for data source '{source}'");
         return refuse("budget", message);
     };
+    or_refuse!(sharing::check(store, source, &charged)?);
     let promise = or_refuse!(closed(organisation_promise(store))?);
     if let Some(promise) = promise {
         let sources = or_refuse!(closed(filters(store))?);

@@ -34,7 +34,7 @@ use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
 use crate::privacy::budgets::{self, SourceBudget};
 use crate::privacy::generations::Renewal;
-use crate::privacy::{own_sums, populations};
+use crate::privacy::{own_sums, populations, sharing};
 
 mod copies;
 mod narrow;
@@ -229,11 +229,15 @@ pub(super) fn add_version(
     if let Some(left) = &left {
         budgets::delete_filter(&mut batch, left);
         copies::forget(&mut batch, left);
+        sharing::transfer(&ctx.view, &mut batch, left, &source)?;
     }
     if !known_source {
         budgets::put_filter(&mut batch, &source, &filter);
     }
     if let Some(generation) = generation {
+        if let Some(previous) = generation.earlier.last().filter(|_| !known_source) {
+            sharing::inherit(&ctx.view, &mut batch, previous, &source)?;
+        }
         generation.save(&mut batch, dataset);
     }
     copies::remember(&ctx.view, &mut batch, &source, sketch)?;

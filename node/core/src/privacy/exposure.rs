@@ -91,9 +91,12 @@ pub(super) fn charged(store: &dyn Read, source: &str) -> Result<Option<Rho>, Sto
             let unreadable = population.each(store, |history| largest = largest.max(costs.spent(history)))?;
             Ok((unreadable == 0).then_some(largest))
         }
-        Ok(None) => Ok(Some(
-            budgets::filter(store, source)?.map_or(Rho::ZERO, |filter| filter.spent()),
-        )),
+        Ok(None) => Ok(match budgets::filter(store, source)? {
+            Some(filter) => super::sharing::with_traffic(store, source, filter)?
+                .ok()
+                .map(|shared| shared.spent()),
+            None => Some(Rho::ZERO),
+        }),
         Err(_) => Ok(None),
     }
 }

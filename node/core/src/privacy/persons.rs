@@ -23,7 +23,7 @@ use crate::kernel::audit;
 use crate::kernel::context::{Checked, CommandResult, Context, or_refuse, refuse};
 use crate::kernel::output::{CommandError, Reply};
 use crate::kernel::table::Table;
-use crate::privacy::budgets;
+use crate::privacy::{budgets, sharing};
 
 pub(super) mod lost;
 
@@ -84,7 +84,7 @@ pub struct Population {
     name: String,
     pub(crate) filter: Filter,
     ledger: Ledger,
-    /// What the sources that have joined it have spent.
+    /// What the sources that have joined it have spent, with the traffic that shares their budgets.
     carried: BTreeMap<String, Rho>,
     now: u64,
     is_changed: bool,
@@ -116,7 +116,11 @@ impl Population {
             }
             if let Some((source, _)) = from.as_ref().filter(|(source, _)| !carried.contains_key(source)) {
                 let filter = or_refuse!(budgets::closed(budgets::filter(store, source))?);
-                carried.insert(source.clone(), filter.map_or(Rho::ZERO, |filter| filter.spent()));
+                let spent = match filter {
+                    Some(filter) => or_refuse!(sharing::with_traffic(store, source, filter)?).spent(),
+                    None => Rho::ZERO,
+                };
+                carried.insert(source.clone(), spent);
             }
         }
         let name = name.to_owned();

@@ -1,6 +1,6 @@
 //! What privacy budgets have spent and may spend, as they are shown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::budgets::BudgetView;
 use fieldmark_api::persons::PopulationSpending;
@@ -8,10 +8,12 @@ use fieldmark_fl::budget::{ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
 use fieldmark_protocol::machine::{Read, StoreError};
 
-use crate::privacy::budgets::{closed, organisation_promise, over_sources, readable_filters};
+use crate::privacy::budgets::{
+    closed, filter as filter_of, organisation_promise, over_sources, readable_filters,
+};
 use crate::privacy::datasets::datasets;
 use crate::privacy::persons::Population;
-use crate::privacy::{label_checks, populations};
+use crate::privacy::{label_checks, populations, sharing};
 
 fn epsilon(filter: &Filter, spent: Rho) -> f64 {
     match spent.units() {
@@ -130,12 +132,46 @@ fn view(source: String, datasets: Vec<String>, filter: &Filter, checks: Rho) -> 
     view
 }
 
-/// As [`budgets`], with what the persons of each population have spent at a time. It reads them all.
+/// Shows each dataset's source with the traffic that shares its budget, in place of that traffic's own row.
+fn show_traffic(store: &dyn Read, all: &mut Vec<BudgetView>) -> Result<(), StoreError> {
+    let pairs = sharing::shared(store)?;
+    let separate = all.clone();
+    let mut merged = BTreeSet::new();
+    for shown in all.iter_mut() {
+        let source = shown.source.clone();
+        let traffic = Vec::from_iter(
+            pairs
+                .iter()
+                .filter(|pair| pair.dataset == source)
+                .map(|pair| &pair.traffic),
+        );
+        if !traffic.is_empty()
+            && let Ok(Some(own)) = closed(filter_of(store, &source))?
+            && let Ok(both) = sharing::with_traffic(store, &source, own.clone())?
+            // The limit of a dataset that has spent nothing does not bind the traffic.
+            && (own.spent() > Rho::ZERO || both.spent() <= both.limit())
+            && !own.is_per_person()
+        {
+            let others = separate.iter().filter(|other| traffic.contains(&&other.source));
+            let mut names = std::mem::take(&mut shown.datasets);
+            names.extend(others.flat_map(|other| other.datasets.clone()));
+            let checks = label_checks::spent(store, &source, &own, None)?;
+            *shown = view(source, names, &both, checks);
+            merged.extend(traffic);
+        }
+    }
+    all.retain(|shown| !merged.contains(&shown.source));
+    Ok(())
+}
+
+/// As [`budgets`], with what the persons of each population have spent at a time, and with one row for a budget that a dataset shares
+/// with traffic. It reads all persons.
 ///
 /// # Errors
 /// The same.
 pub fn with_persons(store: &dyn Read, now: u64) -> Result<Vec<BudgetView>, StoreError> {
     let mut all = budgets(store)?;
+    show_traffic(store, &mut all)?;
     for view in &mut all {
         view.joined = populations::joined(store, &view.source)?;
         if let Ok(Some(population)) = Population::read(store, &view.source, now)? {

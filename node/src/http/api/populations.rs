@@ -8,7 +8,7 @@ use fieldmark_node_core::io::{
     CommandError, Dataset, DatasetSketch, PrivacyCommand, SeriesCommand, SourceBudget,
 };
 use fieldmark_node_core::privacy::identities::{Identities, KnownPersons};
-use fieldmark_node_core::privacy::{budgets, datasets, populations};
+use fieldmark_node_core::privacy::{budgets, datasets, populations, sharing};
 use fieldmark_node_core::series::feedback;
 use fieldmark_node_core::served::labels;
 use fieldmark_node_data::{DatasetFile, ReadOptions, Roster};
@@ -327,6 +327,7 @@ pub(super) fn earlier_roster(node: &NodeHandle, old: &Dataset, person: &str) -> 
 pub(super) struct ServedIds<'a> {
     node: &'a NodeHandle,
     keys: Keys,
+    name: String,
     source: String,
     /// One of so many records is looked up.
     step: u64,
@@ -342,6 +343,7 @@ impl<'a> ServedIds<'a> {
         Self {
             node,
             keys: Keys::new(&node.home.dataset_secret),
+            name: dataset.name.clone(),
             source: dataset.source.clone(),
             step: dataset.records.div_ceil(SERVED_CHECKED_MAX).max(1),
             seen: 0,
@@ -366,7 +368,11 @@ impl<'a> ServedIds<'a> {
     pub(super) fn warnings(self) -> Vec<String> {
         let warning = |(dataset, count): (&Option<String>, &u64)| {
             let stand_in = datasets::dataset(&self.node.store, dataset.as_ref()?).ok()??;
-            (stand_in.source != self.source).then(|| {
+            // A new version stays in its dataset's source, and a new generation inherits its links.
+            let registered = datasets::dataset(&self.node.store, &self.name).ok()?;
+            let source = registered.as_ref().map_or(&self.source, |data| &data.source);
+            let is_shared = sharing::is_shared(&self.node.store, source, &stand_in.source).ok()?;
+            (stand_in.source != self.source && !is_shared).then(|| {
                 format!(
                     "at least {count} of its records have the ids of served requests that are charged to '{}'. If they are the same, \
                      their privacy loss is the sum of both budgets; to share one, repeat `fieldmark feedback join` with --source {}, or with \

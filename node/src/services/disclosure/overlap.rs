@@ -1,7 +1,7 @@
 //! Finds stored requests that are also rows of a dataset with another budget. It only informs the owner: no match may change a report.
 
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_core::privacy::{datasets, sharing};
 use fieldmark_node_core::series::feedback::{self, Enrolment};
 use fieldmark_node_core::served::{self, view};
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -18,7 +18,7 @@ const REQUESTS_MAX: usize = 2_000;
 /// The largest input that is compared, in bytes. Larger ones are images or audio.
 const INPUT_BYTES_MAX: usize = 64 << 10;
 
-/// A warning for each joined series whose stored requests match a dataset that is charged to another source.
+/// A warning for each joined series whose stored requests match a dataset that does not share its budget.
 ///
 /// # Errors
 /// The store or a snapshot cannot be read.
@@ -28,10 +28,15 @@ pub fn overlap_warnings(store: &dyn Read, home: &Home) -> Result<Vec<String>, Co
         let Some(own) = all.iter().find(|data| data.name == series.dataset) else {
             continue;
         };
-        let others = all
+        let mut others = Vec::new();
+        for data in all
             .iter()
-            .filter(|data| !data.path.is_empty() && data.source != own.source);
-        let others = Vec::from_iter(others.cloned());
+            .filter(|data| !data.path.is_empty() && data.source != own.source)
+        {
+            if !sharing::is_shared(store, &data.source, &own.source).map_err(storage)? {
+                others.push(data.clone());
+            }
+        }
         if others.is_empty() {
             continue;
         }

@@ -23,8 +23,8 @@ use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{Checked, CommandResult, Context, not_found, or_refuse, refuse, refuse_with};
 use crate::kernel::output::{CommandError, Event};
 use crate::kernel::own_log;
-use crate::privacy::budgets;
 use crate::privacy::datasets::{self, Declaration};
+use crate::privacy::{budgets, sharing};
 use crate::series::consent::{CONSENTS, Consent, Scope};
 use crate::series::contributor::{Contribution, Schedule, State, charge_id, contributions, offered, suited};
 use crate::series::join::{Join, Joined};
@@ -339,6 +339,7 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, join: &Join, data: &Declarati
     if view.campaign.kind().is_improvement()
         && cost.is_parallel
         && let Ok(Some(filter)) = budgets::filter(&ctx.view, source)
+        && let Ok(filter) = sharing::with_traffic(&ctx.view, source, filter)?
         && filter.remaining() < cost.total()
     {
         let affordable = (cost::epsilon(&view.campaign, filter.remaining()) * 10.0).floor() / 10.0;

@@ -18,7 +18,7 @@ use fieldmark_results::Remedy;
 use super::machine::stage;
 use super::{CONSENTS, Consent, Scope, Tracked, of_series, series_id};
 use crate::kernel::context::{Checked, Context, not_found, or_refuse, refuse, refuse_with};
-use crate::privacy::datasets;
+use crate::privacy::{datasets, sharing};
 use crate::series::contributor::{self, Contribution, Contributor, State};
 use crate::series::feedback;
 use crate::series::join::{Join, Joined, Source};
@@ -65,12 +65,14 @@ pub fn dataset_series(store: &dyn Read) -> Result<Vec<DatasetSeries>, StoreError
     Ok(all.into_iter().map(row).collect())
 }
 
-/// The sources that pay for the feedback series which this node has joined, with a dataset or with traffic.
+/// The sources that pay for the feedback series which this node has joined, with a dataset or with traffic, and those that share a
+/// budget with traffic.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn series_sources(store: &dyn Read) -> Result<BTreeSet<String>, StoreError> {
-    let mut sources = BTreeSet::new();
+    let linked = sharing::shared(store)?.into_iter();
+    let mut sources = BTreeSet::from_iter(linked.flat_map(|pair| [pair.dataset, pair.traffic]));
     for consent in CONSENTS.all(store)? {
         let name = match consent.enrolment() {
             Some(enrolment) => &enrolment.dataset,

@@ -12,7 +12,7 @@ use fieldmark_protocol::task::Task;
 use super::charge_id;
 use crate::aggregation::params;
 use crate::privacy::persons::{Period, Population};
-use crate::privacy::{budgets, datasets};
+use crate::privacy::{budgets, datasets, sharing};
 
 pub(in crate::series) fn price_of(
     source: &str,
@@ -70,6 +70,9 @@ pub fn prices(
         return Ok(None);
     };
     let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &data.source))? else {
+        return Ok(None);
+    };
+    let Ok(filter) = sharing::with_traffic(store, &data.source, filter)? else {
         return Ok(None);
     };
     let batch = BatchId {

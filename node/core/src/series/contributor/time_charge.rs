@@ -15,7 +15,7 @@ use super::send_time::{NoisyTime, WorkPlan};
 use super::{Contribution, Payer, charge_id, cost};
 use crate::aggregation::params;
 use crate::kernel::context::{Checked, Context, invalid, or_refuse};
-use crate::privacy::budgets;
+use crate::privacy::{budgets, sharing};
 use crate::series::{consent, feedback};
 
 /// What a source pays for a noisy send time.
@@ -87,6 +87,7 @@ pub(super) fn decide(
         && let Some(charge) = TimeCharge::of(view, &own.payer())
         && let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &own.source))?
         && let Ok(organisation) = budgets::closed(budgets::organisation_promise(store))?
+        && let Ok(shared) = sharing::dataset_filters(store, &own.source)?
         && let Some(consent) = consent::of_task(store, &view.id)?
         // No refund returns this charge, so a dataset that waits for a result would pay it in every window.
         && !consent.follows_refund(store, own)?
@@ -99,6 +100,7 @@ pub(super) fn decide(
         let deltas = organisation
             .iter()
             .chain([&filter])
+            .chain(&shared)
             .map(|budget| budget.delta().value());
         let delta = Delta::new(deltas.fold(view.task.privacy.delta(), f64::min)).ok();
         let time = delta.and_then(|delta| NoisyTime::new(plan, charge.rho, delta));

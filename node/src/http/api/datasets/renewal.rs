@@ -10,6 +10,7 @@ use fieldmark_fl::budget::RecordSketch;
 use fieldmark_node_core::io::{Dataset, DatasetSketch, PrivacyCommand, Reply, SourceBudget};
 use fieldmark_node_core::privacy::datasets::{self, Addition};
 use fieldmark_node_core::privacy::generations::{self, Entered, Generation, Renewal};
+use fieldmark_node_core::privacy::sharing;
 use fieldmark_node_data::{DatasetFile, RecordSet, Roster};
 
 use crate::datasets::{sketch, snapshots};
@@ -69,6 +70,15 @@ pub(super) fn filter(
     Ok((file, renewing))
 }
 
+/// The warning that a new generation shares its budget with traffic from which the previous one was distinct.
+fn shared_again(traffic: &str) -> String {
+    format!(
+        "the new records share their budget with the traffic '{traffic}', because your statement covered only the earlier ones; if none \
+         of them is among the requests, run `fieldmark feedback join {} --distinct-traffic`",
+        traffic.trim_start_matches("served.")
+    )
+}
+
 impl Renewing {
     /// Registers the version. Returns whether its source was known, and the warnings about that source.
     pub(super) async fn commit(
@@ -79,6 +89,7 @@ impl Renewing {
         budget: SourceBudget,
     ) -> Result<(bool, Vec<String>), Failure> {
         let (renewal, node) = (self.renewal, handle.clone());
+        let name = dataset.name.clone();
         let prepare = move || {
             let addition = Addition {
                 dataset: &dataset,
@@ -108,8 +119,14 @@ impl Renewing {
         match handle.command(command).await? {
             Reply::DatasetAdded {
                 known_source,
-                warnings,
-            } => Ok((known_source, warnings)),
+                mut warnings,
+            } => {
+                if !known_source {
+                    let traffic = sharing::linked_again(&handle.store, &name)?;
+                    warnings.extend(traffic.iter().map(String::as_str).map(shared_again));
+                }
+                Ok((known_source, warnings))
+            }
             _ => Err(models::unexpected()),
         }
     }
