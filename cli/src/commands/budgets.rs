@@ -102,7 +102,7 @@ const VERBOSE_LEGEND: &str = "ε spent: all charges together, if they did not de
      of the budget; --json reports them as ρ (rho), the parameter of zero-concentrated differential privacy.";
 
 /// Why a budget can be above its limit.
-const ABOVE: &str = "The limit was exceeded: a batch was released after its charge had been refunded, so it was charged again, or reports that the node had lost were charged.";
+const ABOVE: &str = "The limit was exceeded by charges that could not be refused: the earlier spending of traffic that shares this budget, reports that the node had lost, or a batch that was released after a refund.";
 
 /// Budgets by source and the organisation's.
 fn table(found: &Budgets, is_verbose: bool) -> String {

@@ -192,6 +192,7 @@ pub(super) fn enrol(
     };
     or_refuse!(joinable(ctx, &view, &consent, &filter)?);
     or_refuse!(join.check_open(&view.task));
+    or_refuse!(source::affordable(ctx, &view, &stand_in, join)?);
     if !join.is_dry_run {
         or_refuse!(population::assign(ctx, &entering)?);
         or_refuse!(source::assign(ctx, &stand_in)?);
