@@ -97,6 +97,19 @@ pub struct Price {
     pub period: Option<Period>,
 }
 
+/// The budget of a dataset's source, which the traffic of the same model shares.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SharedBudget {
+    /// The dataset's source.
+    pub source: String,
+    /// The source of the traffic.
+    pub traffic: String,
+    /// ε of the dataset's budget, which covers a row that is in both.
+    pub epsilon_limit: f64,
+    /// Fraction of that budget, in ρ, that is left after this join, the traffic's window and the joined campaigns.
+    pub part_left: f64,
+}
+
 /// Request to set the organisation's privacy budget.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -175,6 +175,8 @@ codes! {
     "budget", "Budget" {
         /// What the charge takes of one budget.
         Budget,
+        /// A dataset and the traffic of the same model share a budget.
+        SharedBudget,
         /// The budget that these reports and an improvement campaign need.
         LoopBudget,
     }

@@ -12,6 +12,7 @@ pub mod label_check;
 pub mod monitor;
 pub mod restore;
 pub mod scheduler;
+pub mod sharing;
 pub(crate) mod witness;
 
 use fieldmark_protocol::aggregation::BatchId;

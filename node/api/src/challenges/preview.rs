@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{Mode, PerSite};
-use crate::budgets::{Price, format_epsilon};
+use crate::budgets::{Price, SharedBudget, format_epsilon};
 use crate::campaigns::Participant;
 use crate::failure::Refusal;
 
@@ -107,6 +107,9 @@ pub struct JoinPreview {
     pub costs: Option<Price>,
     /// Cost to the organisation's privacy budget, if one is set.
     pub organisation: Option<Price>,
+    /// The budgets that a dataset and traffic share after this join, unless the owner states that they are distinct.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_budgets: Vec<SharedBudget>,
     /// Whether the guarantee is for a person rather than a record.
     #[serde(default)]
     pub per_person: bool,

@@ -1,7 +1,7 @@
 //! The clauses on the privacy guarantee, its cost, and the budgets that pay for it.
 
 use super::{Chosen, ChosenData, Clause, ClauseCode, ClauseSeverity, Terms};
-use crate::budgets::{Price, format_epsilon};
+use crate::budgets::{Price, SharedBudget, format_epsilon};
 use crate::challenges::JoinPreview;
 use crate::persons::Period;
 use crate::series::JoinKind;
@@ -52,6 +52,7 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
         }),
         preview.costs.as_ref().map(budget),
         preview.organisation.as_ref().map(budget),
+        shared_budget(&preview.shared_budgets),
         loop_budget(terms),
     ]
 }
@@ -224,6 +225,28 @@ fn budget(price: &Price) -> Clause {
         .rho_after
         .map_or(ClauseSeverity::Warning, |_| ClauseSeverity::Info);
     Clause::new(ClauseCode::Budget, summary).at(severity)
+}
+
+/// The budgets that datasets share with traffic, led by the one with least left.
+fn shared_budget(budgets: &[SharedBudget]) -> Option<Clause> {
+    let describe = |budget: &SharedBudget| {
+        format!(
+            "data source '{}' shares its budget (ε = {}) with the traffic '{}': {:.1}% remaining after both",
+            budget.source,
+            budget.epsilon_limit,
+            budget.traffic,
+            100.0 * budget.part_left
+        )
+    };
+    let least = budgets
+        .iter()
+        .min_by(|one, other| one.part_left.total_cmp(&other.part_left))?;
+    let summary = format!(
+        "{}. Once the dataset has spent anything, its limit applies to a row that is in both, even if the traffic's is lower",
+        describe(least)
+    );
+    let others = budgets.iter().filter(|budget| *budget != least);
+    Some(Clause::new(ClauseCode::SharedBudget, summary).lines(others.map(describe)))
 }
 
 /// The budget that a dataset needs if it also trains a new version.

@@ -329,7 +329,7 @@ pub(crate) fn takes_other_data(store: &dyn Read, source: &str) -> Checked<()> {
 
 /// The sources of all generations of the dataset `name`, and of any dataset that has or had one of `sources`. A dataset that was
 /// never renewed adds none.
-pub(super) fn related(store: &dyn Read, name: &str, sources: &[String]) -> Checked<Vec<String>> {
+pub(crate) fn related(store: &dyn Read, name: &str, sources: &[String]) -> Checked<Vec<String>> {
     let mut all = or_refuse!(all(store)?);
     all.retain(|one| {
         one.is_later() && (one.dataset == name || one.sources().any(|own| sources.contains(own)))

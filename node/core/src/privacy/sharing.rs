@@ -203,3 +203,6 @@ pub(super) fn transfer(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

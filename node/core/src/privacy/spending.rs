@@ -136,7 +136,7 @@ fn view(source: String, datasets: Vec<String>, filter: &Filter, checks: Rho) -> 
 fn show_traffic(store: &dyn Read, all: &mut Vec<BudgetView>) -> Result<(), StoreError> {
     let pairs = sharing::shared(store)?;
     let separate = all.clone();
-    let mut merged = BTreeSet::new();
+    let mut merged = BTreeSet::<&String>::new();
     for shown in all.iter_mut() {
         let source = shown.source.clone();
         let traffic = Vec::from_iter(

@@ -90,6 +90,11 @@ pub fn is_served(task: &Task, dataset: &str) -> bool {
     task.scores_requests() && is_stand_in(dataset)
 }
 
+/// The name of the dataset that stands for the traffic of a series, and of its own source.
+pub(super) fn stand_in_name(task: &Task) -> String {
+    format!("{STAND_IN_PREFIX}{}", task.name)
+}
+
 pub(super) fn is_stand_in(dataset: &str) -> bool {
     dataset.starts_with(STAND_IN_PREFIX)
 }
@@ -236,7 +241,7 @@ fn new_enrolment(
         operator: view.author,
         name: view.task.name.clone(),
         release: (view.task.statistics.releases.first().copied()).unwrap_or(RecordId::new([0; 32])),
-        dataset: format!("{STAND_IN_PREFIX}{}", view.task.name),
+        dataset: stand_in_name(&view.task),
         since_ms: before.map_or(ctx.now, |before| before.since_ms),
         traffic: traffic(&ctx.view, &view.task, joining.traffic.clone())?,
         mode,
@@ -246,7 +251,7 @@ fn new_enrolment(
 }
 
 /// The names of the models whose traffic a series takes. Ratings belong to exactly the model that responded.
-fn traffic(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<Vec<String>, StoreError> {
+pub(super) fn traffic(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<Vec<String>, StoreError> {
     let statistics = &task.statistics;
     if task.reports_ratings() {
         let external = statistics

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::consent::{self, Consents, Scope};
 use super::contributor::{Contribution, Contributor, Price};
+use super::sharing::Sharing;
 use super::{campaigns, feedback};
 use crate::kernel::context::{Checked, Context, invalid, or_refuse, refuse};
 use crate::kernel::output::CommandError;
@@ -327,6 +328,7 @@ fn approved_traffic(terms: &ApprovalTerms) -> TrafficChoice {
 
 /// Checks a join and, unless it is a dry run, carries it out.
 pub(crate) fn run(ctx: &mut Context<'_>, machines: &mut Machines<'_>, join: &Join) -> Checked<Joined> {
+    let sharing = or_refuse!(Sharing::of(&ctx.view, join)?);
     match &join.source {
         Source::Unchosen | Source::Assumed(_) | Source::Renewal(_) if !join.is_dry_run => {
             refuse("invalid", "a join needs a registered dataset or served requests")
@@ -336,10 +338,30 @@ pub(crate) fn run(ctx: &mut Context<'_>, machines: &mut Machines<'_>, join: &Joi
             // The assumed dataset exists only in this context, which is dropped.
             let mut trial = Context::new(ctx.now, &ctx.view, &mut *ctx.shared);
             trial.view.apply(&writes);
-            dispatch(&mut trial, machines, join)
+            share(&mut trial, machines, join, sharing)
         }
-        _ => dispatch(ctx, machines, join),
+        _ => share(ctx, machines, join, sharing),
     }
+}
+
+/// Joins if the budgets that the join shares can pay for it, and links them in the same commit.
+fn share(
+    ctx: &mut Context<'_>,
+    machines: &mut Machines<'_>,
+    join: &Join,
+    sharing: Option<Sharing<'_>>,
+) -> Checked<Joined> {
+    let Some(sharing) = sharing else {
+        return dispatch(ctx, machines, join);
+    };
+    let planned = or_refuse!(dispatch(ctx, machines, &join.clone().dry_run())?);
+    let links = or_refuse!(sharing.checked(&ctx.view, &planned)?);
+    if join.is_dry_run {
+        return Ok(Ok(planned));
+    }
+    let joined = or_refuse!(dispatch(ctx, machines, join)?);
+    ctx.persist(links);
+    Ok(Ok(joined))
 }
 
 fn dispatch(ctx: &mut Context<'_>, machines: &mut Machines<'_>, join: &Join) -> Checked<Joined> {

@@ -290,6 +290,7 @@ fn terms(node: &NodeHandle, offer: &Offer, join: &Join) -> Result<JoinPreview, F
         models: models.collect::<Result<_, _>>()?,
         costs: None,
         organisation: None,
+        shared_budgets: Vec::new(),
         per_person: false,
         sampled: false,
         sample: None,

@@ -40,7 +40,10 @@ impl Consent {
 
     /// The join that it waits for, if an earlier release stored it on terms that today's defaults forbid. A campaign never waits,
     /// because the other participants have paid for its earlier rounds.
-    pub(super) fn confirmation(&self, store: &dyn Read) -> Result<Option<Confirmation>, StoreError> {
+    pub(in crate::series) fn confirmation(
+        &self,
+        store: &dyn Read,
+    ) -> Result<Option<Confirmation>, StoreError> {
         let kind = match self.choice.scope {
             _ if self.is_confirmed => return Ok(None),
             Scope::Single | Scope::Campaign => return Ok(None),

@@ -15,6 +15,7 @@ use fieldmark_node_core::registry::blobs::NO_ACCESS;
 use fieldmark_node_core::series::feedback;
 use fieldmark_node_core::series::join::resolve::data_budget;
 use fieldmark_node_core::series::join::{Joined, Source, Target};
+use fieldmark_node_core::series::sharing::shared_budgets;
 use fieldmark_protocol::machine::Read;
 use fieldmark_results::Remedy;
 
@@ -135,6 +136,9 @@ impl JoinPlan {
     fn read_facts(&self, node: &NodeHandle, depth: Depth) -> Result<Facts, Failure> {
         let (mut preview, findings) = preview::of(node, &self.offer, &self.join, depth)?;
         preview.warnings = [findings.notes.as_slice(), &findings.warnings].concat();
+        if let Ok(joined) = &self.verdict {
+            preview.shared_budgets = shared_budgets(&node.store, &self.join, joined)?;
+        }
         if let JoinSource::File(file) = &self.request.source {
             preview.dataset.clone_from(&file.registration.name);
         }

@@ -57,6 +57,11 @@ const VARIATIONS: &[fn(&mut Case)] = &[
     |case| case.facts().contact = Some("<ada@example.org> & \"others\"".to_owned()),
     |case| case.facts().checks_labels = true,
     |case| case.chosen.send_data_to = vec!["models.example.org".to_owned()],
+    |case| {
+        let shared = |source: &str| json!({ "source": source, "traffic": "served.net", "epsilon_limit": 4.0, "part_left": 0.4 });
+        case.preview.shared_budgets =
+            serde_json::from_value(json!([shared("wards"), shared("wards.2")])).unwrap();
+    },
     |case| case.chosen.options.new_budget = true,
     |case| case.chosen.options.distinct_records = true,
     |case| {

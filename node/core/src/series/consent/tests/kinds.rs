@@ -23,6 +23,7 @@ use crate::{NodeCore, compute};
 mod approvals;
 mod confirmation;
 mod joins;
+mod shared_budgets;
 mod vendors;
 
 const KINDS: [&str; 4] = ["single", "challenge", "feedback", "campaign"];

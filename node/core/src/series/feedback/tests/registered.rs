@@ -5,6 +5,7 @@ use fieldmark_protocol::release::Release;
 
 use super::*;
 use crate::io::{PrivacyCommand, RegistryCommand};
+use crate::privacy::sharing;
 use crate::series::join::{Source, Target};
 
 mod early;
@@ -304,4 +305,104 @@ fn matching_rows_with_persons_close_a_source_only_if_no_series_is_charged_to_it(
         work(&mut node, 103_000);
         assert_eq!(windows_joined(&node).len(), usize::from(is_joined));
     }
+}
+
+#[test]
+fn a_source_that_cannot_take_the_traffic_refuses_it_and_shares_its_limit() {
+    let mut node = company();
+    let task = latest(&node).id;
+    node.command(enrol(task, SourceBudget::default())).unwrap();
+    work(&mut node, 135_000);
+    mark_uploaded(&mut node);
+    let dataset = Dataset {
+        name: "small".into(),
+        source: "small".into(),
+        version: "small".into(),
+        ..Dataset::default()
+    };
+    let budget = SourceBudget {
+        epsilon: Some(0.5),
+        ..SourceBudget::default()
+    };
+    let sketch = DatasetSketch::default();
+    node.command(Command::Privacy(PrivacyCommand::AddDataset {
+        dataset,
+        sketch,
+        budget,
+    }))
+    .unwrap();
+    let joining = TrafficChoice {
+        source: Some("small".into()),
+        ..TrafficChoice::default()
+    };
+    let join = Join::with_traffic(task, joining).open();
+    let is_shared = |node: &Node| sharing::is_shared(node.store(), "small", "served.cats-in-use").unwrap();
+    let mut asked = join.clone().dry_run();
+    asked.options.dry_run = true;
+    assert_eq!(node.join(asked).unwrap_err().code, "budget");
+    // The plan of the real join must let its command through.
+    node.join(join.clone().dry_run()).unwrap();
+    assert!(!is_shared(&node));
+    let refusal = node.join(join).unwrap_err();
+    assert!(
+        refusal.message.contains("of 0.5") && is_shared(&node),
+        "{refusal:?}"
+    );
+    let filter = budgets::filter(node.store(), "small").unwrap().unwrap();
+    let traffic = datasets::declared(node.store(), "served.cats-in-use")
+        .unwrap()
+        .unwrap();
+    assert_eq!(
+        (filter.charges().count(), traffic.source.as_str()),
+        (0, "served.cats-in-use")
+    );
+}
+
+#[test]
+fn traffic_that_moves_to_a_linked_dataset_counts_once() {
+    let mut node = reported();
+    let (cost, _) = spent(&node);
+    let task = latest(&node).id;
+    node.command(enrol(task, SourceBudget::default())).unwrap();
+    work(&mut node, 195_000);
+    mark_uploaded(&mut node);
+    let shown = |node: &Node| {
+        let all = crate::privacy::spending::with_persons(node.store(), node.now).unwrap();
+        let own = all.into_iter().find(|view| view.source == "cats").unwrap();
+        assert_eq!(own.datasets, ["cats", "served.cats-in-use"]);
+        own.rho_reserved + own.rho_committed
+    };
+    assert_eq!(shown(&node), 2.0 * cost);
+    let joining = TrafficChoice {
+        source: Some("cats".into()),
+        ..TrafficChoice::default()
+    };
+    let task = latest(&node).id;
+    node.join(Join::with_traffic(task, joining).open()).unwrap();
+    join(&mut node, false);
+    assert_eq!(shown(&node), 2.0 * cost);
+}
+
+#[test]
+fn matching_rows_with_persons_do_not_close_a_source_that_shares_its_budget_with_traffic() {
+    let mut node = reported();
+    let task = latest(&node).id;
+    node.command(enrol(task, SourceBudget::default())).unwrap();
+    let dataset = Dataset {
+        name: "owners".into(),
+        source: "persons".into(),
+        version: "other".into(),
+        ..Dataset::default()
+    };
+    node.command(Command::Privacy(PrivacyCommand::OpenPopulation {
+        dataset,
+        sketch: rows(),
+        budget: SourceBudget::default(),
+        period: None,
+    }))
+    .unwrap();
+    assert_eq!(
+        crate::privacy::populations::joined(node.store(), "cats").unwrap(),
+        None
+    );
 }
