@@ -37,6 +37,7 @@ class Joining(Connection):
         columns: Mapping[str, str] | None = None,
         accept_license: bool = False,
         open: bool = False,
+        distinct_traffic: bool = False,
         name: str | None = None,
         yes: bool = False,
         start: bool = False,
@@ -62,7 +63,7 @@ class Joining(Connection):
         `metric` selects the scores in that file, and `label` names its ground-truth column if it holds predictions.
         `label_map` and `columns` map your labels and column names to the challenge's, as in `evaluate`.
         `accept_license` accepts the licences of the challenge's restricted models. `open` is as in `join_series`; one
-        window of a challenge does not need it.
+        window of a challenge does not need it. `distinct_traffic` is also as in `join_series`.
 
         If the node's policy requires approval, returns the console address at which the request waits, and otherwise None.
 
@@ -95,7 +96,7 @@ class Joining(Connection):
             self._ask("data", "add", f"--name={Path(data).stem}", *budget, *persons, *mapped, "--", os.fspath(data))
             data = Path(data).stem
             mapped = []
-        words = [*options(accept_license=accept_license, open=open), *mode, *mapped]
+        words = [*options(accept_license=accept_license, open=open, distinct_traffic=distinct_traffic), *mode, *mapped]
         url: str | None = self._join("challenge", what, data, words).get("approval_url")
         return url
 
@@ -121,6 +122,7 @@ class Joining(Connection):
         trust_models: bool = False,
         model: Names = (),
         open: bool = False,
+        distinct_traffic: bool = False,
         dry_run: bool = False,
         force: bool = False,
         isolation: Isolation | None = None,
@@ -139,6 +141,7 @@ class Joining(Connection):
         ratings and for logs without inputs; privacy then assumes that the model scores each record from that record alone.
         `model` names your traffic, if it is not logged under the series' models. `force` joins even if no score is expected.
         `open` is required if anyone may report to the series, because one party could then read your totals.
+        A dataset and the traffic of the same model share a budget, unless `distinct_traffic` states that no record is in both.
 
         The result's `preview` states what is sent and to whom, and `dry_run` returns it without joining. If the node's policy
         requires approval, the result has the `approval_url` instead. `isolation` is as in `evaluate`.
@@ -147,6 +150,7 @@ class Joining(Connection):
         words += options(label=label, person=person, weight=weight, new_records=new_records, source=source)
         words += options(version_windows=version_windows, new_budget=new_budget, distinct_records=distinct_records)
         words += options(trust_models=trust_models, model=model, open=open, dry_run=dry_run, force=force)
+        words += options(distinct_traffic=distinct_traffic)
         with sandboxed(isolation):
             return warned(self._join("feedback", series, dataset, words + mappings(label_map, columns)))
 
@@ -164,15 +168,16 @@ class Joining(Connection):
         label_map: LabelMap | None = None,
         columns: Mapping[str, str] | None = None,
         open: bool = False,
+        distinct_traffic: bool = False,
         dry_run: bool = False,
     ) -> Row:
         """Contributes a table, a file or a registered dataset to every round, at a total of at most `epsilon` for each record.
 
         `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
         `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,
-        `person`, `weight` and `population` are as in `join`, and `open` as in `join_series`.
+        `person`, `weight` and `population` are as in `join`, and `open` and `distinct_traffic` as in `join_series`.
         """
-        words = options(budget=epsilon, trust_models=trust_models, open=open, dry_run=dry_run)
+        words = options(budget=epsilon, trust_models=trust_models, open=open, distinct_traffic=distinct_traffic, dry_run=dry_run)
         words += options(label=label, person=person, weight=weight, population=population)
         return warned(self._join("campaign", campaign, dataset, words + mappings(label_map, columns)))
 

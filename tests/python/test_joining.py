@@ -43,12 +43,12 @@ class Joins(unittest.TestCase):
                 self.datasets.clear()
                 self.commands.clear()
                 for _ in range(2):
-                    join(FRAME.copy(), epsilon=6, open=True)
+                    join(FRAME.copy(), epsilon=6, open=True, distinct_traffic=True)
                 (dataset,), (first, second) = self.datasets, self.commands
                 self.assertRegex(dataset["name"], "^frame-[0-9a-f]{8}$")
                 self.assertEqual(first[:3], (kind, "join", f"--dataset={dataset['path']}"))
                 self.assertEqual(second, (kind, "join", f"--dataset={dataset['name']}", *first[3:]))
-                self.assertLessEqual({"--budget=6", "--open"}, set(first))
+                self.assertLessEqual({"--budget=6", "--open", "--distinct-traffic"}, set(first))
 
     def test_a_table_that_the_node_does_not_copy_is_not_joined(self) -> None:
         self.snapshot = None

@@ -21,6 +21,11 @@ pub(crate) struct JoinArgs {
     /// One party could then send all other reports, and read your totals. One window of a challenge does not need this option.
     #[arg(long, hide_short_help = true)]
     pub(crate) open: bool,
+    /// State that none of the dataset's records is among the served or logged requests
+    ///
+    /// A dataset and the traffic of the same model then keep separate privacy budgets. A row that is in both would lose their sum.
+    #[arg(long, hide_short_help = true)]
+    pub(crate) distinct_traffic: bool,
 }
 
 impl JoinArgs {
@@ -29,6 +34,7 @@ impl JoinArgs {
         JoinRequest {
             options: JoinOptions {
                 open: self.open,
+                distinct_traffic: self.distinct_traffic,
                 dry_run: self.dry_run,
                 ..JoinOptions::default()
             },

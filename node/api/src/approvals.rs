@@ -120,6 +120,9 @@ pub struct ApprovalTerms {
     /// For a dataset in a series that opens version windows: how many of them it enters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version_windows: Option<u32>,
+    /// Whether the owner states that none of the dataset's records is among the served or logged requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub distinct_traffic: bool,
 }
 
 impl ApprovalTerms {

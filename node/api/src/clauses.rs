@@ -177,6 +177,8 @@ codes! {
         Budget,
         /// A dataset and the traffic of the same model share a budget.
         SharedBudget,
+        /// The owner states that they have no record in common.
+        DistinctTraffic,
         /// The budget that these reports and an improvement campaign need.
         LoopBudget,
     }
@@ -283,6 +285,7 @@ impl From<&ApprovalTerms> for Chosen {
                 follow: terms.follows && terms.kind == JoinKind::Challenge,
                 new_records: terms.new_records,
                 new_budget: terms.new_budget,
+                distinct_traffic: terms.distinct_traffic,
                 version_windows: terms.version_windows,
                 ..JoinOptions::default()
             },
@@ -310,6 +313,7 @@ pub fn of(preview: &JoinPreview, chosen: &Chosen) -> Vec<Clause> {
         options(&terms),
     ];
     let mut clauses = Vec::from_iter(topics.into_iter().flatten().flatten());
+    clauses.retain(|clause| clause.code != ClauseCode::SharedBudget || !chosen.options.distinct_traffic);
     clauses.sort_by_key(|clause| clause.code);
     clauses
 }
@@ -406,6 +410,11 @@ fn options(terms: &Terms<'_>) -> Vec<Option<Clause>> {
         options.distinct_records.then(|| {
             let summary = "you state that none of the new records was in an earlier version";
             Clause::new(ClauseCode::DistinctRecords, summary)
+        }),
+        options.distinct_traffic.then(|| {
+            let summary = "you state that no record of the dataset is among the served or logged requests, so the two keep separate \
+                budgets; a row that is in both would lose their sum";
+            Clause::new(ClauseCode::DistinctTraffic, summary).at(ClauseSeverity::Warning)
         }),
         version_windows.map(|count| {
             let summary = format!(

@@ -86,6 +86,8 @@ pub struct JoinOptions {
     pub new_budget: bool,
     /// States that no new record was in an earlier version of the dataset.
     pub distinct_records: bool,
+    /// States that none of the dataset's records is among the served or logged requests, so that the two keep separate budgets.
+    pub distinct_traffic: bool,
     /// How many version windows a dataset enters in all. Default: the earlier choice, or else 1.
     pub version_windows: Option<u32>,
     /// Join even if no window can be expected to show a score.

@@ -13,6 +13,7 @@ use fieldmark_api::joins::JoinOptions;
 use fieldmark_api::series::JoinKind;
 use fieldmark_fl::privacy::Epsilon;
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::Batch;
 use fieldmark_protocol::task::{Eligibility, Task};
 use fieldmark_results::Remedy;
 use serde::{Deserialize, Serialize};
@@ -21,11 +22,14 @@ use super::consent::{self, Consents, Scope};
 use super::contributor::{Contribution, Contributor, Price};
 use super::sharing::Sharing;
 use super::{campaigns, feedback};
+use crate::kernel::audit::{Action, Entry};
+use crate::kernel::company_policy::REFUSED;
 use crate::kernel::context::{Checked, Context, invalid, or_refuse, refuse};
 use crate::kernel::output::CommandError;
 use crate::privacy::assumed::Assumed;
 use crate::privacy::budgets::SourceBudget;
 use crate::privacy::datasets::Dataset;
+use crate::privacy::sharing::Link;
 use crate::registry::blobs::Blobs;
 
 pub mod resolve;
@@ -178,6 +182,13 @@ impl Join {
         self
     }
 
+    /// States that no record is both in the dataset and among the requests.
+    #[must_use]
+    pub const fn distinct_traffic(mut self) -> Self {
+        self.options.distinct_traffic = true;
+        self
+    }
+
     /// Makes it a dry run.
     #[must_use]
     pub const fn dry_run(mut self) -> Self {
@@ -226,6 +237,7 @@ impl Join {
             per_site: preview.per_site.is_some(),
             new_records: has_versions && self.options.new_records,
             new_budget: has_versions && self.options.new_budget,
+            distinct_traffic: self.options.distinct_traffic,
             version_windows: (self.options.version_windows).filter(|count| has_versions && *count != 0),
         }
     }
@@ -250,6 +262,7 @@ impl Join {
             options: JoinOptions {
                 new_records: terms.new_records,
                 new_budget: terms.new_budget,
+                distinct_traffic: terms.distinct_traffic,
                 version_windows: terms.version_windows,
                 dry_run: false,
                 ..stated
@@ -354,6 +367,9 @@ fn share(
     let Some(sharing) = sharing else {
         return dispatch(ctx, machines, join);
     };
+    if join.options.distinct_traffic {
+        return separate(ctx, machines, join, sharing);
+    }
     let planned = or_refuse!(dispatch(ctx, machines, &join.clone().dry_run())?);
     let links = or_refuse!(sharing.checked(&ctx.view, &planned)?);
     if join.is_dry_run {
@@ -361,6 +377,44 @@ fn share(
     }
     let joined = or_refuse!(dispatch(ctx, machines, join)?);
     ctx.persist(links);
+    Ok(Ok(joined))
+}
+
+/// Joins with the owner's statement that the pairs have no record in common. It is stored only if the join is accepted.
+fn separate(
+    ctx: &mut Context<'_>,
+    machines: &mut Machines<'_>,
+    join: &Join,
+    mut sharing: Sharing<'_>,
+) -> Checked<Joined> {
+    sharing.pairs.retain(|_, link| *link != Some(Link::Distinct));
+    let mut stated = Batch::new();
+    let mut undone = Batch::new();
+    for (pair, link) in &sharing.pairs {
+        pair.set(&mut stated, Some(Link::Distinct));
+        pair.set(&mut undone, *link);
+    }
+    ctx.view.apply(&stated);
+    let joined = dispatch(ctx, machines, join);
+    ctx.view.apply(&undone);
+    let joined = or_refuse!(joined?);
+    // Repeating the join of one window files no request for approval.
+    let is_repeated = matches!((join.target, &joined), (Target::Window(_), Joined::Before(_)));
+    if is_repeated && !stated.is_empty() && ctx.shared.policy.company.requires_approval() {
+        let message =
+            "separate budgets need approval, and this window is already joined; state that in another join";
+        return refuse(REFUSED, message);
+    }
+    if !join.is_dry_run {
+        ctx.persist(stated);
+        for pair in sharing.pairs.keys() {
+            let what = format!(
+                "stated that data source '{}' has no record of '{}'",
+                pair.dataset, pair.traffic
+            );
+            ctx.audit(Entry::new(Action::Budget, what));
+        }
+    }
     Ok(Ok(joined))
 }
 

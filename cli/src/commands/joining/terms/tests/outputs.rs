@@ -62,6 +62,7 @@ const VARIATIONS: &[fn(&mut Case)] = &[
         case.preview.shared_budgets =
             serde_json::from_value(json!([shared("wards"), shared("wards.2")])).unwrap();
     },
+    |case| case.chosen.options.distinct_traffic = true,
     |case| case.chosen.options.new_budget = true,
     |case| case.chosen.options.distinct_records = true,
     |case| {
@@ -118,6 +119,7 @@ impl Case {
             "data": { "name": "ward-7", "version": id("3"), "source": "wards", "records": 100, "reading": "" },
             "isolation": preview.isolation, "epsilon_max": choice.budget, "traffic": choice.traffic,
             "send_data_to": chosen.send_data_to, "new_budget": chosen.options.new_budget,
+            "distinct_traffic": chosen.options.distinct_traffic,
             "version_windows": choice.version_windows.filter(|count| *count > 0),
         });
         let request = json!({

@@ -1,6 +1,7 @@
 //! Every kind of join with a dataset, before and after a join with the traffic of the same model.
 
-use fieldmark_fl::privacy::{Delta, Epsilon, epsilon_of_real, rho_limit};
+use fieldmark_fl::privacy::zcdp::epsilon_of_real;
+use fieldmark_fl::privacy::{Delta, Epsilon, rho_limit};
 use fieldmark_results::Remedy;
 
 use super::*;
@@ -194,5 +195,41 @@ fn confirming_a_paused_series_links_nothing_and_joining_again_does() {
     for expected in [0, 1] {
         both.node.join(both.traffic.clone()).unwrap();
         assert_eq!(both.sources(Link::Shared).len(), expected);
+    }
+}
+
+#[test]
+fn the_statement_separates_the_budgets_of_the_present_records() {
+    for kind in WITH_DATASET {
+        for is_traffic_first in [false, true] {
+            let mut both = Both::short(kind);
+            let [first, second] = both.in_order(is_traffic_first);
+            both.node.join(first.clone()).unwrap();
+            let stated = second.distinct_traffic();
+            both.node.join(stated.clone().dry_run()).unwrap();
+            assert!(both.sources(Link::Distinct).is_empty(), "{kind}");
+            both.node.join(stated).unwrap();
+            both.node.join(first).unwrap();
+            both.renew();
+            assert_eq!(both.sources(Link::Distinct), ["own"], "{kind}");
+            assert_eq!(both.sources(Link::Shared), ["own.2"], "{kind}");
+            let relinked = sharing::linked_again(both.node.store(), "own").unwrap();
+            assert_eq!(relinked, ["served.live"]);
+        }
+    }
+}
+
+#[test]
+fn a_join_that_is_refused_or_unapproved_keeps_the_link() {
+    let mut both = Both::new("single", 20.0);
+    for join in both.in_order(true) {
+        both.node.join(join).unwrap();
+    }
+    both.node.options.policy.company = CompanyPolicy::parse("policy.toml", "approval = 'required'");
+    both.node = both.node.restart();
+    for join in both.in_order(true) {
+        let refusal = both.node.join(join.distinct_traffic()).unwrap_err();
+        assert!(refusal.message.contains("approval"), "{refusal:?}");
+        assert_eq!(both.sources(Link::Shared), ["own"]);
     }
 }
