@@ -288,12 +288,13 @@ impl Workload {
             }
             (Action::Create, _) => self.create(now, user, hosts, ports)?,
             (Action::Join, _) => self.posed.map(|posed| {
-                Command::from(match posed.task {
+                let join = match posed.task {
                     Some(task) => Join::with_dataset(Target::Window(task), "field"),
                     None => Join::with_dataset(Target::Campaign(posed.challenge), "field")
                         .limited(self.plan.budget_epsilon)
                         .open(),
-                })
+                };
+                Command::from(join.distinct_traffic())
             }),
             (Action::Stop, _) => self.posed.map(|posed| {
                 Command::Series(SeriesCommand::Stop {

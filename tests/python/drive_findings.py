@@ -59,10 +59,12 @@ def check_challenge(operator, companies, applications, root):
     for seed, company in enumerate(companies[:2], start=10):
         rows = applications(200, seed).rename_axis("id")
         company.add_dataset(rows, "applications", label="outcome", for_challenge="loans-2", epsilon=8)
-        company.join("loans-2", "applications")
+        company.join("loans-2", "applications", distinct_traffic=company is companies[0])
     assert operator.leaderboard("loans-2", wait=200)[0]["score"] > 0.85
     (budget,) = (row for row in companies[0].budgets() if row["source"] == "applications")
     assert abs(budget["epsilon_spent"] - 4) < 0.01 and budget["epsilon_limit"] == 8, budget
+    (shared,) = (row for row in companies[1].budgets() if row["source"] == "applications")
+    assert "served.loans-in-use" in shared["datasets"] and shared["part_used"] > budget["part_used"], shared
 
 
 def check_improvement(researcher, companies, root):

@@ -89,6 +89,7 @@ impl Owners {
             commands.push(
                 Join::with_traffic(latest.id, TrafficChoice::default())
                     .open()
+                    .distinct_traffic()
                     .into(),
             );
         }
@@ -101,7 +102,7 @@ impl Owners {
         {
             if contributor::kept(store, view.batch())?.is_none() {
                 let join = Join::with_dataset(Target::Window(view.id), dataset_for(&view.task.name));
-                commands.push(join.into());
+                commands.push(join.distinct_traffic().into());
             }
         }
         Ok(commands)

@@ -132,7 +132,7 @@ impl Run {
                 Join::with_traffic(task, traffic)
             }
         };
-        let command = Command::from(join);
+        let command = Command::from(join.distinct_traffic());
         self.world.try_command(company, command)?;
         self.joined.insert(company);
         Ok(())
