@@ -128,7 +128,8 @@ pub struct Page {
     /// Its path in the navigation.
     section: &'static str,
     title: String,
-    lead: Markup,
+    /// The sentence below the title; `None` if the body has its own header.
+    lead: Option<Markup>,
     notice: Option<Notice>,
     body: Markup,
 }
@@ -138,7 +139,7 @@ impl Page {
         Self {
             section,
             title: title.to_owned(),
-            lead: lead.render(),
+            lead: Some(lead.render()),
             notice: None,
             body,
         }
@@ -188,7 +189,7 @@ impl Frame {
                 }
             }
             main #main {
-                header.title { h1 { bdi { (page.title) } } p { (page.lead) } }
+                @if let Some(lead) = &page.lead { header.title { h1 { bdi { (page.title) } } p { (lead) } } }
                 @if let Some(notice) = page.notice { p.banner.screen #notice role="status" { (notice.text()) } }
                 (page.body)
             }

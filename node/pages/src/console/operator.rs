@@ -130,6 +130,8 @@ pub fn leaderboard(board: &Board, disclosures: &Disclosures) -> Page {
     Page {
         section: "leaderboard",
         title: board.name.clone(),
+        lead: None,
+        notice: None,
         body: challenge::standalone_body(
             &challenge::with_distinct_names(board),
             disclosures,

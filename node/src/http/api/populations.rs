@@ -79,7 +79,7 @@ pub(super) fn declare(
 }
 
 /// The same for a dataset without persons, whose rows bound its records.
-fn declare_records(node: &NodeHandle, add: &AddDataset, dataset: &mut Dataset) -> Result<(), Failure> {
+pub(super) fn declare_records(node: &NodeHandle, add: &AddDataset, dataset: &mut Dataset) -> Result<(), Failure> {
     if add.population.is_some() || add.period.is_some() || add.distinct_persons || add.persons_max.is_some() {
         return Err(Failure::invalid(
             "a population, a period, --distinct-persons and --persons-max need a person column; name it with --person",

@@ -57,7 +57,7 @@ pub(super) fn filter(
     if file.reading().person.is_some() {
         return Ok((file, renewing));
     }
-    populations::declare(node, add, dataset, None)?;
+    populations::declare_records(node, add, dataset)?;
     let generation = match generations::entered(&node.store, dataset, renewing.renewal)?? {
         Some(entered) => renewing.enter_later(node, entered, &file, dataset)?,
         None => renewing.enter_first(node, super::budget(add), &file, dataset)?,

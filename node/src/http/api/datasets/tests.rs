@@ -322,7 +322,7 @@ async fn a_public_table_is_accepted_if_only_its_numeric_columns_coincide_with_pr
     };
     let source_of = |rows: &[String]| {
         let file = fieldmark_node_data::open(write("public", 50_000, rows)).unwrap();
-        crate::services::disclosure::source_of_file(&ward.node.store, &ward.node.home, &file).unwrap()
+        disclosure::source_of_file(&ward.node.store, &ward.node.home, &file).unwrap()
     };
     let private = rows(1, 600);
     let body = AddDataset {

@@ -91,7 +91,6 @@ impl JoinPlan {
             form,
             scored: self.join.scored.clone(),
             options: self.join.options.clone(),
-            options: self.join.options.clone(),
         });
         let pending = filing::file(handle, application).await?;
         if pending.is_some() && self.offer.table_campaign().is_some() {
