@@ -19,6 +19,7 @@ use crate::modes::at;
 use crate::proofs;
 
 mod budgets;
+mod pause;
 mod running;
 
 /// What `interface.py` finds missing since version 0.6.0, and the name by which the changelog lists it.
