@@ -291,7 +291,7 @@ fn strangers_change_nothing(lab: &Participant, url: &str, log: &Path) -> Result<
     for name in ["fake-1", "fake-2"] {
         let fake = join(name, "")?;
         ask(&fake, &format!("challenge show {series}"))?;
-        ask(&fake, &format!("feedback join {series} --trust-models"))?;
+        ask(&fake, &format!("feedback join {series} --trust-models --open"))?;
         let columns = "--id id --time time --prediction predicted --label label";
         ask(&fake, &format!("feedback log sides {} {columns}", log.display()))?;
         ask(&fake, &format!("feedback report {series}"))?;

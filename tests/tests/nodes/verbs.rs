@@ -93,3 +93,64 @@ fn contribute(network: &Consortium) -> Result<()> {
     ensure!(at(&agreed, "/consents") == &json!([]), "{agreed}");
     Ok(())
 }
+
+#[test]
+#[ignore = "slow: waits for nodes"]
+fn a_file_is_checked_against_the_budget_that_it_would_get() -> Result<()> {
+    let network = Consortium::start()?;
+    two_class_package(&network.path("packages"), "sides")?;
+    network.publish_package("sides")?;
+    network.create(
+        "tills",
+        "models = ['sides']\nrecords_max = 200\nwindow_seconds = 600",
+    )?;
+    for (number, name) in ["new", "small", "large"].into_iter().enumerate() {
+        let row = |row: usize| {
+            let (label, x) = if row.is_multiple_of(2) {
+                ("left", 9)
+            } else {
+                ("right", -9)
+            };
+            format!("{name}{row},{label},{x}.{number}{row:03},0.{row:03}{number}\n")
+        };
+        let table = format!("record_id,label,x0,x1\n{}", String::from_iter((0..200).map(row)));
+        fs::write(network.path(&format!("{name}.csv")), table)?;
+    }
+    network.ask(ACME, "data add small.csv --name small --budget 0.5")?;
+    network.ask(ACME, "data add large.csv --name large --budget 8")?;
+    let stored = || anyhow::Ok([network.ask(ACME, "data list")?, network.ask(ACME, "budget")?]);
+    let before = stored()?;
+
+    // The challenge costs ε = 1.
+    let join = "challenge join tills --dataset new.csv --trust-models";
+    for options in ["--budget 0.5", "--source small"] {
+        let preview = network.ask(ACME, &format!("{join} {options} --dry-run"))?;
+        ensure!(at(&preview, "/refused/code") == "budget", "{options}: {preview}");
+        let refused = network.run(ACME, &format!("{join} {options}"))?;
+        ensure!(refused.code == Some(5), "{options}: {refused:?}");
+    }
+    for (options, source, limit) in [
+        ("", "new", 4.0),
+        ("--budget 3", "new", 3.0),
+        ("--budget 9 --source large", "large", 8.0),
+    ] {
+        let preview = network.ask(ACME, &format!("{join} {options} --dry-run"))?;
+        ensure!(
+            at(&preview, "/refused").is_null()
+                && at(&preview, "/costs/source") == source
+                && at(&preview, "/costs/epsilon_limit").as_f64() == Some(limit)
+                && at(&preview, "/costs/rho_cost").as_f64() > Some(0.0),
+            "{options}: {preview}"
+        );
+    }
+    ensure!(
+        stored()? == before,
+        "the file was registered, or a budget has changed"
+    );
+
+    let joined = network.run(ACME, &format!("{join} --budget 9 --source large --progress"))?;
+    crate::modes::mentions(
+        &joined.success()?,
+        &["does not raise the existing budget of ε = 8,"],
+    )
+}

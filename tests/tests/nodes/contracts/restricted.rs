@@ -66,19 +66,19 @@ fn agree(network: &Consortium) -> Result<()> {
     network.ask(OPERATOR, new).map(drop)
 }
 
-/// A higher `--budget` is named in a warning, for a registered file and for a new file of the same population.
+/// A higher `--budget` is named in a warning. A new file is refused before it is registered, because the window has its report.
 fn keeps_its_budget(network: &Consortium, company: &str, join: &str) -> Result<()> {
+    let raised = join.replace("budget 8", "budget 9 --progress");
+    mentions(
+        &network.run(company, &raised)?,
+        &["does not raise the existing budget of ε = 8,"],
+    )?;
     let rows = fs::read_to_string(network.path("payments.csv"))?;
     fs::write(network.path("newer.csv"), rows + "c200,500,web,1\n")?;
-    for file in ["payments.csv", "newer.csv"] {
-        let raised = join
-            .replace("payments.csv", file)
-            .replace("budget 8", "budget 9 --progress");
-        mentions(
-            &network.run(company, &raised)?,
-            &["does not raise the existing budget of ε = 8,"],
-        )?;
-    }
+    let newer = raised.replace("payments.csv", "newer.csv");
+    refused(network, company, &newer, &["you already took part"])?;
+    let datasets = network.ask(company, "data list")?;
+    assert_eq!(datasets.pointer("/datasets/1"), None);
     Ok(())
 }
 

@@ -73,9 +73,17 @@ fn one_command_opens_a_series_that_pull_and_serve_mention() -> Result<()> {
     mentions(&printed(acme, "pull triage")?, &[hint])?;
     serve_mentions(&network, &[hint, "30 days"])?;
 
+    refused(&network, ACME, hint, &["anyone may report", "pass --open"])?;
+    mentions(
+        &printed(acme, &format!("{hint} --dry-run"))?,
+        &["would succeed", "joining needs --open"],
+    )?;
+
     let all_terms = ["Who aggregates", "take part: anyone", "subtract its own report"];
     let short_terms = ["who can read it", "anyone", "can estimate your totals"];
-    for (option, enrolments, terms, digits) in [("--dry-run", 0, all_terms, 64), ("", 1, short_terms, 20)] {
+    for (option, enrolments, terms, digits) in
+        [("--dry-run", 0, all_terms, 64), ("--open", 1, short_terms, 20)]
+    {
         let preview = printed(acme, &format!("{hint} --budget 8 {option}"))?;
         mentions(&preview, &terms)?;
         mentions(&preview, &["charged once"])?;

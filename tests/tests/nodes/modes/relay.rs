@@ -49,8 +49,9 @@ fn relay(mut command: TcpStream, address: &str, found: &Sender<Sums>) -> Result<
     while let Some(bytes @ [_, ..]) = command.read(&mut buffer).map(|count| buffer.get(..count))? {
         requests.extend_from_slice(bytes);
         let text = String::from_utf8_lossy(&requests).into_owned();
-        if let Some((_, rest)) = text.split_once("\"scored\":")
-            && let Ok(sums) = Sums::deserialize(&mut serde_json::Deserializer::from_str(rest))
+        // The requests for a plan, which come first on the same connection, have `null` there.
+        if let Some((_, rest)) = text.split_once("\"scored\":{")
+            && let Ok(sums) = Sums::deserialize(&mut serde_json::Deserializer::from_str(&format!("{{{rest}")))
         {
             found.send(sums)?;
             requests.clear();
