@@ -60,7 +60,8 @@ class Joining(Connection):
         With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a
         file of per-record scores from another tool. Both assume that a model scores each record from that record alone.
         `metric` selects the scores in that file, and `label` names its ground-truth column if it holds predictions.
-        `label_map` and `columns` map your labels and column names to the challenge's, as in `evaluate`.
+        `label_map` and `columns` map your labels and column names to the challenge's, as in `evaluate`. A join is refused if
+        its labels are unusable or look inverted; any `label_map`, even the identity, skips the second test.
         `accept_license` accepts the licences of the challenge's restricted models. `open` is as in `join_series`; one
         window of a challenge does not need it.
 
@@ -94,7 +95,8 @@ class Joining(Connection):
         elif Path(data).exists():
             self._ask("data", "add", f"--name={Path(data).stem}", *budget, *persons, *mapped, "--", os.fspath(data))
             data = Path(data).stem
-            mapped = []
+            # Only a map that the join itself states skips the test against chance.
+            mapped = mappings(label_map, None)
         words = [*options(accept_license=accept_license, open=open), *mode, *mapped]
         url: str | None = self._join("challenge", what, data, words).get("approval_url")
         return url

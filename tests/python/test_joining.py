@@ -57,6 +57,13 @@ class Joins(unittest.TestCase):
         name = self.datasets[0]["name"]
         self.assertEqual(self.commands[1:], [("feedback", "leave", "--", "s"), ("data", "remove", "--", name)])
 
+    def test_the_label_map_of_a_file_is_stated_to_the_join(self) -> None:
+        with patch.object(Path, "exists", return_value=True):
+            fieldmark.join("s", "own.csv", label_map={1: "yes"})
+        add, join = self.commands
+        self.assertEqual(add[:3], ("data", "add", "--name=own"))
+        self.assertEqual(join, ("challenge", "join", "--dataset=own", "--label-map=1=yes", "--", "s"))
+
     def test_a_series_takes_a_label_map_and_column_names(self) -> None:
         fieldmark.join_series("s", dataset="own", label_map={1: "yes"}, columns={"a": "x"})
         self.assertEqual(self.commands, [("feedback", "join", "--dataset=own", "--label-map=1=yes", "--column=a=x", "--", "s")])
