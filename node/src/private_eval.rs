@@ -33,7 +33,6 @@ mod audit;
 pub(crate) mod availability;
 pub mod binding;
 mod cached;
-pub mod chance;
 pub(crate) mod chat;
 mod comparison;
 mod conditions;

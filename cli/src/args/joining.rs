@@ -13,7 +13,7 @@ pub(crate) struct JoinArgs {
     pub(crate) dry_run: bool,
     /// Join without a question
     ///
-    /// Accepts the terms and any warnings, and does not first run the models on a sample of the data.
+    /// Accepts the terms and any warnings, but the label check can still refuse the join.
     #[arg(long)]
     pub(crate) yes: bool,
     /// Accept that anyone may report to the series

@@ -139,6 +139,9 @@ pub(super) fn print_waiting(
     pending: &Answer<PendingJoin>,
     out: &Output,
 ) -> anyhow::Result<()> {
+    if let Some(note) = &pending.label_note {
+        out.note(&text::plain(note));
+    }
     let request = &pending.approval;
     let next = match request.terms.send_data_to.is_empty() {
         true => "The node joins once it is approved, so keep it running.",

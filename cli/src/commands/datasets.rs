@@ -1,7 +1,6 @@
 //! `dataset`
 
 pub(super) mod binding;
-mod chance;
 pub(super) mod check;
 mod contradictions;
 pub(super) mod joining;
@@ -30,7 +29,6 @@ use super::reading;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::datasets::{Dataset, DatasetAction, DatasetAdd, DatasetCheck, Views};
-use crate::args::models::RunnerArgs;
 use crate::args::scopes::Fact;
 use crate::client::{Client, data_dir, encoded};
 use crate::failure::Failure;
@@ -66,11 +64,9 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
         let task = check::task_named(&client, name)?;
         let models = check::table_models(global, &task, out);
         let review = Review {
-            global,
             client: &client,
             out,
             check: &Check::named(global, name, &task, out)?,
-            runner: None,
             map_accepted: None,
         };
         let checked = found.insert(check_for(&review, &models, &path, args)?);
@@ -387,7 +383,7 @@ fn failure(report: &Report, errors: &[String]) -> String {
     }
 }
 
-/// Compares a file with a task, and runs its models on a sample. Unlike a join, this may fail because of the values.
+/// Compares a file with a task. It runs no model, and fails if no label is usable.
 fn compare(
     global: &Global,
     check: &Check<'_>,
@@ -395,13 +391,10 @@ fn compare(
     label_map: &BTreeMap<String, String>,
     out: &Output,
 ) -> anyhow::Result<Findings> {
-    let runner = RunnerArgs::default();
     let review = Review {
-        global,
         client: &Client::connect(global)?,
         out,
         check,
-        runner: report.errors.is_empty().then_some(&runner),
         map_accepted: None,
     };
     let mut found = review.bind_with(label_map, |map| check.file(path, report, map))?;

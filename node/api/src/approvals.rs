@@ -242,6 +242,9 @@ pub struct PendingJoin {
     pub approval_url: String,
     /// The request.
     pub approval: ApprovalRequest,
+    /// Which test the label check skipped, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_note: Option<String>,
 }
 
 /// Scoring that sends records to model servers, and so must be approved before it starts.

@@ -59,6 +59,9 @@ pub struct CampaignDetail {
     /// Each class's share of the comparison's labelled records, if the data contract states expected shares.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub class_shares: Vec<ClassShare>,
+    /// After a join: which test the label check skipped, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_note: Option<String>,
     /// With `to_join`, and after a join: the notices of its preview.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,

@@ -428,6 +428,9 @@ pub struct JoinedChallenge {
     #[serde(default, deserialize_with = "crate::failure::known_remedy")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remedy: Option<Box<fieldmark_results::Remedy>>,
+    /// Which test the label check skipped, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_note: Option<String>,
     /// Warnings for the participant, such as an unreachable aggregator.
     #[serde(default)]
     pub notes: Vec<String>,

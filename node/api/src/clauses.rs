@@ -421,7 +421,8 @@ fn new_budget(terms: &Terms<'_>) -> Clause {
         |epsilon| format!(" of ε = {epsilon}"),
     );
     let summary = format!("new records get their own budget{size}, and earlier ones are no longer reported");
-    let ids = "A record must keep its id in every export; row numbers are not ids.";
+    let ids = "Old records are recognised by their ids, or else by their values. A record must keep its id in every export; row numbers \
+        are not ids.";
     Clause::new(ClauseCode::NewBudget, summary).lines((!terms.chosen.options.distinct_records).then_some(ids))
 }
 

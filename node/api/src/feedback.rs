@@ -395,6 +395,9 @@ pub struct EnrolledRelease {
     /// Who asks for the reports, why, and until when; absent before version 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<SeriesRequest>,
+    /// Which test the label check skipped, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_note: Option<String>,
     /// Which window the dataset enters, if the series is joined with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dataset_plan: Option<DatasetPlan>,

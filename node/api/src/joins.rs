@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_results::Warning;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -94,6 +95,8 @@ pub struct JoinOptions {
     pub open: bool,
     /// Whether the owner stated the label map, rather than accepting a default.
     pub label_map_stated: bool,
+    /// Whether the sums are those of supplied scores, so that the dataset's labels are not checked.
+    pub supplied_scores: bool,
     /// Whether the request is part of a dry run, so that a missing `open` is shown in the terms instead of being refused.
     pub dry_run: bool,
 }
@@ -151,7 +154,7 @@ pub enum JoinStage {
     Terms,
     /// Draws who is in the report.
     Sample,
-    /// Checks the records, and times the models of a feedback series.
+    /// Checks the records and their labels, and times the models of a feedback series.
     DryRun,
     /// Joins, or requests approval.
     #[default]
@@ -190,6 +193,12 @@ pub struct PlannedJoin {
     pub warnings: Vec<String>,
     /// What to expect of a feedback series that is not refused, from stage `terms` on.
     pub expected: Option<Box<EnrolledRelease>>,
+    /// At stage `dry-run`: which test the label check skipped, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_note: Option<String>,
+    /// At stage `dry-run`: why the label check would refuse the join.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label_warning: Option<Warning>,
 }
 
 /// The plan of a join before stage `join`, and otherwise what was joined.
@@ -204,4 +213,16 @@ pub enum JoinResponse {
     Feedback(Box<EnrolledRelease>),
     /// A campaign was joined.
     Campaign(Box<CampaignDetail>),
+}
+
+impl JoinResponse {
+    /// The note on a test that the label check skipped.
+    pub fn label_note_mut(&mut self) -> &mut Option<String> {
+        match self {
+            Self::Planned(plan) => &mut plan.label_note,
+            Self::Challenge(joined) => &mut joined.label_note,
+            Self::Feedback(joined) => &mut joined.label_note,
+            Self::Campaign(joined) => &mut joined.label_note,
+        }
+    }
 }

@@ -30,14 +30,14 @@ const EXAMPLES_MAX: usize = 6;
 pub struct Findings {
     /// What prevents joining: missing columns or slices, or the wrong kind of label.
     pub errors: Vec<String>,
-    /// Values that do not fit. They never prevent joining.
+    /// Values that do not fit. Only the label check refuses a join for its values.
     pub warnings: Vec<String>,
     /// How columns and labels are mapped.
     pub notes: Vec<String>,
     /// Whether values outside the contract are only counted, for findings that are stored or that others read.
     #[serde(skip)]
     pub hides_values: bool,
-    /// Whether no record has a usable label. That fails `data check`, but never a join, because it depends on the values.
+    /// Whether no record has a usable label. That fails `data check`. A join leaves it to the label check, which has noise.
     #[serde(skip)]
     pub lacks_labels: bool,
     /// The dataset that was compared, with the label map of its join.
@@ -113,6 +113,16 @@ impl Findings {
         found.extend(earlier);
         found.data = Some(Box::new(data));
         found
+    }
+
+    /// The warnings that give the verdict of the task's label check without noise. They must not precede a consent.
+    #[must_use]
+    pub fn label_verdicts(&self, task: &Task) -> Vec<String> {
+        let warnings = self.binding.warnings.iter();
+        warnings
+            .filter(|warning| warning.code == "no-matching-label" && super::label_check::applies(task))
+            .map(ToString::to_string)
+            .collect()
     }
 
     /// Adds the warnings and notes of a further check.
@@ -360,7 +370,9 @@ pub fn large_images(task: &Task, mode: Mode, data: &Dataset) -> Option<String> {
 pub fn note(name: &str, summary: &Summary, profile: &Profile, reading: &ReadOptions) -> Dataset {
     Dataset {
         name: name.to_owned(),
+        version: summary.version.clone(),
         records: summary.records,
+        rows: summary.rows,
         slices: summary.slices.clone(),
         slice_records: summary.slice_records.clone(),
         kind: summary.kind.name().to_owned(),

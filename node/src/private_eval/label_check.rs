@@ -167,7 +167,8 @@ impl Outcome {
     }
 }
 
-fn unchecked(reason: &str) -> String {
+/// The note on why no test ran.
+pub(crate) fn unchecked(reason: &str) -> String {
     format!("the labels were not checked: {reason}")
 }
 

@@ -17,7 +17,7 @@ use crate::services::disclosure;
 use crate::support::storage;
 
 /// The advice for two classes that seem to be swapped.
-pub(super) const INVERTED: &str = "the label map looks inverted; check which value means which class, and correct it with --label-map VALUE=CLASS";
+const INVERTED: &str = "the label map looks inverted; check which value means which class, and correct it with --label-map VALUE=CLASS";
 /// Fewest labelled rows from which ranges are drafted.
 const ROWS_MIN: u64 = 50;
 /// The factor by which the odds of a class may ordinarily differ between sites.

@@ -8,22 +8,16 @@ use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::binding::map_option;
 
-use super::chance;
 use super::check::Check;
 use super::joining::{DataChoice, Named};
-use crate::args::Global;
-use crate::args::models::RunnerArgs;
 use crate::client::Client;
 use crate::output::Output;
 
 /// The circumstances of a comparison. Nothing else differs between the commands.
 pub(in crate::commands) struct Review<'a> {
-    pub(in crate::commands) global: &'a Global,
     pub(in crate::commands) client: &'a Client,
     pub(in crate::commands) out: &'a Output,
     pub(in crate::commands) check: &'a Check<'a>,
-    /// How the models run on a sample; `None` if they may not, as in a join by a script or one that the node would refuse.
-    pub(in crate::commands) runner: Option<&'a RunnerArgs>,
     /// Set when a user at a terminal accepts a label map; `None` if nobody may be asked what labels mean.
     pub(in crate::commands) map_accepted: Option<&'a Cell<bool>>,
 }
@@ -65,9 +59,6 @@ impl Review<'_> {
         {
             map_accepted.set(true);
             found = compare(&chosen);
-        }
-        if let Some(runner) = self.runner {
-            chance::check(self.global, runner, self.check, &mut found, self.out);
         }
         Ok(found)
     }

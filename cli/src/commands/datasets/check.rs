@@ -95,14 +95,14 @@ pub(in crate::commands) fn table_models(global: &Global, task: &Task, out: &Outp
 /// A comparison of data with a task.
 pub(in crate::commands) struct Check<'a> {
     pub(super) task: &'a Task,
-    pub(super) mode: Mode,
+    mode: Mode,
     /// False for a campaign on tables.
-    pub(super) runs_models: bool,
+    runs_models: bool,
     trains_network: bool,
     models: Vec<Signature>,
     /// Why the models were not compared.
     skipped: Option<String>,
-    /// Whether the models are still to be downloaded, so that none may run, and no label map can be chosen yet.
+    /// Whether the models are still to be downloaded, so that no label map can be chosen yet.
     pub(in crate::commands) is_preliminary: bool,
     /// What was found before the models were here.
     pub(in crate::commands) earlier: Option<Findings>,
@@ -174,7 +174,7 @@ impl<'a> Check<'a> {
     }
 
     /// What was found of a dataset's images or recordings, if those have been read before the download.
-    pub(super) fn before_download(&self, data: &Dataset) -> Option<&Findings> {
+    fn before_download(&self, data: &Dataset) -> Option<&Findings> {
         self.earlier
             .as_ref()
             .filter(|_| has_media(data.path.as_ref(), &datasets::reading(data)))
@@ -222,7 +222,7 @@ impl<'a> Check<'a> {
     }
 }
 
-/// Fails a join, or its dry run, if the data has errors. Warnings about values never fail it.
+/// Fails a join, or its dry run, if the data has errors. Only the node refuses it for its values.
 fn refuse_errors(found: &Findings) -> anyhow::Result<()> {
     if found.errors.is_empty() {
         return Ok(());
@@ -230,7 +230,7 @@ fn refuse_errors(found: &Findings) -> anyhow::Result<()> {
     Err(Failure::new("refused", found.errors.join("\n  ")).into())
 }
 
-/// Prints the findings before a join. Errors refuse it. Warnings about values never do, but a user at a terminal is asked.
+/// Prints the findings before a join. Errors refuse it. After a warning, a user at a terminal is asked.
 pub(in crate::commands) fn confirm(found: &Findings, is_confirmed: bool, out: &Output) -> anyhow::Result<()> {
     found.notes.iter().for_each(|note| out.note(&text::plain(note)));
     found.warnings.iter().for_each(|warning| out.warning(warning));

@@ -11,7 +11,6 @@ use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::{bound_refusal, fingerprint, has_media, model_inputs, reading};
 use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::{self, Findings};
-use fieldmark_node_core::privacy::generations;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{Task, TaskKind};
@@ -54,9 +53,6 @@ pub(in crate::commands) struct Refresh {
     pub(in crate::commands) new_budget: bool,
     pub(in crate::commands) distinct_records: bool,
 }
-
-/// The ids of a first export cannot be recorded later.
-const NO_ID_NOTE: &str = "no column is read as the records' id (--id), so a later export can get a new budget only if it has no earlier record";
 
 /// For a join that would spend, or has exhausted, the budget of earlier records.
 pub(in crate::commands) const NEW_BUDGET_HINT: &str = "to give the new records of a later export their own budget, pass --new-budget instead of refreshing the dataset";
@@ -598,8 +594,8 @@ fn compare(
     found
 }
 
-/// The last warning of a join whose findings count labels outside the contract. Labels may not decide whether a report
-/// is sent, so the join has gone ahead.
+/// The last warning of a join whose findings count labels outside the contract. The label check has let it go ahead,
+/// because enough labels are usable, or the dataset is too small to tell.
 pub(in crate::commands) fn label_advice(
     dataset: &Dataset,
     kind: JoinKind,
@@ -739,14 +735,6 @@ fn print_added(added: &AddedDataset, found: &Findings, args: &DataChoice<'_>, ou
         args.dataset, added.dataset.name, added.dataset.records, added.dataset.source, added.epsilon
     ));
     out.note(&super::storage_text(&added.dataset));
-    let data = &added.dataset;
-    if args.task.scores_requests()
-        && data.snapshot.is_some()
-        && data.persons.is_none()
-        && generations::id_column(data).is_none()
-    {
-        out.note(NO_ID_NOTE);
-    }
     if added.known_source {
         out.note("it shares that budget with earlier data; `fieldmark budget` shows what remains");
         args.warn_above(added.epsilon, out);

@@ -27,8 +27,8 @@ impl Session<'_> {
             true => self.check_with_models()?,
             false => self.check()?,
         };
-        let reviewed = named.map(|named| self.review(named, &check, is_admitted));
-        let found = reviewed.transpose()?.unwrap_or_default();
+        let reviewed = named.map(|named| self.review(named, &check));
+        let mut found = reviewed.transpose()?.unwrap_or_default();
         if self.kind() == JoinKind::Feedback {
             check::confirm(&found, true, self.out)?;
         }
@@ -42,6 +42,10 @@ impl Session<'_> {
         plan.preview.refused = (first.preview.refused.filter(|_| first.is_final))
             .or_else(|| self.mismatch(&found))
             .or(plan.preview.refused);
+        // The node has checked a remapped dataset with its earlier label map.
+        if plan.preview.refused.is_none() && !matches!(named, Some(Named::Remapped(..))) {
+            self.add_label_check(&plan, &mut found);
+        }
         match &self.series {
             Series::Window(window) if self.kind() == JoinKind::Feedback => {
                 self.refuse_planned(&plan, named)?;
@@ -50,6 +54,19 @@ impl Session<'_> {
             Series::Window(window) => self.print_challenge_plan(window, named, plan, &found),
             Series::Campaign(_) => self.print_campaign_plan(named, &plan, found),
         }
+    }
+
+    /// Prints the note of the label check, and adds its warning to the findings.
+    fn add_label_check(&self, plan: &PlannedJoin, found: &mut Findings) {
+        tell(plan.label_note.as_slice(), self.out);
+        let Some(warning) = &plan.label_warning else {
+            return;
+        };
+        // The findings of a feedback series have been printed, and the node's warnings have this one.
+        if self.kind() != JoinKind::Feedback {
+            found.warnings.push(warning.message.clone());
+        }
+        found.binding.warnings.push(warning.clone());
     }
 
     /// Says what only the join itself would do.

@@ -35,6 +35,7 @@ impl<'a> Invocation<'a> {
         request.mode = (args.trust_models || !args.scores.is_empty()).then_some(Mode::Trusted);
         request.limit = args.budget;
         request.options.follow = args.follow;
+        request.options.supplied_scores = !args.scores.is_empty();
         Self {
             request,
             shared: &args.shared,

@@ -46,6 +46,9 @@ impl Session<'_> {
             .get_mut(self.kind().name())
             .map(Value::take)
             .unwrap_or_default();
+        if let Some(note) = value.get("label_note").and_then(Value::as_str) {
+            self.out.note(&text::plain(note));
+        }
         add_field(&mut value, "changes", &prepared.plan.changes);
         let seconds = prepared.padded.map(|time| time.as_secs_f64());
         add_field(&mut value, "reading_seconds", seconds);

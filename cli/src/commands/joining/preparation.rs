@@ -204,16 +204,14 @@ impl Session<'_> {
         Ok(check.with_models(self.global, self.out))
     }
 
-    /// Compares the data with the task, and registers nothing. No model runs unless `may_run`.
-    pub(super) fn review(&self, named: &Named, check: &Check<'_>, may_run: bool) -> anyhow::Result<Findings> {
+    /// Compares the data with the task, and registers nothing.
+    pub(super) fn review(&self, named: &Named, check: &Check<'_>) -> anyhow::Result<Findings> {
         let has_scores = self.invocation.has_scores();
         let has_reported = self.kind() == JoinKind::Challenge && !self.offer.is_new;
         let review = Review {
-            global: self.global,
             client: &self.client,
             out: self.out,
             check,
-            runner: (may_run && !has_scores && !has_reported).then_some(&self.invocation.runner),
             map_accepted: (self.asks && self.offer.is_new).then_some(&self.map_accepted),
         };
         let mut found = review.bind(named, &self.data(check.models()))?;
@@ -237,7 +235,11 @@ impl Session<'_> {
         check: &Check<'_>,
         data_budget: Option<f64>,
     ) -> anyhow::Result<(Named, Findings)> {
-        let mut found = self.review(&named, check, self.asks && self.offer.is_new)?;
+        let mut found = self.review(&named, check)?;
+        if self.asks && !self.invocation.has_scores() {
+            let verdicts = found.label_verdicts(&self.task);
+            found.warnings.retain(|line| !verdicts.contains(line));
+        }
         let earlier = check.earlier.clone().unwrap_or_default();
         found.notes.retain(|line| !earlier.notes.contains(line));
         found.warnings.retain(|line| !earlier.warnings.contains(line));

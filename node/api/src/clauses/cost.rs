@@ -44,7 +44,8 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
     vec![
         Some(guarantee(terms)),
         Some(cost(terms)),
-        (has_dataset && facts.checks_labels).then(|| Clause::new(ClauseCode::LabelCheck, LABEL_CHECK)),
+        (has_dataset && facts.checks_labels && !chosen.options.supplied_scores)
+            .then(|| Clause::new(ClauseCode::LabelCheck, LABEL_CHECK)),
         sampled(preview).map(|summary| Clause::new(ClauseCode::Sampled, summary).at(ClauseSeverity::Warning)),
         campaign.and_then(|campaign| {
             let summary = large_dataset(facts.records_max, campaign.sampled_epsilon?, campaign.may_thin);

@@ -81,6 +81,7 @@ pub(crate) async fn show(
             sites,
             class_shares,
             notices,
+            label_note: None,
             own: own(node, store, &view)?,
             progress: None,
             reports_received: None,

@@ -20,6 +20,7 @@ use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
 mod file;
+mod labels;
 mod offer;
 mod outcome;
 mod plan;

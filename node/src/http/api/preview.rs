@@ -322,7 +322,7 @@ fn series_facts(store: &dyn Read, offer: &Offer) -> Result<SeriesFacts, Failure>
         },
         follows_releases: task.follows_releases(),
         loop_budget: None,
-        checks_labels: task.statistics.extra.counts_omissions(),
+        checks_labels: private_eval::label_check::applies(task),
         campaign,
     })
 }

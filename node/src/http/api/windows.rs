@@ -96,6 +96,7 @@ fn expectation(
         run_time: None,
         first_window_at_ms: None,
         dataset_plan: None,
+        label_note: None,
         choice: None,
     })
 }

@@ -20,7 +20,7 @@ use crate::http::api::approvals::filing::{self, Outcome};
 use crate::http::api::joining::JoinPlan;
 use crate::http::extract::{Json, Path, Query};
 use crate::http::{api, read, read_with};
-use crate::private_eval::{self, chance};
+use crate::private_eval::label_check;
 use crate::services::failure::Failure;
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
@@ -80,20 +80,10 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Failure> {
     Ok(pages::invitation(&page, &visit.frame).with_notice(visit.fields.notice))
 }
 
-/// The terms and the form for the chosen data, with the models that score below chance on it. Only showing the form runs them, so
-/// they cannot delay a join.
+/// The terms and the form for the chosen data. Only submitting the form checks the labels.
 async fn draft(visit: &Visit, invitation: &Invitation) -> Result<(ApprovalTerms, ConsentForm), Failure> {
     let plan = Box::pin(plan(visit, invitation, JoinStage::DryRun)).await?;
-    let (terms, mut form) = Box::pin(plan.draft(&visit.handle)).await?;
-    let task = plan.offer.task();
-    let has_scores = !form.preview.models.is_empty();
-    if form.preview.refused.is_none() && form.is_checked && has_scores && chance::applies(task) {
-        let data = private_eval::find(&visit.handle, &terms.data.name)?.with_label_map(&plan.join.label_map);
-        let found = Box::pin(chance::on_node(&visit.handle, task.clone(), data)).await;
-        form.mismatches.extend(found.warnings);
-        form.mappings.extend(found.notes);
-    }
-    Ok((terms, form))
+    Box::pin(plan.draft(&visit.handle)).await
 }
 
 /// Joins, or requests approval, if the submitted choice has the terms that were shown. Otherwise it leads to that choice's preview.
@@ -107,10 +97,20 @@ pub(super) async fn join(visit: &Visit) -> Result<String, Failure> {
         // The preview repeats the checks, and shows a refusal.
         Ok(None) | Err(_) => return Ok(preview_path(visit, Notice::Changed)),
     };
-    Ok(match Box::pin(plan.carry_out(&visit.handle)).await? {
+    let outcome = Box::pin(plan.carry_out(&visit.handle)).await;
+    Ok(match outcome.map_err(with_label_advice)? {
         Outcome::Done(_) => "consents".to_owned(),
         Outcome::Pending(pending) => format!("requests/{}#decision", pending.approval.id),
     })
+}
+
+/// Adds the label maps to a refusal of the labels.
+fn with_label_advice(mut failure: Failure) -> Failure {
+    if let Some(Remedy::MapLabels { maps, unchanged }) = failure.remedy.as_deref() {
+        let advice = label_check::advice(maps, unchanged.as_ref());
+        failure.message = format!("{}. Join on the command line instead; {advice}", failure.message);
+    }
+    failure
 }
 
 /// The plan of the submitted choice, if it is not refused and has the submitted digest.

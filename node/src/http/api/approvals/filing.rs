@@ -60,7 +60,10 @@ pub(crate) async fn form(
                 trains_network: false,
             };
             found = Findings::compare(terms, node.home.path(), &data, true);
-            found.warnings.retain(|line| !preview.registration.contains(line));
+            let verdicts = found.label_verdicts(task);
+            found
+                .warnings
+                .retain(|line| !preview.registration.contains(line) && !verdicts.contains(line));
         } else {
             found.notes.extend(describe_map(&data.label_map));
         }
@@ -104,5 +107,6 @@ pub(crate) async fn file(
         joined: false,
         approval_url: ready.approval_url(&approval.id),
         approval,
+        label_note: None,
     })))
 }

@@ -1,6 +1,5 @@
-//! Carrying out a plan: the last checks, the approval, the padding and the command, and then each kind's response.
+//! Carrying out a plan: the last checks, the padding, the label check, the approval and the command, and then each kind's response.
 
-use fieldmark_api::approvals::PendingJoin;
 use fieldmark_api::challenges::{JoinedChallenge, Mode, ShowWindow};
 use fieldmark_api::joins::JoinResponse;
 use fieldmark_api::series::JoinKind;
@@ -16,7 +15,7 @@ use crate::http::api::preview::Depth;
 use crate::http::api::{campaigns, committee, models, windows};
 use crate::http::extract::{Json, Path, Query};
 use crate::http::read;
-use crate::private_eval::tables;
+use crate::private_eval::{label_check, tables};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -26,23 +25,53 @@ impl JoinPlan {
         self.verdict.clone()?;
         let facts = Box::pin(self.prepare(handle)).await?;
         let is_repeated = matches!(self.join.target, Target::Window(_)) && !self.is_new;
-        if self.requires_approval
-            && !is_repeated
-            && let Some(pending) = Box::pin(self.request_approval(handle, facts.clone())).await?
+        let application = match self.requires_approval && !is_repeated {
+            true => Some(Box::pin(self.application(handle, facts.clone())).await?),
+            false => None,
+        };
+        // No record may be read after the label check.
+        let checked = Box::pin(self.pad_and_check_labels(handle)).await;
+        let label_note = checked.inspect_err(|_| self.drop_cells(handle))?;
+        if let Some(application) = application
+            && let Some(mut pending) = Box::pin(filing::file(handle, application)).await?
         {
+            self.drop_cells(handle);
+            pending.label_note = label_note;
             return Ok(Outcome::Pending(pending));
-        }
-        // In trusted mode, ε does not cover the time of a report.
-        let starts_report = self.is_new || self.request.kind != JoinKind::Challenge;
-        let is_padded = starts_report && self.join.mode == Mode::Isolated;
-        if let Some(data) = self.registered(&handle.store)?.filter(|_| is_padded) {
-            self.reading.pad(&data.declaration()).await;
         }
         let reply = handle.command(self.join.clone()).await?;
         let joined = reply.value::<Joined>().ok_or_else(models::unexpected)?;
-        Ok(Outcome::Done(
-            Box::pin(self.response(handle, joined, facts)).await?,
-        ))
+        let mut response = Box::pin(self.response(handle, joined, facts)).await?;
+        *response.label_note_mut() = label_note;
+        Ok(Outcome::Done(response))
+    }
+
+    /// Ends the reading, and refuses wrong labels. Returns the note on a test that was skipped.
+    async fn pad_and_check_labels(&self, handle: &NodeHandle) -> Result<Option<String>, Failure> {
+        let request = self.label_request(&handle.store)?;
+        let pending = match request {
+            Some(request) => Some(Box::pin(label_check::count(handle, request)).await?),
+            None => None,
+        };
+        let has_read = pending.is_some() || self.is_new || self.request.kind != JoinKind::Challenge;
+        // In trusted mode, ε does not cover the time of a report.
+        let is_padded = has_read && self.join.mode == Mode::Isolated;
+        let data = self.registered(&handle.store)?.filter(|_| is_padded);
+        if let Some(data) = data {
+            self.reading.pad(&data.declaration()).await;
+        }
+        // The check pads its own time. Its wait for a turn must not be subtracted from the reading's.
+        Ok(match pending {
+            Some(pending) => Box::pin(pending.decide(handle)).await?.note,
+            None => None,
+        })
+    }
+
+    /// Frees the cells of a table campaign that is not joined now.
+    fn drop_cells(&self, handle: &NodeHandle) {
+        if self.offer.table_campaign().is_some() {
+            tables::prune(handle);
+        }
     }
 
     /// The work that only a real join does before its approval. Returns the facts of a feedback series, whose response needs them.
@@ -75,29 +104,23 @@ impl JoinPlan {
         Ok(Some(facts))
     }
 
-    /// `None` if the join has its approval, and may go ahead.
-    async fn request_approval(
+    /// The request for approval. It reads the records.
+    async fn application(
         &self,
         handle: &NodeHandle,
         facts: Option<Box<Facts>>,
-    ) -> Result<Option<Box<PendingJoin>>, Failure> {
+    ) -> Result<Box<Application>, Failure> {
         let facts = match facts {
             Some(facts) => facts,
             None => self.facts(handle, Depth::Records).await?,
         };
         let (terms, form) = Box::pin(self.draft_of(handle, facts)).await?;
-        let application = Box::new(Application {
+        Ok(Box::new(Application {
             terms,
             form,
             scored: self.join.scored.clone(),
             options: self.join.options.clone(),
-            options: self.join.options.clone(),
-        });
-        let pending = filing::file(handle, application).await?;
-        if pending.is_some() && self.offer.table_campaign().is_some() {
-            tables::prune(handle);
-        }
-        Ok(pending)
+        }))
     }
 
     async fn response(
@@ -166,6 +189,7 @@ impl JoinPlan {
             remedy: before.and_then(|before| before.conflict(named).remedy),
             told: before.map(|before| before.describe(named)),
             notes,
+            label_note: None,
             notices: notices(&handle.store, self.offer.task())?,
         })
     }

@@ -1,10 +1,10 @@
 //! One plan for every join: the request, the core command that it resolves to, and whether the node would carry that out.
 //!
-//! Building a plan changes nothing. The core repeats its own checks when it gets the command, and refuses one that lacks an approval.
-//! Values in the data only cause warnings.
+//! Building a plan charges nothing. The core repeats its own checks when it gets the command, and refuses one that lacks an approval.
+//! Values in the data refuse a join only in the label check, which follows the plan.
 //!
-//! The order matters, because the operator's web server sees the fetch of its domain proof: a file's header is read before it, and
-//! everything else after it, in time that [`Reading`] measures. No record of a dataset is read before [`JoinStage::Sample`].
+//! The order matters, because the operator's web server sees the fetch of its domain proof: a file's header is read before it, the
+//! models are downloaded next, and the rest is read in time that [`Reading`] measures. No record of a dataset is read before [`JoinStage::Sample`].
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use fieldmark_api::joins::{JoinRequest, JoinResponse, JoinSource, JoinStage};
 use fieldmark_api::series::JoinKind;
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_core::privacy::generations::{self, Renewal};
-use fieldmark_node_core::series::feedback;
 use fieldmark_node_core::series::join::resolve::resolve;
 use fieldmark_node_core::series::join::{Join, Joined, Source, Target};
+use fieldmark_node_core::series::{feedback, restore};
 use fieldmark_protocol::machine::{Read, StoreError};
 
-use super::{Offer, Reading, file, file_of};
+use super::{Offer, Reading, file, file_of, labels};
 use crate::datasets::fingerprint;
 use crate::home::read_policy;
 use crate::http::api::approvals::filing::Outcome;
@@ -52,7 +52,10 @@ pub(crate) async fn run(handle: &NodeHandle, request: JoinRequest) -> Result<Out
     if plan.request.stage == JoinStage::Join {
         return Box::pin(plan.carry_out(handle)).await;
     }
-    let shown = Box::pin(plan.shown(handle)).await?;
+    let shown = match plan.request.stage {
+        JoinStage::DryRun => Box::pin(plan.dry_run(handle)).await?,
+        _ => Box::pin(plan.shown(handle)).await?,
+    };
     Ok(Outcome::Done(JoinResponse::Planned(Box::new(shown))))
 }
 
@@ -62,10 +65,15 @@ impl JoinPlan {
         let offer = Offer::to_join(handle, request.kind, &request.series).await?;
         let mut plan = read_with(handle, move |node, _| Self::resolved(node, offer, request)).await?;
         let described = Box::pin(plan.describe_source(handle)).await;
+        let missing = match plan.offer.key_error {
+            None => Box::pin(plan.prepare_download(handle)).await?,
+            Some(_) => Vec::new(),
+        };
         if plan.request.stage >= JoinStage::Terms && plan.request.reading.is_none() {
             let operator = plan.offer.operator();
             read_with(handle, move |node, _| preview::fetch_proof(node, &operator)).await?;
         }
+        Box::pin(labels::download(handle, missing)).await;
         plan.reading = Reading::start(plan.request.reading);
         // A key error voids the guarantee that the terms describe, so no other refusal may hide it.
         plan.verdict = match (plan.offer.key_error.clone(), described) {
@@ -154,6 +162,10 @@ impl JoinPlan {
                 Ok(private_eval::replayable(node, offer.task(), &traffic)?)
             })
             .await?;
+        }
+        // The label check is charged now, even if the report is not.
+        if self.data_to_check(&handle.store, &joined)?.is_some() {
+            restore::reconciled(&handle.store)??;
         }
         Box::pin(self.check_dataset(handle, &joined)).await?;
         Ok(joined)

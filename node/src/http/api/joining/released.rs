@@ -32,12 +32,15 @@ pub(crate) async fn join_challenge(
     Json(body): Json<JoinChallenge>,
 ) -> Result<Outcome<JoinedChallenge>, Failure> {
     let is_scored = body.scored.is_some() || body.remote.is_some();
+    // Sums without an isolation level come from no release.
+    let supplied_scores = body.scored.as_ref().is_some_and(|sums| sums.isolation.is_none());
     let request = JoinRequest {
         source: JoinSource::Dataset(body.dataset),
         mode: Some(if is_scored { Mode::Trusted } else { Mode::Isolated }),
         limit: body.epsilon_max,
         options: JoinOptions {
             follow: body.epsilon_max.is_some(),
+            supplied_scores,
             open: body.open,
             label_map_stated: !body.label_map.is_empty(),
             ..JoinOptions::default()
@@ -91,7 +94,10 @@ pub(crate) async fn enrol(
     };
     if stage < JoinStage::Join {
         let plan = admitted(&handle, request).await?;
-        let expected = Box::pin(plan.shown(&handle)).await?.expected;
+        let expected = match stage {
+            JoinStage::DryRun => Box::pin(plan.dry_run(&handle)).await?.expected,
+            _ => Box::pin(plan.shown(&handle)).await?.expected,
+        };
         return Ok(Outcome::Done(*expected.ok_or_else(unexpected)?));
     }
     match Box::pin(run(&handle, request)).await? {
@@ -127,8 +133,14 @@ pub(crate) async fn join_campaign(
     };
     if body.dry_run {
         request.stage = JoinStage::DryRun;
-        let id = Path(admitted(&handle, request).await?.offer.id().to_string());
-        let Json(shown) = Box::pin(campaigns::show(handle, id, Query(ShowWindow { to_join: true }))).await?;
+        let plan = admitted(&handle, request).await?;
+        let planned = Box::pin(plan.dry_run(&handle)).await?;
+        let warning = planned.label_warning.map(|warning| warning.message);
+        let id = Path(plan.offer.id().to_string());
+        let Json(mut shown) =
+            Box::pin(campaigns::show(handle, id, Query(ShowWindow { to_join: true }))).await?;
+        shown.notices.extend(warning);
+        shown.label_note = planned.label_note;
         return Ok(Outcome::Done(shown));
     }
     match Box::pin(run(&handle, request)).await? {

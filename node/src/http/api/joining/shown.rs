@@ -77,6 +77,8 @@ impl JoinPlan {
                 None => Vec::from_iter(self.sampling_warning(&handle.store, &preview)?),
             },
             expected: expected.map(Box::new),
+            label_note: None,
+            label_warning: None,
             preview,
         })
     }
@@ -98,6 +100,8 @@ impl JoinPlan {
     ) -> Result<(ApprovalTerms, ConsentForm), Failure> {
         let mut preview = facts.preview;
         preview.refused = self.refusal();
+        let verdicts = facts.findings.label_verdicts(self.offer.task());
+        preview.warnings.retain(|line| !verdicts.contains(line));
         let (data, traffic) = match &self.verdict {
             Ok(Joined::Traffic { enrolment, price, .. }) => {
                 preview.costs = Some(Price::clone(price));

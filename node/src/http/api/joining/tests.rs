@@ -70,7 +70,7 @@ const RULES: [(Check, Expected); 13] = [
     (Check::UnknownDataset, Refuses("not found")),
     (Check::Budget, Refuses("budget")),
     (Check::MissingColumn, Refuses("data contract's columns")),
-    // Values never decide a join.
+    // Three rows are too few for the label check to refuse.
     (Check::CodedLabels, Joins),
     (Check::OddValues, Joins),
 ];
@@ -83,8 +83,8 @@ fn exception(check: Check, kind: &str) -> Option<Expected> {
     match (check, kind) {
         // Traffic has no file, and its requests arrive after the join.
         (Check::UnknownDataset | Check::MissingColumn, "traffic") => Some(Joins),
-        // These would be charged now. The others only consent to later reports.
-        (Check::Unreconciled, "challenge" | "dataset") => Some(Refuses("was restored")),
+        // A report or a label check would be charged now. Traffic only consents to later reports.
+        (Check::Unreconciled, "challenge" | "dataset" | "campaign") => Some(Refuses("was restored")),
         _ => None,
     }
 }
@@ -530,6 +530,42 @@ async fn each_join_of_one_dataset_keeps_its_own_label_map() {
         );
     }
     assert!(private_eval::find(&node, "rows").unwrap().label_map.is_empty());
+}
+
+#[tokio::test]
+async fn unusable_labels_refuse_every_route_before_an_approval_and_only_warn_in_a_dry_run() {
+    for kind in ["challenge", "dataset", "campaign"] {
+        let folder = tempfile::tempdir().unwrap();
+        let (node, _) = Box::pin(company(folder.path(), Check::UnknownDataset)).await;
+        std::fs::write(node.home.path().join("policy.toml"), "approval = 'required'").unwrap();
+        let path = folder.path().join("rows.csv");
+        let rows = (0..2_000).map(|at| format!("r{at},{at},1,{}\n", ["A", "B"][at % 2]));
+        std::fs::write(&path, format!("id,x,y,label\n{}", String::from_iter(rows))).unwrap();
+        let add = typed(json!({ "path": path, "name": "rows", "epsilon": 8.0 }));
+        testing::add_dataset(&node, add).await.unwrap();
+        let mut join = request(kind, kind, Check::Nothing);
+        if kind == "campaign" {
+            // The dataset is sampled, which costs more.
+            join["limit"] = json!(8.0);
+        }
+
+        let terms = planned(&node, join.clone(), "terms").await;
+        assert!(terms["label_warning"].is_null(), "{terms}");
+        let plan = planned(&node, join.clone(), "dry-run").await;
+        assert!(plan["preview"]["refused"].is_null(), "{plan}");
+        assert_eq!(plan["label_warning"]["code"], "no-matching-label", "{plan}");
+
+        let (_, body) = post_join(&node, join.clone()).await;
+        assert_eq!(body["error"]["remedy"]["kind"], "map-labels", "{body}");
+        if kind != "campaign" {
+            let (_, released) = post(node.clone(), kind, kind.to_owned(), Check::Nothing).await;
+            assert_eq!(released, body);
+        }
+        join["label_map"] = json!({ "A": "cat", "B": "dog" });
+        let (status, body) = post_join(&node, join).await;
+        assert_eq!(status, 202, "{body}");
+        assert!(body["label_note"].as_str().unwrap().contains("against chance"));
+    }
 }
 
 /// Release 0.4.0 filed these requests, for all three kinds.
