@@ -64,7 +64,7 @@ def check_challenge(operator, companies, applications, root):
     (budget,) = (row for row in companies[0].budgets() if row["source"] == "applications")
     assert abs(budget["epsilon_spent"] - 4) < 0.01 and budget["epsilon_limit"] == 8, budget
     (shared,) = (row for row in companies[1].budgets() if row["source"] == "applications")
-    assert "served.loans-in-use" in shared["datasets"] and shared["part_used"] > budget["part_used"], shared
+    assert "served.loans-in-use" in shared["datasets"] and shared["epsilon_spent"] > budget["epsilon_spent"], shared
 
 
 def check_improvement(researcher, companies, root):
