@@ -179,7 +179,8 @@ class Joining(Connection):
         `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,
         `person`, `weight` and `population` are as in `join`, and `open` and `distinct_traffic` as in `join_series`.
         """
-        words = options(budget=epsilon, trust_models=trust_models, open=open, distinct_traffic=distinct_traffic, dry_run=dry_run)
+        words = options(budget=epsilon, trust_models=trust_models, open=open, dry_run=dry_run)
+        words += options(distinct_traffic=distinct_traffic)
         words += options(label=label, person=person, weight=weight, population=population)
         return warned(self._join("campaign", campaign, dataset, words + mappings(label_map, columns)))
 
