@@ -188,7 +188,7 @@ pub(crate) struct Join {
     ///
     /// The privacy guarantee then assumes that the model computes each record's features from that record alone, and does not
     /// signal through its timing or failures. By default, the node computes them in round 1, with a process and a fixed time for
-    /// every record, which holds against hostile models.
+    /// every record, which holds against hostile models. A Python model needs a trusted vendor in either mode.
     #[arg(long)]
     pub(crate) trust_models: bool,
     #[command(flatten, next_help_heading = "Data options")]

@@ -222,6 +222,7 @@ pub(crate) struct Join {
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
     /// its timing or failures. By default, every record gets its own process and a fixed time, which holds against hostile models.
+    /// A Python model needs a trusted vendor in either mode.
     #[arg(long)]
     pub(crate) trust_models: bool,
     /// Report scores that another tool computed, matched with the dataset by record id

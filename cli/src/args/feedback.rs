@@ -499,6 +499,7 @@ pub(crate) struct JoinWindows {
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
     /// its timing or failures. By default, every record gets its own process and a fixed time, which holds against hostile models.
+    /// A Python model needs a trusted vendor in either mode.
     #[arg(long)]
     pub(crate) trust_models: bool,
     /// Served model whose traffic is reported; can be repeated [default: the series' models]
