@@ -20,7 +20,7 @@ use std::cell::{Cell, OnceCell};
 use fieldmark_api::approvals::{ApprovalState, PendingJoin, RemoteScoring};
 use fieldmark_api::campaigns::CampaignDetail;
 use fieldmark_api::challenges::{ChallengeDetail, Mode};
-use fieldmark_api::joins::{JoinResponse, PlannedJoin};
+use fieldmark_api::joins::{JoinResponse, JoinStage, PlannedJoin};
 use fieldmark_api::series::JoinKind;
 use fieldmark_pipeline::binding::describe_map;
 use fieldmark_prediction::Signature;
@@ -135,7 +135,7 @@ impl<'a> Session<'a> {
         let client = Client::connect(global)?;
         let (series, task) = Series::to_join(&client, invocation.request.kind, &invocation.request.series)?;
         series.notices().iter().for_each(|notice| out.warning(notice));
-        let offer = request::offer(&client, invocation, &series)?;
+        let offer = request::planned(&client, &request::stated(invocation, &series, JoinStage::Offer))?;
         invocation.check_following(offer.preview.standing.is_some())?;
         let mut session = Self {
             global,
@@ -198,7 +198,7 @@ impl<'a> Session<'a> {
             has_scores: self.invocation.has_scores(),
             may_remap: self.offer.is_new,
             models,
-            refresh: self.invocation.refresh(),
+            refresh: Some(&self.invocation.request.options).filter(|options| options.states_new_records()),
         }
     }
 

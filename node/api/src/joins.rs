@@ -101,6 +101,20 @@ pub struct JoinOptions {
     pub dry_run: bool,
 }
 
+impl JoinOptions {
+    /// Whether the owner says that the dataset has new records, so that a changed file is read again.
+    #[must_use]
+    pub const fn states_new_records(&self) -> bool {
+        self.new_records || self.new_budget
+    }
+}
+
+/// Rounds an ε up to one decimal, so that a limit or budget of that size is enough.
+#[must_use]
+pub fn sufficient_limit(epsilon: f64) -> f64 {
+    (epsilon * 10.0).ceil() / 10.0
+}
+
 /// What is reported to a series.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]

@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 
 use fieldmark_api::campaigns::{CampaignDetail, CampaignPreview, CampaignSpec};
 use fieldmark_api::challenges::Mistake;
+use fieldmark_api::joins::sufficient_limit;
 use fieldmark_node::training::plan::torchscript::check_trainable;
 use fieldmark_node_core::series::campaigns::comparison_metric;
 use fieldmark_node_core::specs::spec_file::Spec as _;
@@ -60,7 +61,7 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
     out.note(&format!(
         "Companies join with `fieldmark campaign join {} --dataset NAME --budget {:.1}`.",
         reference(global, &created),
-        (created.summary.epsilon_total * 10.0).ceil() / 10.0
+        sufficient_limit(created.summary.epsilon_total)
     ));
     oversize::caveat(&created)
         .iter()

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use fieldmark_api::campaigns::{
     CampaignDetail, Campaigns, CreatedImprovement, HeldOutScores, ImproveModel, ImprovementForecast,
 };
+use fieldmark_api::joins::sufficient_limit;
 use fieldmark_node_core::series::join::resolve::MARGIN;
 use fieldmark_results::number::significant;
 use serde_json::json;
@@ -95,7 +96,7 @@ pub(super) fn create(
 
 /// The command that joins an improvement campaign.
 pub(super) fn join_command(reference: &str, campaign: &CampaignDetail) -> String {
-    let limit = oversize::ceiling(campaign.summary.epsilon_total * MARGIN);
+    let limit = sufficient_limit(campaign.summary.epsilon_total * MARGIN);
     format!("fieldmark campaign join {reference} --dataset NAME --budget {limit}")
 }
 

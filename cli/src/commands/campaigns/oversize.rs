@@ -14,8 +14,3 @@ pub(super) fn caveat(campaign: &CampaignDetail) -> Option<String> {
     let may_thin = thinning::rate(most, u64::from(most) + 1).is_some();
     Some(clauses::large_dataset(most, sampled, may_thin))
 }
-
-/// Rounds up to one decimal, so that a budget of that size is enough.
-pub(super) fn ceiling(epsilon: f64) -> f64 {
-    (epsilon * 10.0).ceil() / 10.0
-}

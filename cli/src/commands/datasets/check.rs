@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fieldmark_api::campaigns::CampaignDetail;
-use fieldmark_api::challenges::{ChallengeDetail, Mode};
+use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::Dataset;
 use fieldmark_node::datasets::{self, has_media};
 use fieldmark_node::private_eval::binding::Terms;
@@ -17,8 +17,8 @@ use fieldmark_prediction::{Signature, class_of_column};
 use fieldmark_protocol::task::{ColumnKind, Task, TaskKind};
 
 use crate::args::Global;
-use crate::client::{Client, encoded};
-use crate::commands::{campaigns, host};
+use crate::client::Client;
+use crate::commands::{campaigns, host, series};
 use crate::failure::{Exit, Failure, classify};
 use crate::output::{Output, causes};
 use crate::text;
@@ -36,9 +36,9 @@ pub(super) fn task_named(client: &Client, name: &str) -> anyhow::Result<Task> {
     {
         return of_campaign();
     }
-    match client.get::<ChallengeDetail>(&format!("challenges/{}?to_join=true", encoded(name))) {
+    match series::to_join(client, name) {
         Err(error) if classify(&error).0 == Exit::NotFound => of_campaign().map_err(|_| error),
-        found => Ok(Task::decode(&hex::decode(&found?.task_payload)?)?),
+        found => found.map(|(_, task)| task),
     }
 }
 
@@ -173,13 +173,6 @@ impl<'a> Check<'a> {
         self
     }
 
-    /// What was found of a dataset's images or recordings, if those have been read before the download.
-    fn before_download(&self, data: &Dataset) -> Option<&Findings> {
-        self.earlier
-            .as_ref()
-            .filter(|_| has_media(data.path.as_ref(), &datasets::reading(data)))
-    }
-
     /// What the task's models take and return, as far as they were found.
     pub(in crate::commands) fn models(&self) -> &[Signature] {
         &self.models
@@ -197,7 +190,10 @@ impl<'a> Check<'a> {
 
     /// Of a dataset that is registered in the data directory `home`, with the label map of its join.
     pub(super) fn dataset(&self, home: &Path, data: &Dataset) -> Findings {
-        if let Some(earlier) = self.before_download(data) {
+        // Images and recordings have been read before the download.
+        if let Some(earlier) = &self.earlier
+            && has_media(data.path.as_ref(), &datasets::reading(data))
+        {
             let mut found = self.with_terms(|terms| earlier.with_models(terms, data));
             found.warnings.extend(self.skipped.clone());
             return found;
@@ -222,19 +218,14 @@ impl<'a> Check<'a> {
     }
 }
 
-/// Fails a join, or its dry run, if the data has errors. Only the node refuses it for its values.
-fn refuse_errors(found: &Findings) -> anyhow::Result<()> {
-    if found.errors.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::new("refused", found.errors.join("\n  ")).into())
-}
-
-/// Prints the findings before a join. Errors refuse it. After a warning, a user at a terminal is asked.
+/// Prints the findings before a join. Errors refuse it, but only the node refuses it for its values. After a warning, a user at a
+/// terminal is asked.
 pub(in crate::commands) fn confirm(found: &Findings, is_confirmed: bool, out: &Output) -> anyhow::Result<()> {
     found.notes.iter().for_each(|note| out.note(&text::plain(note)));
     found.warnings.iter().for_each(|warning| out.warning(warning));
-    refuse_errors(found)?;
+    if !found.errors.is_empty() {
+        return Err(Failure::new("refused", found.errors.join("\n  ")).into());
+    }
     ask("Join anyway?", is_confirmed || found.warnings.is_empty(), out)
 }
 

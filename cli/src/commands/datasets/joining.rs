@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_api::budgets::Budgets;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets, RefreshDataset};
-use fieldmark_api::joins::DescribedFile;
+use fieldmark_api::joins::{DescribedFile, JoinOptions};
 use fieldmark_api::persons::DatasetPersons;
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::{bound_refusal, fingerprint, has_media, model_inputs, reading};
@@ -43,15 +43,8 @@ pub(in crate::commands) struct DataChoice<'a> {
     pub(in crate::commands) may_remap: bool,
     /// For a feedback series or an improvement campaign: the models under whose inputs a file is read.
     pub(in crate::commands) models: &'a [Signature],
-    /// How the join reads a registered file again if it has changed; `None` if it does not.
-    pub(in crate::commands) refresh: Option<Refresh>,
-}
-
-/// What the owner says about the records of a join that are new.
-#[derive(Clone, Copy, Default)]
-pub(in crate::commands) struct Refresh {
-    pub(in crate::commands) new_budget: bool,
-    pub(in crate::commands) distinct_records: bool,
+    /// The options of a join that reads a registered file again if it has changed; `None` if it does not.
+    pub(in crate::commands) refresh: Option<&'a JoinOptions>,
 }
 
 /// For a join that would spend, or has exhausted, the budget of earlier records.
@@ -242,7 +235,7 @@ impl Named {
         let stated = roles::as_found(args.options()?, found);
         let request = |options: &ReadOptions| new_file(path, name, options, args);
         Ok(Some(DescribedFile {
-            registration: read_for(path, (args.task, args), stated, request)?,
+            registration: read_for(path, args, stated, request)?,
             contents: Some(contents),
         }))
     }
@@ -279,7 +272,7 @@ impl Named {
                 };
                 let stated = roles::as_found(args.options()?, found);
                 let added = out.during(&format!("reading {}", args.dataset), || {
-                    read_for(&path, (args.task, args), stated, add)
+                    read_for(&path, args, stated, add)
                 })?;
                 print_added(&added, found, args, out);
                 added.dataset
@@ -435,7 +428,7 @@ fn read_again(
 ) -> anyhow::Result<Dataset> {
     let asked = RefreshDataset {
         new_budget: args.renews(before),
-        distinct_records: args.refresh.unwrap_or_default().distinct_records,
+        distinct_records: args.refresh.is_some_and(|refresh| refresh.distinct_records),
         epsilon: args.budget,
         delta: args.registration.delta,
         order: args.registration.order,
@@ -530,10 +523,14 @@ fn same_file(dataset: &Dataset, options: &ReadOptions) -> anyhow::Result<AddData
 }
 
 fn add_again(client: &Client, body: &AddDataset, out: &Output) -> anyhow::Result<AddedDataset> {
-    let added = out.during(&format!("reading {}", body.path.display()), || {
-        waiting::explained(client.home(), out, || {
-            client.post::<AddedDataset>("datasets", body)
-        })
+    out.during(&format!("reading {}", body.path.display()), || {
+        post(client, body, out)
+    })
+}
+
+fn post(client: &Client, body: &AddDataset, out: &Output) -> anyhow::Result<AddedDataset> {
+    let added = waiting::explained(client.home(), out, || {
+        client.post::<AddedDataset>("datasets", body)
     })?;
     Ok(added.into_read())
 }
@@ -545,9 +542,8 @@ fn findings(
     args: &DataChoice<'_>,
     label_map: &BTreeMap<String, String>,
 ) -> Findings {
-    let task = check.task;
     let checked = roles::of_file(check, path, args).and_then(|stated| {
-        read_for(path, (task, args), stated, |options| {
+        read_for(path, args, stated, |options| {
             let report = fieldmark_node_data::check(path, options)?;
             let advice = report.errors.first().and_then(|_| export_advice(path, options));
             Ok((report, advice))
@@ -634,7 +630,7 @@ fn export_advice(path: &Path, options: &ReadOptions) -> Option<String> {
 /// Reads a file that is not registered with the options that the task needs.
 fn read_for<T>(
     path: &Path,
-    (task, args): (&Task, &DataChoice<'_>),
+    args: &DataChoice<'_>,
     mut stated: ReadOptions,
     read: impl Fn(&ReadOptions) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
@@ -650,8 +646,8 @@ fn read_for<T>(
     };
     stated.key_by_person();
     stated.keeps_named_id = true;
-    let options = check::reading(task, path, stated.clone())?;
-    let reads_model_inputs = match task.kind() {
+    let options = check::reading(args.task, path, stated.clone())?;
+    let reads_model_inputs = match args.task.kind() {
         TaskKind::Challenge => false,
         TaskKind::Feedback(_) => true,
         TaskKind::Campaign(_) => !args.models.is_empty(),
@@ -659,7 +655,7 @@ fn read_for<T>(
     if reads_model_inputs {
         return read(&model_inputs::reading(args.models, path, options));
     }
-    let needs_labels = task.statistics.extra.contract.is_some() || !args.has_scores;
+    let needs_labels = args.task.statistics.extra.contract.is_some() || !args.has_scores;
     // Scores need nothing but the ids. Labels are kept only if all rows have one, so that both readings have the same records.
     let is_labelled =
         || fieldmark_node_data::open_with(path, &options).is_ok_and(|file| file.unlabelled().is_none());
@@ -685,10 +681,9 @@ fn new_file(
         person: options.person.clone().filter(|_| !is_inferred),
         ..options.clone()
     };
-    let refresh = args.refresh.unwrap_or_default();
     Ok(AddDataset {
-        new_budget: refresh.new_budget,
-        distinct_records: refresh.distinct_records,
+        new_budget: args.refresh.is_some_and(|refresh| refresh.new_budget),
+        distinct_records: args.refresh.is_some_and(|refresh| refresh.distinct_records),
         ..args.registration.request(path.to_owned(), name, None, &options)?
     })
 }
@@ -701,20 +696,15 @@ fn add_file(
     args: &DataChoice<'_>,
     out: &Output,
 ) -> anyhow::Result<AddedDataset> {
-    let post = |body: &AddDataset| {
-        waiting::explained(client.home(), out, || {
-            client.post::<AddedDataset>("datasets", body)
-        })
-    };
-    let added = match post(&AddDataset {
+    let with_budget = AddDataset {
         epsilon,
         ..body.clone()
-    }) {
-        // An existing source or population keeps its budget, and --budget only limits this join.
-        Err(error) if args.budget.is_some() && classify(&error).1 == "conflict" => post(&body),
-        added => added,
     };
-    Ok(added?.into_read())
+    match post(client, &with_budget, out) {
+        // An existing source or population keeps its budget, and --budget only limits this join.
+        Err(error) if args.budget.is_some() && classify(&error).1 == "conflict" => post(client, &body, out),
+        added => added,
+    }
 }
 
 /// Says what a file was registered as, and prints the warnings that were not `found` before.

@@ -10,7 +10,6 @@ use crate::args::joining::JoinArgs;
 use crate::args::models::RunnerArgs;
 use crate::args::scopes::Fact;
 use crate::args::{campaigns, challenges, feedback};
-use crate::commands::datasets::joining::Refresh;
 use crate::commands::isolation;
 use crate::failure::Failure;
 
@@ -110,15 +109,6 @@ impl<'a> Invocation<'a> {
     pub(super) fn hosts(&self) -> &[String] {
         self.challenge
             .map_or(&[], |args| args.servers.send_data_to.as_slice())
-    }
-
-    /// Present if the owner says that the dataset has new records.
-    pub(super) fn refresh(&self) -> Option<Refresh> {
-        let options = &self.request.options;
-        (options.new_records || options.new_budget).then_some(Refresh {
-            new_budget: options.new_budget,
-            distinct_records: options.distinct_records,
-        })
     }
 }
 

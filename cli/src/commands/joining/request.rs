@@ -19,17 +19,8 @@ use crate::text;
 
 const ROUTE: &str = "joins";
 
-/// The plan of a join before its dataset is found.
-pub(super) fn offer(
-    client: &Client,
-    invocation: &Invocation<'_>,
-    series: &Series,
-) -> anyhow::Result<PlannedJoin> {
-    planned(client, &stated(invocation, series, JoinStage::Offer))
-}
-
 /// The request of the command line alone.
-fn stated(invocation: &Invocation<'_>, series: &Series, stage: JoinStage) -> JoinRequest {
+pub(super) fn stated(invocation: &Invocation<'_>, series: &Series, stage: JoinStage) -> JoinRequest {
     let mut request = invocation.request.clone();
     request.stage = stage;
     request.options.label_map_stated = !invocation.registration.reading.mapping.label_map.is_empty();
@@ -40,7 +31,7 @@ fn stated(invocation: &Invocation<'_>, series: &Series, stage: JoinStage) -> Joi
     request
 }
 
-fn planned(client: &Client, request: &JoinRequest) -> anyhow::Result<PlannedJoin> {
+pub(super) fn planned(client: &Client, request: &JoinRequest) -> anyhow::Result<PlannedJoin> {
     match client.post::<JoinResponse>(ROUTE, request)?.into_read() {
         JoinResponse::Planned(plan) => Ok(*plan),
         _ => anyhow::bail!("the node's response has no plan"),

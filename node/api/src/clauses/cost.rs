@@ -16,8 +16,7 @@ pub fn large_dataset(records_max: u32, sampled_epsilon: f64, may_thin: bool) -> 
         true => "; stating a bound on its size with --rows-max or --persons-max may avoid that",
         false => "",
     };
-    // Rounded up, so that a budget of that size is enough.
-    let epsilon = (sampled_epsilon * 10.0).ceil() / 10.0;
+    let epsilon = crate::joins::sufficient_limit(sampled_epsilon);
     format!(
         "That budget covers a declared size of up to {records_max} records or persons. A larger dataset is sampled, which costs \
          ε = {epsilon:.1}{thinning}."

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::budgets::Price;
-use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{JoinPreview, Mode};
 use fieldmark_api::feedback::{
     EnrolledRelease, Enrolment, FilledWindow, Forecast, ScheduledReport, SeriesRequest, Windows,
 };
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::SeriesCommand;
-use fieldmark_node_core::kernel::names;
 use fieldmark_node_core::privacy::exposure;
 use fieldmark_node_core::series::feedback::{self, offers::Statement};
 use fieldmark_node_core::series::join::{Joined, Source};
@@ -49,7 +47,7 @@ pub(super) fn expected(
             let outlook = add_traffic(node, &found.task, enrolment, price, &plan.join.label_map, shown)?;
             let has_source = matches!(&plan.join.source, Source::Traffic(chosen) if chosen.source.is_some());
             shown.costs = (price.per_person || has_source).then(|| Price::clone(price));
-            let mut expected = expectation(node, found, shown.clone(), outlook.warnings)?;
+            let mut expected = expectation(found, shown.clone(), outlook.warnings);
             expected
                 .warnings
                 .extend(dataset::reported_before(node, &found.task)?);
@@ -65,24 +63,16 @@ pub(super) fn expected(
 }
 
 /// What a join with traffic and one with a dataset both answer. `warnings` precede those of the preview.
-fn expectation(
-    handle: &NodeHandle,
-    found: &Found,
-    shown: JoinPreview,
-    warnings: Vec<String>,
-) -> Result<EnrolledRelease, Failure> {
-    let TaskView { id, author, task, .. } = &found.task;
+fn expectation(found: &Found, shown: JoinPreview, warnings: Vec<String>) -> EnrolledRelease {
+    let TaskView { id, task, .. } = &found.task;
     let forecast = feedback::forecast(task, task.statistics.records_max, now_ms());
     let hopeless = forecast.iter().filter(|it| it.half_width.is_none()).map(too_few);
     let statement = Statement::of(&found.challenge.challenge.scenario);
-    Ok(EnrolledRelease {
+    EnrolledRelease {
         enrolled: *id,
         isolation: shown.isolation,
-        request: Some(SeriesRequest {
-            operator: Participant {
-                identity: *author,
-                name: names::shown(&handle.store, &handle.home.trust_now()?, author)?,
-            },
+        request: shown.operator.clone().map(|operator| SeriesRequest {
+            operator,
             purpose: statement.purpose,
             contact: statement.contact,
             until_ms: task.series_closes_at_ms(),
@@ -98,7 +88,7 @@ fn expectation(
         dataset_plan: None,
         label_note: None,
         choice: None,
-    })
+    }
 }
 
 /// What to expect of the stored requests. Adds their budget and their persons to the preview.

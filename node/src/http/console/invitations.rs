@@ -4,7 +4,7 @@ use fieldmark_api::access::RequestAccess;
 use fieldmark_api::approvals::{ApprovalDecision, ApprovalState, ApprovalTerms, ConsentForm};
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_api::challenges::Mode;
-use fieldmark_api::clauses::{self, Chosen};
+use fieldmark_api::clauses::Chosen;
 use fieldmark_api::invites::Invitation;
 use fieldmark_api::joins::{JoinOptions, JoinRequest, JoinSource, JoinStage, TrafficSource};
 use fieldmark_api::series::JoinKind;
@@ -202,8 +202,8 @@ async fn without_data(visit: &Visit, invitation: &Invitation) -> Result<ConsentF
     let mut preview = Box::pin(plan.shown(handle)).await?.preview;
     preview.refused = None;
     preview.per_person = invitation.terms.unit == "person";
-    let scope = clauses::scope(&preview, &Chosen::unchosen(invitation.terms.kind)).join(" ");
-    filing::form(handle, &plan.offer, Dataset::default(), preview, &scope).await
+    let chosen = Chosen::unchosen(invitation.terms.kind);
+    filing::form(handle, &plan.offer, Dataset::default(), preview, &chosen).await
 }
 
 /// The join that a form states. It ignores the fields that the page does not show for this kind and source.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::consents::TrustBasis;
+use fieldmark_api::joins::sufficient_limit;
 use fieldmark_fl::budget::ChargeState;
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
@@ -330,7 +331,7 @@ fn payable(ctx: &Context<'_>, view: &CampaignView, join: &Join, data: &Declarati
             let message = format!("{message}, and the privacy budget cannot pay that either");
             return refuse_with("refused", message, Remedy::SeeBudgets);
         }
-        let epsilon = Some(format!("{:.1}", (needed * 10.0).ceil() / 10.0));
+        let epsilon = Some(format!("{:.1}", sufficient_limit(needed)));
         return refuse_with("refused", message, Remedy::RaiseBudget { epsilon });
     }
     let Err(mut refusal) = charged else {

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use fieldmark_api::approvals::{ApprovalRequest, ApprovalState, ConsentForm, PendingJoin};
 use fieldmark_api::challenges::{JoinPreview, Mode};
+use fieldmark_api::clauses::{self, Chosen};
 use fieldmark_api::contract::DataContract;
 use fieldmark_node_core::io::{Dataset, SeriesCommand};
 use fieldmark_node_core::kernel::names;
@@ -45,9 +46,9 @@ pub(crate) async fn form(
     offer: &Arc<Offer>,
     data: Dataset,
     mut preview: JoinPreview,
-    scope: &str,
+    chosen: &Chosen,
 ) -> Result<ConsentForm, Failure> {
-    let scope = scope.to_owned();
+    let scope = clauses::scope(&preview, chosen).join(" ");
     let offer = Arc::clone(offer);
     crate::http::read_with(handle, move |node, store| {
         let task = offer.task();

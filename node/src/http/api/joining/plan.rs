@@ -121,7 +121,7 @@ impl JoinPlan {
         let options = self.join.options.clone();
         let refreshes = self.request.kind == JoinKind::Feedback
             && self.request.stage < JoinStage::Join
-            && (options.new_records || options.new_budget);
+            && options.states_new_records();
         let registered = self.registered(&handle.store)?;
         let Some(data) = registered.filter(|data| refreshes && fingerprint::has_new_version(data)) else {
             return Ok(());

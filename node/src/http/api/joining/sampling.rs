@@ -2,6 +2,7 @@
 
 use fieldmark_api::challenges::JoinPreview;
 use fieldmark_api::datasets::{Dataset, default_bound};
+use fieldmark_api::joins::sufficient_limit;
 use fieldmark_fl::privacy::thinning;
 
 use super::Offer;
@@ -22,7 +23,7 @@ pub(super) fn warning(offer: &Offer, dataset: &Dataset, preview: &JoinPreview) -
             100.0 * rate
         ));
     }
-    let cost = ceiling(preview.reveals.epsilon);
+    let cost = sufficient_limit(preview.reveals.epsilon);
     let declared = dataset.declaration().units_max;
     let mut ways = Vec::new();
     if thinning::rate(most, declared).is_some() {
@@ -47,12 +48,7 @@ pub(super) fn warning(offer: &Offer, dataset: &Dataset, preview: &JoinPreview) -
          operator can also create a campaign with a higher `records`. Do not cut the file to size: which rows remain would depend on \
          their count, so one would replace another without being charged.",
         dataset.name,
-        ceiling(offer.epsilon()),
+        sufficient_limit(offer.epsilon()),
         ways.join(" ")
     ))
-}
-
-/// Rounds up to one decimal, so that a budget of that size is enough.
-pub(super) fn ceiling(epsilon: f64) -> f64 {
-    (epsilon * 10.0).ceil() / 10.0
 }

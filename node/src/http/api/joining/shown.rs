@@ -121,8 +121,7 @@ impl JoinPlan {
         };
         let data = data.with_label_map(&self.join.label_map);
         let terms = self.join.terms(&preview, data.clone(), traffic, self.hosts());
-        let scope = clauses::scope(&preview, &Chosen::from(&terms)).join(" ");
-        let form = filing::form(handle, &self.offer, data, preview, &scope).await?;
+        let form = filing::form(handle, &self.offer, data, preview, &Chosen::from(&terms)).await?;
         Ok((terms, form))
     }
 
@@ -259,9 +258,8 @@ impl JoinPlan {
 
     /// The preview without the price of the latest window, if that says nothing of this dataset's later report.
     fn priced(&self, preview: &JoinPreview) -> JoinPreview {
-        let options = &self.join.options;
         let is_later = match &self.verdict {
-            Ok(Joined::Dataset(DatasetPlan::NextWindow { .. })) => options.new_records || options.new_budget,
+            Ok(Joined::Dataset(DatasetPlan::NextWindow { .. })) => self.join.options.states_new_records(),
             // Only a version window is open to it, if the latest scheduled one is already paid for.
             Ok(Joined::Dataset(DatasetPlan::OpenWindow)) => {
                 preview.costs.iter().any(|price| price.rho_cost <= 0.0)

@@ -2,13 +2,13 @@
 //! client's isolation. None reads a record.
 
 use fieldmark_api::clauses;
-use fieldmark_api::joins::JoinSource;
+use fieldmark_api::joins::{JoinSource, sufficient_limit};
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::privacy::budgets::{self, EPSILON_DEFAULT};
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::series::join::{Source, Target};
 
-use super::{JoinPlan, Signed, sampling};
+use super::{JoinPlan, Signed};
 use crate::http::api::preview::{self, Depth};
 use crate::private_eval;
 use crate::services::failure::Failure;
@@ -53,7 +53,7 @@ impl JoinPlan {
 
     fn check_campaign(&self, node: &NodeHandle) -> Result<(), Failure> {
         if self.join.limit.is_none() {
-            let cost = sampling::ceiling(self.offer.epsilon());
+            let cost = sufficient_limit(self.offer.epsilon());
             let message = format!("state your limit with --budget <EPSILON>; this campaign costs ε = {cost}");
             return Err(CommandError::new("usage", message).into());
         }

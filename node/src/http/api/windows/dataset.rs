@@ -42,7 +42,7 @@ pub(super) fn expected(
     }
     let counts = (shown.sample).filter(|counts| counts.left_out > 0 && !next.has_report());
     let left_out = counts.map(|counts| format!("only {}", counts.describe(shown.per_person)));
-    let mut expected = expectation(node, found, shown.clone(), Vec::new())?;
+    let mut expected = expectation(found, shown.clone(), Vec::new());
     expected.warnings.extend(left_out);
     if plan.request.stage < JoinStage::Join && next == DatasetPlan::Reported {
         let warning = "this node has already reported on the current releases, so the dataset would wait for a new one, and no \
