@@ -515,7 +515,7 @@ impl Contributor {
         if consent.occasion == Occasion::Preview {
             return Ok(Ok(Joined::Accepted));
         }
-        let trusted = ctx.shared.policy.trust.trusted(&view.task);
+        let trusted = consent.trust(&ctx.shared.policy.trust).trusted(&view.task);
         let contribution = Contribution {
             task,
             window: view.task.window,

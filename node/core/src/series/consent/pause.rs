@@ -1,10 +1,13 @@
 //! Why a standing consent waits for its owner to join again. Its windows are skipped before any charge, and a report that is under
 //! way still leaves.
 
+use std::borrow::Cow;
+
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Eligibility, default_min_batch};
+use fieldmark_protocol::trust::TrustPolicy;
 
 use super::{Consent, Scope};
 
@@ -18,6 +21,18 @@ pub struct Confirmation {
 }
 
 impl Consent {
+    /// The trust policy for its reports. A campaign that an earlier release joined must not pause, so each unconfirmed aggregator still
+    /// protects it by itself.
+    pub(in crate::series) fn trust<'p>(&self, policy: &'p TrustPolicy) -> Cow<'p, TrustPolicy> {
+        let mut trust = Cow::Borrowed(policy);
+        if !self.is_confirmed && matches!(self.choice.scope, Scope::Campaign) {
+            for key in policy.unconfirmed() {
+                trust.to_mut().add_set([key].into());
+            }
+        }
+        trust
+    }
+
     /// Why it is paused.
     pub(super) fn pause(&self, store: &dyn Read) -> Result<Option<String>, StoreError> {
         let cause = if self.awaits_mode {

@@ -10,6 +10,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::membership::Rejection;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Eligibility, SKEW_MS, ScoreKind, Task, TaskKind};
+use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_results::Remedy;
 
 use super::{Payer, State, available_ms, charge, free_at, kept, under_way};
@@ -51,10 +52,11 @@ pub(in crate::series) fn may_report(
     let (store, task) = (&ctx.view, &view.task);
     or_refuse!(is_current(task));
     or_refuse!(consent.objection(store, view)?.map_or(Ok(()), no));
-    if let Some(gap) = crate::kernel::coverage::gap(store, &ctx.shared.policy.trust, task)? {
+    let trust = consent.trust(&ctx.shared.policy.trust);
+    if let Some(gap) = crate::kernel::coverage::gap(store, &trust, task)? {
         return refuse_with("refused", gap, Remedy::TrustAggregator);
     }
-    or_refuse!(takes_unlabelled(task).and_then(|()| allowed(ctx, task)));
+    or_refuse!(takes_unlabelled(task).and_then(|()| allowed(ctx, &trust, task)));
     if mode == Mode::Trusted {
         or_refuse!(consent.check_basis(ctx, view)?);
     }
@@ -384,8 +386,8 @@ fn no_with(message: impl Into<String>, remedy: Remedy) -> Verdict<()> {
 }
 
 /// What the owner's policy and the task's own list say.
-fn allowed(ctx: &Context<'_>, task: &Task) -> Verdict<()> {
-    if !ctx.shared.policy.trust.protects(task) {
+fn allowed(ctx: &Context<'_>, trust: &TrustPolicy, task: &Task) -> Verdict<()> {
+    if !trust.protects(task) {
         return no_with(
             "your trust policy includes none of this committee's aggregators, so the report's privacy is not guaranteed",
             Remedy::TrustAggregator,

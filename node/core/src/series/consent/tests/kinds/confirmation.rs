@@ -81,6 +81,24 @@ fn a_stored_campaign_never_pauses() {
 }
 
 #[test]
+fn only_a_stored_campaign_continues_with_a_part_of_the_unconfirmed_aggregators() {
+    for (kind, is_stored, is_sent) in [
+        ("campaign", true, true),
+        ("campaign", false, false),
+        ("challenge", true, false),
+    ] {
+        let mut before = joined(kind, Some(3), 3);
+        let trust = &mut before.node.options.policy.trust;
+        trust.aggregators.insert(PublicKey::new([0x63; 32]));
+        let mut company = match is_stored {
+            true => upgraded(&before),
+            false => before.started_after(&Batch::new()),
+        };
+        assert_eq!(company.sends(), is_sent, "{kind}, {is_stored}");
+    }
+}
+
+#[test]
 fn a_report_that_was_under_way_at_the_upgrade_still_leaves() {
     let mut company = Company::joining("challenge");
     while !company.is_charged() {
