@@ -66,10 +66,15 @@ fn counts_in_decisions(path: &Path, text: &str) -> Vec<String> {
     let stand_ins = ["feedback.rs", "feedback/source.rs", "feedback/population.rs"];
     let may_name = stand_ins.iter().any(|file| path.ends_with(file));
     let reads = |line: &&str| {
-        let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
+        // These are variants of enums, and not the type.
+        let variants = ["Scope::Dataset", "Source::Dataset", "Joined::Dataset"];
+        let rest = variants
+            .iter()
+            .fold((*line).to_owned(), |rest, name| rest.replace(name, ""));
+        let mut words = rest.split(|c: char| !c.is_alphanumeric() && c != '_');
         let names = !may_name
-            && !line.contains("Scope::Dataset")
             && *line != "Dataset {"
+            && !line.starts_with("Dataset(")
             && words.any(|word| word == "Dataset");
         names
             || ["dataset(", "datasets(", "pinned("]

@@ -11,7 +11,7 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
-    /// A process for each record and a fixed time, on the CPU. It holds against hostile models.
+    /// A process for each record and a fixed time, on the CPU. It holds against hostile models, other than Python models.
     #[default]
     Isolated,
     /// Scored first, on any device or server, and then charged and sent. It assumes that models treat each record alone.

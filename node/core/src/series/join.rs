@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::approvals::ApprovalTerms;
+use fieldmark_api::approvals::{ApprovalTerms, ApprovedData};
 use fieldmark_api::challenges::{JoinPreview, Mode, ScoredSums};
 use fieldmark_api::consents::TrustBasis;
 use fieldmark_api::feedback::DatasetPlan;
@@ -28,7 +28,6 @@ use crate::kernel::context::{Checked, Context, invalid, or_refuse, refuse};
 use crate::kernel::output::CommandError;
 use crate::privacy::assumed::Assumed;
 use crate::privacy::budgets::SourceBudget;
-use crate::privacy::datasets::Dataset;
 use crate::privacy::sharing::Link;
 use crate::registry::blobs::Blobs;
 
@@ -211,7 +210,7 @@ impl Join {
     pub fn terms(
         &self,
         preview: &JoinPreview,
-        data: Dataset,
+        data: ApprovedData,
         traffic: Vec<String>,
         hosts: Vec<String>,
     ) -> ApprovalTerms {
@@ -226,7 +225,7 @@ impl Join {
             kind,
             record: preview.task,
             follows: !matches!(self.target, Target::Window(_)),
-            data: data.into(),
+            data,
             mode: preview.mode,
             isolation: preview.isolation,
             epsilon_max: self.limit,

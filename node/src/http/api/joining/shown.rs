@@ -121,7 +121,9 @@ impl JoinPlan {
             _ => (private_eval::find(handle, self.join.dataset())?, Vec::new()),
         };
         let data = data.with_label_map(&self.join.label_map);
-        let terms = self.join.terms(&preview, data.clone(), traffic, self.hosts());
+        let terms = self
+            .join
+            .terms(&preview, data.clone().into(), traffic, self.hosts());
         let form = filing::form(handle, &self.offer, data, preview, &Chosen::from(&terms)).await?;
         Ok((terms, form))
     }

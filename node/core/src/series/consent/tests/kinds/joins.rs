@@ -136,7 +136,7 @@ fn approved_terms_give_the_join_that_was_filed() {
         let preview: JoinPreview = serde_json::from_value(company.preview(kind)).unwrap();
         let data = datasets::dataset(company.node.store(), "july").unwrap().unwrap();
         let data = data.with_label_map(&join.label_map);
-        let terms = join.terms(&preview, data.clone(), Vec::new(), Vec::new());
+        let terms = join.terms(&preview, data.clone().into(), Vec::new(), Vec::new());
         let outside_digest = JoinOptions {
             open: join.options.open,
             label_map_stated: true,
@@ -149,7 +149,10 @@ fn approved_terms_give_the_join_that_was_filed() {
             (&approved.label_map, &approved.options),
             (&join.label_map, &join.options)
         );
-        assert_eq!(approved.terms(&preview, data, Vec::new(), Vec::new()), terms);
+        assert_eq!(
+            approved.terms(&preview, data.into(), Vec::new(), Vec::new()),
+            terms
+        );
     }
 }
 
