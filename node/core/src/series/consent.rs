@@ -205,7 +205,8 @@ impl Consent {
             earlier.load_archived(store, None)?;
             consent.replaces.push(earlier.series);
             consent.edition = consent.edition.max(earlier.edition);
-            if earlier.enrolment().is_some() {
+            // Terms that await confirmation cover no window, and a join on other terms does not confirm them.
+            if earlier.enrolment().is_some() && earlier.confirmation(store)?.is_none() {
                 consent.earlier_terms = Some(earlier.terms_of(consent.window.saturating_sub(1)));
             }
             consent.inherit(earlier.windows);

@@ -104,3 +104,28 @@ fn joining_again_confirms_a_consent_and_reports_to_the_window_that_it_skipped() 
         assert_eq!((row.windows_joined, row.skipped.len()), (1, 0), "{kind}");
     }
 }
+
+#[test]
+fn joining_a_later_listed_window_does_not_confirm_an_earlier_open_one() {
+    let before = joined("feedback", None, 3);
+    for (mut company, is_sent) in [(before.restarted(), true), (upgraded(&before), false)] {
+        let first = series::windows(company.node.store(), &company.series)
+            .unwrap()
+            .remove(0);
+        let keys = (1..=3).map(|seed| SecretKey::from_seed(&[seed; 32]).public());
+        let mut next = first.task.task.with_window(160_000, 200_000);
+        next.window = 1;
+        next.eligibility = Eligibility::List(keys.collect());
+        let operator = SecretKey::from_seed(&[OPERATOR; 32]);
+        let task = company.node.learn(&operator, Kind::Task, next.encode());
+        let challenge = Challenge {
+            task,
+            previous: Some(company.series),
+            ..first.challenge.challenge
+        };
+        company.hear(OPERATOR, Kind::Challenge, challenge.encode());
+        company.command(Join::with_traffic(task, TrafficChoice::default()).into());
+        assert_eq!(blocked(&company), None);
+        assert_eq!((company.sends(), company.is_charged()), (is_sent, is_sent));
+    }
+}
