@@ -16,6 +16,8 @@ pub struct EarlierChoice {
     pub open: bool,
     /// Whether the owner stated the label map.
     pub label_map_stated: bool,
+    /// Whether an earlier release stored it, and it is paused until the owner joins again.
+    pub awaits_confirmation: bool,
 }
 
 /// That choice for the series of any record, if there is one.
@@ -25,7 +27,10 @@ pub struct EarlierChoice {
 pub fn earlier_choice(store: &dyn Read, record: &RecordId) -> Result<Option<EarlierChoice>, StoreError> {
     let mut consents = of_series(store, record)?;
     consents.retain(|one| one.choice.scope != Scope::Single);
-    Ok(consents.into_iter().max_by_key(Consent::follows).map(|consent| {
+    let latest = consents.into_iter().max_by_key(Consent::follows);
+    let confirmation = latest.as_ref().map(|consent| consent.confirmation(store));
+    let awaits_confirmation = confirmation.transpose()?.flatten().is_some();
+    Ok(latest.map(|consent| {
         let (is_in_force, choice) = (consent.follows(), consent.choice);
         let (dataset, traffic, version_windows) = match choice.scope {
             Scope::Feedback(enrolment) => (None, enrolment.traffic, None),
@@ -48,6 +53,7 @@ pub fn earlier_choice(store: &dyn Read, record: &RecordId) -> Result<Option<Earl
             is_in_force,
             open: choice.open,
             label_map_stated: choice.label_map_stated,
+            awaits_confirmation,
         }
     }))
 }

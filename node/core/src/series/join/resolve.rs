@@ -242,9 +242,11 @@ impl Resolver<'_> {
             return;
         };
         let choice = &earlier.choice;
-        let is_repeated = choice.dataset.as_deref().unwrap_or_default() == join.dataset()
-            && (join.label_map.is_empty() || join.label_map == choice.label_map);
+        let has_same_data = choice.dataset.as_deref().unwrap_or_default() == join.dataset();
+        let is_repeated = has_same_data && (join.label_map.is_empty() || join.label_map == choice.label_map);
         join.options.open |= earlier.open;
+        // Earlier releases did not store whether a join was forced, and confirming it asks only about who may report.
+        join.options.force |= earlier.awaits_confirmation && has_same_data;
         join.options.label_map_stated |= earlier.label_map_stated && is_repeated;
     }
 

@@ -42,6 +42,7 @@ fn standing(has_dataset: bool, trust_basis: Option<TrustBasis>) -> EarlierChoice
         is_in_force: true,
         open: true,
         label_map_stated: true,
+        awaits_confirmation: false,
     }
 }
 
@@ -191,6 +192,26 @@ fn joining_again_keeps_open_and_a_stated_map_that_it_repeats() {
             [is_in_force, is_stated],
             "{dataset} {map}"
         );
+    }
+}
+
+#[test]
+fn only_the_confirmation_of_a_paused_consent_with_the_same_data_is_forced() {
+    let (traffic, rows) = (json!({ "traffic": {} }), json!({ "dataset": "rows" }));
+    for (source, has_dataset, awaits_confirmation, is_forced) in [
+        (&traffic, true, true, true),
+        (&traffic, false, true, true),
+        (&traffic, true, false, false),
+        (&rows, true, true, false),
+        (&rows, false, true, false),
+    ] {
+        let earlier = EarlierChoice {
+            awaits_confirmation,
+            ..standing(has_dataset, None)
+        };
+        let request = json!({ "kind": "feedback", "source": source });
+        let options = resolved(request, None, Some(&earlier), false).unwrap().options;
+        assert_eq!(options.force, is_forced, "{source} after {earlier:?}");
     }
 }
 

@@ -63,6 +63,8 @@ fn a_stored_consent_pauses_only_if_its_series_is_open_or_releases_two_of_more_co
                 cause.map(|_| (kind == "challenge", listed.is_none())),
                 "{case}"
             );
+            let earlier = earlier_choice(company.node.store(), &company.series).unwrap();
+            assert_eq!(earlier.unwrap().awaits_confirmation, cause.is_some(), "{case}");
             let is_sent = cause.is_none();
             assert_eq!(
                 (company.sends(), company.is_charged()),
