@@ -139,12 +139,13 @@ pub(crate) fn verified(
     })
 }
 
-/// The proof that this node's own report was counted in a batch. Reports of earlier versions have no opening, and so no proof.
+/// The proof that this node reported to a batch. If the report was left out, its inclusion is empty. Reports of earlier versions have
+/// no opening, and so no proof.
 pub(crate) fn report_proof(store: &dyn Read, batch: BatchId) -> Result<Option<ReportProof>, StoreError> {
     let [receipt, inclusion, opening] = [RECEIPT, INCLUSION, OPENING]
         .map(|tag| store.get(Column::Contributions, &[&[tag][..], &batch.key()].concat()));
-    let stored = receipt?.zip(inclusion?).zip(opening?);
-    Ok(stored.and_then(|((receipt, inclusion), opening)| {
+    let inclusion = inclusion?.unwrap_or_default();
+    Ok(receipt?.zip(opening?).and_then(|(receipt, opening)| {
         Some(ReportProof {
             receipt: wire::Receipt::decode(receipt.as_slice()).ok()?,
             inclusion: wire::Inclusion::decode(inclusion.as_slice()).ok()?,

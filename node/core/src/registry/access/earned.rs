@@ -150,6 +150,9 @@ fn renewal(
     if receipt.report_id != participation::report_id(&case.subject.customer, &proof.opening) {
         return deny("the report belongs to another identity");
     }
+    // The rule on windows can leave a report out. A receipt is then enough from a company that could have sent an empty report anyway.
+    let is_left_out = proof.inclusion.count == 0
+        && participation::eligible(store, (&view.id, &view.task), &case.subject.customer)? == Some(true);
     let batch = batch::batch(store, batch)?;
     match batch.phase {
         // Stolen keys could have signed every transcript.
@@ -157,8 +160,9 @@ fn renewal(
             deny("the committee's keys are no longer valid")
         }
         Phase::Released
-            if participation::verified(&view.task, &batch, &receipt.report_id, &proof.inclusion)
-                .is_some() =>
+            if is_left_out
+                || participation::verified(&view.task, &batch, &receipt.report_id, &proof.inclusion)
+                    .is_some() =>
         {
             Ok(Verdict::Grant { until_ms })
         }
@@ -167,9 +171,9 @@ fn renewal(
     }
 }
 
-/// On the customer's node, in the write that marks a report as counted: requests the renewals that it earns. The proof tells
+/// On the customer's node, in the write that marks a report as counted or left out: requests the renewals that it earns. The proof tells
 /// the publisher that this identity reported, so it is sent only where it extends a grant.
-pub(crate) fn counted(ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
+pub(crate) fn reported(ctx: &mut Context<'_>, view: &TaskView) -> Result<(), StoreError> {
     let until_ms = renewed_until_ms(&view.task);
     let renews = match view.task.kind() {
         TaskKind::Feedback(_) => until_ms > ctx.now,

@@ -85,6 +85,9 @@ impl Contributor {
                 ),
             ),
         };
+        if found == Found::Counted || matches!(contribution.state, State::Uploaded { .. }) {
+            crate::registry::access::earned::reported(ctx, view)?;
+        }
         if sent && found == Found::Denied && self.refund_left_out(ctx, view, contribution, &detail)? {
             return Ok(true);
         }
@@ -94,9 +97,6 @@ impl Contributor {
             );
         }
         self.end(ctx, contribution, state, detail, Batch::new());
-        if found == Found::Counted {
-            crate::registry::access::earned::counted(ctx, view)?;
-        }
         Ok(true)
     }
 

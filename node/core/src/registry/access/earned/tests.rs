@@ -338,6 +338,26 @@ fn only_a_counted_report_of_the_customer_renews() {
 }
 
 #[test]
+fn a_report_that_was_left_out_renews_for_an_eligible_customer() {
+    let mut market = Market::granted();
+    let others = [market.vendor.author, market.operator.author];
+    let unlisted = Task {
+        eligibility: Eligibility::List(others.into()),
+        ..market.window(1)
+    };
+    let [listed, unlisted] = [market.window(0), unlisted].map(|task| {
+        let task = market.by_vendor(&task);
+        let (_, mut proof) = market.receipt(task, &customer());
+        proof.inclusion = wire::Inclusion::default();
+        assert_eq!(market.renew(CLOSES_MS, &proof), Verdict::Later);
+        market.release(task, &PublicKey::new([9; 32]));
+        market.renew(CLOSES_MS, &proof)
+    });
+    assert_eq!(listed, until(125_000));
+    denied(unlisted, "not part of a released result");
+}
+
+#[test]
 fn only_the_publishers_series_of_the_same_model_renews() {
     let mut market = Market::granted();
     let mut other_model = market.window(0);
