@@ -1,12 +1,13 @@
 //! Every kind of series under `approval = "required"`.
 
 use fieldmark_api::approvals::{ApprovalAction, ApprovalRequest, ApprovalState, DecideApproval};
+use fieldmark_protocol::id::ContentHash;
 use fieldmark_results::isolation::IsolationLevel;
 
 use super::confirmation::without_field;
 use super::*;
 use crate::privacy::datasets;
-use crate::privacy::persons::Population;
+use crate::privacy::persons::{Population, Terms};
 use crate::series::approval::{self, Application, Verdict};
 
 /// A company whose join was refused, and that has then requested approval for terms with this change.
@@ -253,9 +254,14 @@ fn a_request_expires_with_its_window_or_series() {
     }
 }
 
-#[test]
-fn stopping_a_campaign_releases_the_hold_of_its_waiting_request() {
-    let mut company = requesting("campaign", |_| {});
+fn population(node: &Node) -> Population {
+    Population::named(node.store(), "customers", node.now)
+        .unwrap()
+        .unwrap()
+}
+
+/// Opens a population, and returns the terms on which its persons are admitted to the company's campaign.
+fn campaign_terms(company: &mut Company) -> Terms {
     let data = Dataset {
         name: "own".into(),
         source: "customers".into(),
@@ -270,20 +276,23 @@ fn stopping_a_campaign_releases_the_hold_of_its_waiting_request() {
         },
         period: None,
     }));
-    let population = |node: &Node| {
-        Population::named(node.store(), "customers", node.now)
-            .unwrap()
-            .unwrap()
-    };
-    let (node, mut writes) = (&company.node, Batch::new());
-    let mut held = population(node);
+    let node = &company.node;
     let terms = contributor::persons::terms(
         node.store(),
-        &held,
+        &population(node),
         (company.series, &data.declaration()),
         node.now,
     );
-    let admission = held.hold(&terms.unwrap().unwrap()).unwrap();
+    terms.unwrap().unwrap()
+}
+
+#[test]
+fn stopping_a_campaign_releases_the_hold_of_its_waiting_request() {
+    let mut company = requesting("campaign", |_| {});
+    let terms = campaign_terms(&mut company);
+    let mut held = population(&company.node);
+    let admission = held.hold(&terms).unwrap();
+    let mut writes = Batch::new();
     held.save(&mut writes);
     company = company.started_after(&writes);
 
@@ -292,5 +301,31 @@ fn stopping_a_campaign_releases_the_hold_of_its_waiting_request() {
         let (release, reason) = (company.series, "a mistake".to_owned());
         company.hear(author, Kind::Withdrawal, Withdrawal { release, reason }.encode());
         assert_eq!(population(&company.node).is_held(admission), is_held);
+    }
+}
+
+#[test]
+fn only_a_retired_campaign_releases_the_hold_of_its_consent() {
+    for is_retired in [false, true] {
+        let mut company = Company::joining("campaign");
+        let mut terms = campaign_terms(&mut company);
+        // A retired campaign cannot be joined, so its consent is a copy.
+        let mut campaign = campaigns::tests::campaign(&company.node);
+        campaign.round.statistics.extra.has_earlier_labels = is_retired;
+        let operator = SecretKey::from_seed(&[OPERATOR; 32]);
+        let id = company.node.learn(&operator, Kind::Campaign, campaign.encode());
+        let mut consent = CONSENTS.all(company.node.store()).unwrap().remove(0);
+        consent.series = id;
+        consent.terms = id;
+        consent.windows.clear();
+        let mut writes = Batch::new();
+        CONSENTS.put(&mut writes, id.as_bytes(), &consent);
+        terms.series = ContentHash::new(*id.as_bytes());
+        let mut held = population(&company.node);
+        let admission = held.hold(&terms).unwrap();
+        held.save(&mut writes);
+        company = company.started_after(&writes);
+        company.handle(Input::Timer);
+        assert_eq!(population(&company.node).is_held(admission), !is_retired);
     }
 }
