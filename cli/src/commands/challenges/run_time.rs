@@ -5,6 +5,7 @@ use std::time::Duration;
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSpec, RunTime};
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_node_core::specs::challenges::Draft;
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::Files;
 
 use crate::answer::Answer;
@@ -79,25 +80,57 @@ fn estimate(
 
 /// Downloads the missing files that running the releases needs, unless they are large.
 pub(crate) fn fetch(client: &Client, releases: &[String], out: &Output) -> anyhow::Result<()> {
-    let mut missing = Vec::new();
-    for name in releases {
-        let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))?;
-        missing.extend(release.missing_to_run().map(|bytes| (release.row.id, bytes)));
-    }
-    let bytes: u64 = missing
-        .iter()
-        .fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes));
-    if bytes > DOWNLOAD_BYTES_MAX {
-        let names: Vec<String> = missing.iter().map(|(id, _)| id.short()).collect();
+    let missing = Missing::of(client, releases)?;
+    if missing.is_large() {
+        let names: Vec<String> = missing.releases.iter().map(RecordId::short).collect();
         anyhow::bail!(
             "{} of models are not on this machine; download each with `fieldmark pull`: {}",
-            text::bytes(bytes),
+            text::bytes(missing.bytes),
             names.join(", ")
         );
     }
-    missing
-        .iter()
-        .try_for_each(|(id, _)| pull::files_here(client, &id.to_string(), Files::ToRun, out).map(drop))
+    missing.download(client, out)
+}
+
+/// Downloads them only if they are too large for [`fetch`].
+pub(crate) fn fetch_large(client: &Client, releases: &[String], out: &Output) -> anyhow::Result<()> {
+    let missing = Missing::of(client, releases)?;
+    match missing.is_large() {
+        true => missing.download(client, out),
+        false => Ok(()),
+    }
+}
+
+/// The releases that cannot run on this machine yet, and the size of their missing files.
+#[derive(Default)]
+struct Missing {
+    releases: Vec<RecordId>,
+    bytes: u64,
+}
+
+impl Missing {
+    fn of(client: &Client, releases: &[String]) -> anyhow::Result<Self> {
+        let mut missing = Self::default();
+        for name in releases {
+            let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))?;
+            if let Some(bytes) = release.missing_to_run() {
+                missing.releases.push(release.row.id);
+                missing.bytes = missing.bytes.saturating_add(bytes);
+            }
+        }
+        Ok(missing)
+    }
+
+    const fn is_large(&self) -> bool {
+        self.bytes > DOWNLOAD_BYTES_MAX
+    }
+
+    fn download(&self, client: &Client, out: &Output) -> anyhow::Result<()> {
+        for id in &self.releases {
+            pull::files_here(client, &id.to_string(), Files::ToRun, out)?;
+        }
+        Ok(())
+    }
 }
 
 /// A time in words, rounded up.

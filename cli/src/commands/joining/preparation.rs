@@ -10,10 +10,12 @@ use fieldmark_api::joins::{ClientReading, JoinStage, PlannedJoin};
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::sample::is_needed;
 use fieldmark_node::datasets::timing;
+use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_protocol::release::Files;
 
 use super::{Series, Session, terms};
+use crate::commands::challenges::run_time;
 use crate::commands::datasets::binding::Review;
 use crate::commands::datasets::check::{self, Check};
 use crate::commands::datasets::joining::Named;
@@ -182,6 +184,12 @@ impl Session<'_> {
             for release in releases {
                 pull::downloaded(&self.client, &release.to_string(), Files::ToRun, self.out)?;
             }
+        }
+        let runs_models = self.series.runs_model() && !self.invocation.has_scores();
+        if has_data && runs_models && self.offer.is_new && takes_label_map(&self.task) {
+            // The label check needs the models, whatever their size. The comparison warns of any that are still missing.
+            let names = Vec::from_iter(releases.iter().map(ToString::to_string));
+            drop(run_time::fetch_large(&self.client, &names, self.out));
         }
         match has_data {
             true => self.check_with_models(),
