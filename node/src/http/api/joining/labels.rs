@@ -2,8 +2,6 @@
 //!
 //! Only a join and an explicit dry run check them. No preview before a consent does, or the owner would decline on a verdict without noise.
 
-use std::time::Duration;
-
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::joins::{JoinSource, JoinStage, PlannedJoin};
 use fieldmark_api::releases::Pull;
@@ -23,9 +21,6 @@ use crate::private_eval::{self, label_check};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::support::lock;
-
-/// How long a join waits for the releases. After that, the check goes on without them.
-const DOWNLOAD_WAIT: Duration = Duration::from_secs(60);
 
 impl JoinPlan {
     /// The plan of an explicit dry run, with what the label check would find.
@@ -134,16 +129,15 @@ impl JoinPlan {
     }
 }
 
-/// Downloads the files that run. A failure is no error, because the check then notes what it skipped.
+/// Downloads the files that run, for as long as that makes progress. A failure is no error, because the check then notes what it skipped.
 pub(super) async fn download(handle: &NodeHandle, releases: Vec<RecordId>) {
-    let deadline = tokio::time::Instant::now() + DOWNLOAD_WAIT;
     for release in releases {
         let pull = Json(Pull {
             release: release.to_string(),
             to_run: true,
             cache: true,
         });
-        drop(tokio::time::timeout_at(deadline, Box::pin(exchange::pull(handle.clone(), pull))).await);
+        drop(Box::pin(exchange::pull(handle.clone(), pull)).await);
     }
 }
 
