@@ -2,7 +2,6 @@
 //!
 //! Only a join and an explicit dry run check them. No preview before a consent does, or the owner would decline on a verdict without noise.
 
-use fieldmark_api::challenges::Mode;
 use fieldmark_api::joins::{JoinSource, JoinStage, PlannedJoin};
 use fieldmark_api::releases::Pull;
 use fieldmark_node_core::io::{CommandError, Dataset};
@@ -14,10 +13,9 @@ use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::JoinPlan;
-use crate::datasets::{has_media, reading};
 use crate::http::api::models::exchange;
 use crate::http::extract::Json;
-use crate::private_eval::{self, label_check};
+use crate::private_eval::label_check;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::support::lock;
@@ -97,7 +95,7 @@ impl JoinPlan {
     }
 
     /// The releases to download for the check of a join that the core would accept. A client that has begun to read downloads them
-    /// itself. Images and recordings are opened now, because decoding them after the download would show.
+    /// itself.
     pub(super) async fn prepare_download(&self, handle: &NodeHandle) -> Result<Vec<RecordId>, Failure> {
         let task = self.offer.task();
         let mut missing = Vec::new();
@@ -118,14 +116,8 @@ impl JoinPlan {
         let Some(joined) = reply.ok().and_then(|reply| reply.value::<Joined>()) else {
             return Ok(Vec::new());
         };
-        let Some(data) = self.data_to_check(&handle.store, &joined)? else {
-            return Ok(Vec::new());
-        };
-        if self.join.mode == Mode::Isolated && has_media(data.path.as_ref(), &reading(&data)) {
-            // The plan's checks report a file that cannot be read.
-            drop(Box::pin(private_eval::file(handle, &data)).await);
-        }
-        Ok(missing)
+        let data = self.data_to_check(&handle.store, &joined)?;
+        Ok(data.map_or_else(Vec::new, |_| missing))
     }
 }
 

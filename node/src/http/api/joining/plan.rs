@@ -19,7 +19,7 @@ use fieldmark_node_core::series::{feedback, restore};
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::{Offer, Reading, file, file_of, labels};
-use crate::datasets::fingerprint;
+use crate::datasets::{fingerprint, has_media, reading};
 use crate::home::read_policy;
 use crate::http::api::approvals::filing::Outcome;
 use crate::http::api::{models, preview};
@@ -65,6 +65,7 @@ impl JoinPlan {
         let offer = Offer::to_join(handle, request.kind, &request.series).await?;
         let mut plan = read_with(handle, move |node, _| Self::resolved(node, offer, request)).await?;
         let described = Box::pin(plan.describe_source(handle)).await;
+        Box::pin(plan.open_media(handle)).await?;
         let missing = match plan.offer.key_error {
             None => Box::pin(plan.prepare_download(handle)).await?,
             Some(_) => Vec::new(),
@@ -134,6 +135,20 @@ impl JoinPlan {
         };
         if renewal.opens && generations::next(&handle.store, &data.name, renewal)??.is_some() {
             self.join.source = Source::Renewal(data.name);
+        }
+        Ok(())
+    }
+
+    /// Decodes a dataset's images or recordings before anything that others see, because no padding covers them.
+    async fn open_media(&self, handle: &NodeHandle) -> Result<(), Failure> {
+        let is_due = self.request.stage == JoinStage::Join
+            && self.request.reading.is_none()
+            && self.is_new
+            && self.join.mode == Mode::Isolated;
+        let data = self.registered(&handle.store)?;
+        if let Some(data) = data.filter(|data| is_due && has_media(data.path.as_ref(), &reading(data))) {
+            // The plan's checks report a file that cannot be read.
+            drop(Box::pin(private_eval::file(handle, &data)).await);
         }
         Ok(())
     }

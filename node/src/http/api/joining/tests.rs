@@ -568,6 +568,33 @@ async fn unusable_labels_refuse_every_route_before_an_approval_and_only_warn_in_
     }
 }
 
+/// Only a plan's checks follow the fetch of the domain proof, and those refuse this join before they open its dataset.
+#[tokio::test]
+async fn images_are_decoded_before_anything_that_others_see() {
+    const PIXEL: &[u8] = b"\x89PNG\x0d\x0a\x1a\x0a\x00\x00\x00\x0dIHDR\x00\x00\x00\x01\x00\x00\x00\x01\x08\x00\x00\x00\x00\x3a\x7e\x9bU\
+        \x00\x00\x00\x0aIDATx\x9cc\x60\x07\x00\x00\x09\x00\x08\x20\x23\xc3\x8c\x00\x00\x00\x00IEND\xaeB\x60\x82";
+    let folder = tempfile::tempdir().unwrap();
+    let (mut node, _) = Box::pin(company(folder.path(), Check::UntrustedCommittee)).await;
+    let path = folder.path().join("images");
+    std::fs::create_dir_all(path.join("cat")).unwrap();
+    std::fs::create_dir_all(path.join("dog")).unwrap();
+    std::fs::write(path.join("cat/a.png"), PIXEL).unwrap();
+    std::fs::write(path.join("dog/b.png"), PIXEL).unwrap();
+    let add = typed(json!({ "path": path, "name": "images" }));
+    testing::add_dataset(&node, add).await.unwrap();
+    let data = private_eval::find(&node, "images").unwrap();
+    // As after a restart.
+    node.checked = Arc::default();
+
+    let mut join = request("challenge", "challenge", Check::Nothing);
+    join["source"] = json!({ "dataset": "images" });
+    let (status, body) = post_join(&node, join).await;
+    assert!(status >= 400, "{body}");
+    let registered = crate::datasets::registered(node.home.path(), &data).unwrap();
+    let opened = registered.open(|options| Ok(node.checked.known(&data.path, options).unwrap()));
+    assert_eq!(opened.unwrap().summary().records, data.records);
+}
+
 /// Release 0.4.0 filed these requests, for all three kinds.
 #[test]
 fn released_approvals_keep_their_digests() {
