@@ -100,7 +100,7 @@ impl Drop for Work {
 
 /// The exclusive turn of a label check, whose holder pads its own time.
 pub(crate) struct Check {
-    _turn: OwnedRwLockWriteGuard<()>,
+    turn: OwnedRwLockWriteGuard<()>,
 }
 
 impl Check {
@@ -108,7 +108,23 @@ impl Check {
     pub(crate) async fn begin(node: &NodeHandle) -> Self {
         let turn = node.state::<Turns>().0.write_owned().await;
         await_reports(node).await;
-        Self { _turn: turn }
+        Self { turn }
+    }
+
+    /// Ends the turn of a holder that does not wait. It is kept for the planned time if another task's trial could be waiting for it.
+    pub(crate) fn release(self, node: &NodeHandle, started: Instant, planned: Duration) {
+        if has_tasks(&node.store).unwrap_or(true) {
+            self.pad(started, planned);
+        }
+    }
+
+    /// Keeps the turn for the rest of the planned time, without delaying the caller.
+    fn pad(self, started: Instant, planned: Duration) {
+        let turn = self.turn;
+        tokio::spawn(async move {
+            timing::pad(started, planned).await;
+            drop(turn);
+        });
     }
 }
 
@@ -243,6 +259,15 @@ mod tests {
         assert!(Trial::begin(&node, batch).now_or_never().is_none());
         finish.send(()).unwrap();
         Trial::begin(&node, batch).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_trial_waits_for_a_label_check_whose_holder_does_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let (node, batch) = start(&directory);
+        let check = Check::begin(&node).await;
+        check.pad(Instant::now(), Duration::from_secs(3_600));
+        assert!(Trial::begin(&node, batch).now_or_never().is_none());
     }
 
     #[tokio::test(flavor = "multi_thread")]

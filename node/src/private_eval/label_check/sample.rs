@@ -84,7 +84,7 @@ impl Tests {
                 skipped: Some(reason.clone()),
             });
         }
-        let _turn = turns::Check::begin(node).await;
+        let turn = turns::Check::begin(node).await;
         let scorer = match test {
             Ok(test) => Box::pin(Scorer::prepare(node, &self.labels, test, self.sigma_squared)).await,
             Err(reason) => Err(reason),
@@ -101,8 +101,10 @@ impl Tests {
                 timed.model.kill().await;
             }
         }
-        if mode == Mode::Isolated && !planned.is_zero() {
-            timing::pad(started, planned).await;
+        match mode {
+            _ if planned.is_zero() => {}
+            Mode::Isolated => timing::pad(started, planned).await,
+            Mode::Trusted => turn.release(node, started, planned),
         }
         measured
     }
