@@ -160,9 +160,11 @@ fn decide(ctx: &mut Context<'_>, subject: &Subject, tally: Option<&Tally>) -> Ch
     if let Some(stored) = tally.and(history.stored(tests_chance)) {
         return Ok(Ok(stored.refusal.map_or(Verdict::Passed, Verdict::Refused)));
     }
+    // The cause of a refusal has no noise, so it must not decide whether that stands.
     let can_overturn =
-        |cause: Cause| test.is_some() && !history.is_weak() && (tests_chance || cause == Cause::Unusable);
-    if let Some(cause) = history.last_refusal().filter(|cause| !can_overturn(*cause)) {
+        |last: &LabelCheck| test.is_some() && !history.is_weak() && (tests_chance || !last.tested_chance);
+    let standing = history.comparable().next().filter(|last| !can_overturn(last));
+    if let Some(cause) = standing.and_then(|last| last.refusal) {
         return Ok(Ok(Verdict::Upheld(cause)));
     }
     let Some((tally, sigma_squared)) = test else {
@@ -246,10 +248,6 @@ impl History {
     fn stored(&self, tests_chance: bool) -> Option<&LabelCheck> {
         let same = self.comparable().find(|check| check.inputs == self.inputs);
         same.filter(|check| check.refusal.is_some() || check.tested_chance || !tests_chance)
-    }
-
-    fn last_refusal(&self) -> Option<Cause> {
-        self.comparable().next()?.refusal
     }
 
     /// Whether a new check would have much more noise than the first of the series.

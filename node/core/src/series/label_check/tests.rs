@@ -264,6 +264,19 @@ fn a_refusal_outlasts_new_exports_until_the_map_is_stated() {
 }
 
 #[test]
+fn the_cause_of_a_refusal_does_not_decide_whether_it_stands() {
+    let mut company = Company::new(false);
+    let unusable = Tally {
+        usable: 0,
+        ..scored(4_000)
+    };
+    assert_eq!(company.check(unusable), UNUSABLE);
+    company.export(1).unwrap();
+    assert_eq!(company.check(labels(1_000_000)), Verdict::Upheld(Cause::Unusable));
+    assert_eq!(company.check(scored(4_000)), Verdict::Passed);
+}
+
+#[test]
 fn a_dry_run_spends_nothing_and_a_join_needs_the_registered_version() {
     let mut company = Company::new(false);
     let mut subject = company.subject();
