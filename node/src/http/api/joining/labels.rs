@@ -2,6 +2,7 @@
 //!
 //! Only a join and an explicit dry run check them. No preview before a consent does, or the owner would decline on a verdict without noise.
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_api::joins::{JoinSource, JoinStage, PlannedJoin};
 use fieldmark_api::releases::Pull;
 use fieldmark_node_core::io::{CommandError, Dataset};
@@ -69,7 +70,11 @@ impl JoinPlan {
             Joined::Dataset(next) => !next.has_report(),
             _ => self.is_new,
         };
-        if self.join.options.supplied_scores || !(starts_report || self.changes_labels(store)?) {
+        // Only one window in trusted mode takes scores. Any other join has the node read the labels.
+        let has_scores = self.join.options.supplied_scores
+            && self.join.mode == Mode::Trusted
+            && matches!(self.join.target, Target::Window(_));
+        if has_scores || !(starts_report || self.changes_labels(store)?) {
             return Ok(None);
         }
         match (&self.request.source, &self.join.source) {

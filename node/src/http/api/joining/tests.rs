@@ -557,6 +557,9 @@ async fn unusable_labels_refuse_every_route_before_an_approval_and_only_warn_in_
 
         let (_, body) = post_join(&node, join.clone()).await;
         assert_eq!(body["error"]["remedy"]["kind"], "map-labels", "{body}");
+        let mut without_scores = join.clone();
+        without_scores["options"]["supplied_scores"] = json!(true);
+        assert_eq!(post_join(&node, without_scores).await.1, body);
         if kind != "campaign" {
             let (_, released) = post(node.clone(), kind, kind.to_owned(), Check::Nothing).await;
             assert_eq!(released, body);
