@@ -2,8 +2,6 @@
 //!
 //! Only a join and an explicit dry run check them. No preview before a consent does, or the owner would decline on a verdict without noise.
 
-use std::time::Duration;
-
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::joins::{JoinSource, JoinStage, PlannedJoin};
 use fieldmark_api::releases::Pull;
@@ -16,16 +14,12 @@ use fieldmark_protocol::campaign::NO_RELEASE;
 use fieldmark_protocol::machine::{Read, StoreError};
 
 use super::JoinPlan;
-use crate::datasets::{has_media, reading};
 use crate::http::api::models::exchange;
 use crate::http::extract::Json;
-use crate::private_eval::{self, label_check};
+use crate::private_eval::label_check;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::support::lock;
-
-/// How long a join waits for the releases. After that, the check goes on without them.
-const DOWNLOAD_WAIT: Duration = Duration::from_secs(60);
 
 impl JoinPlan {
     /// The plan of an explicit dry run, with what the label check would find.
@@ -76,7 +70,11 @@ impl JoinPlan {
             Joined::Dataset(next) => !next.has_report(),
             _ => self.is_new,
         };
-        if self.join.options.supplied_scores || !(starts_report || self.changes_labels(store)?) {
+        // Only one window in trusted mode takes scores. Any other join has the node read the labels.
+        let has_scores = self.join.options.supplied_scores
+            && self.join.mode == Mode::Trusted
+            && matches!(self.join.target, Target::Window(_));
+        if has_scores || !(starts_report || self.changes_labels(store)?) {
             return Ok(None);
         }
         match (&self.request.source, &self.join.source) {
@@ -102,7 +100,7 @@ impl JoinPlan {
     }
 
     /// The releases to download for the check of a join that the core would accept. A client that has begun to read downloads them
-    /// itself. Images and recordings are opened now, because decoding them after the download would show.
+    /// itself.
     pub(super) async fn prepare_download(&self, handle: &NodeHandle) -> Result<Vec<RecordId>, Failure> {
         let task = self.offer.task();
         let mut missing = Vec::new();
@@ -123,27 +121,20 @@ impl JoinPlan {
         let Some(joined) = reply.ok().and_then(|reply| reply.value::<Joined>()) else {
             return Ok(Vec::new());
         };
-        let Some(data) = self.data_to_check(&handle.store, &joined)? else {
-            return Ok(Vec::new());
-        };
-        if self.join.mode == Mode::Isolated && has_media(data.path.as_ref(), &reading(&data)) {
-            // The plan's checks report a file that cannot be read.
-            drop(Box::pin(private_eval::file(handle, &data)).await);
-        }
-        Ok(missing)
+        let data = self.data_to_check(&handle.store, &joined)?;
+        Ok(data.map_or_else(Vec::new, |_| missing))
     }
 }
 
-/// Downloads the files that run. A failure is no error, because the check then notes what it skipped.
+/// Downloads the files that run, for as long as that makes progress. A failure is no error, because the check then notes what it skipped.
 pub(super) async fn download(handle: &NodeHandle, releases: Vec<RecordId>) {
-    let deadline = tokio::time::Instant::now() + DOWNLOAD_WAIT;
     for release in releases {
         let pull = Json(Pull {
             release: release.to_string(),
             to_run: true,
             cache: true,
         });
-        drop(tokio::time::timeout_at(deadline, Box::pin(exchange::pull(handle.clone(), pull))).await);
+        drop(Box::pin(exchange::pull(handle.clone(), pull)).await);
     }
 }
 
