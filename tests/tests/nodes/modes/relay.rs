@@ -50,8 +50,8 @@ fn relay(mut command: TcpStream, address: &str, found: &Sender<Sums>) -> Result<
         requests.extend_from_slice(bytes);
         let text = String::from_utf8_lossy(&requests).into_owned();
         // The requests for a plan, which come first on the same connection, have `null` there.
-        if let Some((_, rest)) = text.split_once("\"scored\":{")
-            && let Ok(sums) = Sums::deserialize(&mut serde_json::Deserializer::from_str(&format!("{{{rest}")))
+        if let Some((_, rest)) = text.rsplit_once("\"scored\":")
+            && let Ok(sums) = Sums::deserialize(&mut serde_json::Deserializer::from_str(rest))
         {
             found.send(sums)?;
             requests.clear();
