@@ -167,10 +167,10 @@ impl<'a> Owner<'a> {
         let mut text = format!("id,x0,x1,label{}\n", population.map_or("", |_| ",customer"));
         for index in 0..120 {
             let id = format!("{name}-{index}");
-            let [first, second, ..] = *blake3::hash(id.as_bytes()).as_bytes();
+            let [first, second, third, fourth, ..] = *blake3::hash(id.as_bytes()).as_bytes();
             let (sign, label) = if first % 2 == 0 { ("", "yes") } else { ("-", "no") };
             let person = population.map(|_| format!(",of-{id}")).unwrap_or_default();
-            text += &format!("{id},{sign}1.{index:03}{first},0.{second}{first},{label}{person}\n");
+            text += &format!("{id},{sign}1.{third:03}{first},0.{second:03}{fourth},{label}{person}\n");
         }
         fs::write(self.network.path(&format!("{name}.csv")), text)?;
         let persons = population.map(|name| format!("--person customer --population {name}"));

@@ -51,7 +51,7 @@ pub(super) fn check_copies(
         let in_series = consent::series_sources(store)?;
         sources.retain(|source| !in_series.contains(source));
         advice = format!(
-            "to move its spending to these persons, run `fieldmark data add` again with {}",
+            "to move its spending to these persons, add the dataset again with {}",
             advised("--person", &column)
         );
     }

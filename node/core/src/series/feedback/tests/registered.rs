@@ -321,7 +321,7 @@ fn a_source_that_cannot_take_the_traffic_refuses_it_and_shares_its_limit() {
         ..Dataset::default()
     };
     let budget = SourceBudget {
-        epsilon: Some(0.5),
+        epsilon: Some(2.5),
         ..SourceBudget::default()
     };
     let sketch = DatasetSketch::default();
@@ -331,6 +331,14 @@ fn a_source_that_cannot_take_the_traffic_refuses_it_and_shares_its_limit() {
         budget,
     }))
     .unwrap();
+    // The source could pay for one window, if it had spent nothing.
+    let mut store = node.store().clone();
+    let mut filter = budgets::filter(&store, "small").unwrap().unwrap();
+    filter.charge_sent([7; 32], filter.limit());
+    let mut writes = Batch::new();
+    budgets::put_filter(&mut writes, "small", &filter);
+    fieldmark_protocol::machine::Store::commit(&mut store, &writes).unwrap();
+    node.start_from(store);
     let joining = TrafficChoice {
         source: Some("small".into()),
         ..TrafficChoice::default()
@@ -345,7 +353,7 @@ fn a_source_that_cannot_take_the_traffic_refuses_it_and_shares_its_limit() {
     assert!(!is_shared(&node));
     let refusal = node.join(join).unwrap_err();
     assert!(
-        refusal.message.contains("of 0.5") && is_shared(&node),
+        refusal.message.contains("of 2.5") && is_shared(&node),
         "{refusal:?}"
     );
     let filter = budgets::filter(node.store(), "small").unwrap().unwrap();
@@ -354,7 +362,7 @@ fn a_source_that_cannot_take_the_traffic_refuses_it_and_shares_its_limit() {
         .unwrap();
     assert_eq!(
         (filter.charges().count(), traffic.source.as_str()),
-        (0, "served.cats-in-use")
+        (1, "served.cats-in-use")
     );
 }
 

@@ -8,6 +8,7 @@ use super::super::chain::aggregators;
 use super::parallel::{register, with_persons};
 use super::*;
 use crate::privacy::budgets;
+use crate::series::contributor;
 use crate::views::simulated::Signer;
 
 const MINUTE_MS: u64 = 60_000;
@@ -123,6 +124,18 @@ fn companies_that_are_ready_and_never_report_get_a_delay_too() {
     assert_eq!(author.steps_after(20), 3);
 }
 
+/// A report that has not left is refunded at any abort, so the test needs one that the leader has.
+fn mark_uploaded(node: &mut Node) {
+    let mut own = contributor::contributions(node.store()).unwrap().remove(0);
+    own.state = contributor::State::Uploaded { received_at_ms: 1 };
+    own.schedule.held_back = false;
+    let mut writes = fieldmark_protocol::machine::Batch::new();
+    own.put(&mut writes);
+    let mut store = node.store().clone();
+    fieldmark_protocol::machine::Store::commit(&mut store, &writes).unwrap();
+    node.start_from(store);
+}
+
 /// Whether the company has signed that it is ready for the second step, a few seconds from now.
 fn is_ready(company: &mut Company) -> bool {
     company.node.now += 5_000;
@@ -146,6 +159,7 @@ fn a_company_is_ready_after_its_refund_and_pays_once_for_the_repeated_round() {
             filter.unwrap().spent()
         };
         let step = company.report(0);
+        mark_uploaded(&mut company.node);
         // The company trusts only the leader.
         let [mut leader, mut helper] = aggregators();
         abort(&mut company.node, &mut helper, step);

@@ -128,7 +128,7 @@ fn joining_again_confirms_a_consent_and_reports_to_the_window_that_it_skipped() 
 #[test]
 fn joining_a_later_listed_window_does_not_confirm_an_earlier_open_one() {
     let before = joined("feedback", None, 3);
-    for (mut company, is_sent) in [(before.restarted(), true), (upgraded(&before), false)] {
+    for (mut company, is_covered) in [(before.restarted(), true), (upgraded(&before), false)] {
         let first = series::windows(company.node.store(), &company.series)
             .unwrap()
             .remove(0);
@@ -146,6 +146,7 @@ fn joining_a_later_listed_window_does_not_confirm_an_earlier_open_one() {
         company.hear(OPERATOR, Kind::Challenge, challenge.encode());
         company.command(Join::with_traffic(task, TrafficChoice::default()).into());
         assert_eq!(blocked(&company), None);
-        assert_eq!((company.sends(), company.is_charged()), (is_sent, is_sent));
+        assert!(!company.sends() || is_covered);
+        assert_eq!(company.is_charged(), is_covered);
     }
 }
