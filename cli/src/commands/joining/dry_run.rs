@@ -5,6 +5,7 @@ use fieldmark_api::failure::Refusal;
 use fieldmark_api::joins::{JoinSource, JoinStage, PlannedJoin};
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::private_eval::conformance::Findings;
+use fieldmark_results::Warning;
 use serde_json::json;
 
 use super::{Series, Session, outcome, terms};
@@ -45,6 +46,8 @@ impl Session<'_> {
         // The node has checked a remapped dataset with its earlier label map.
         if plan.preview.refused.is_none() && !matches!(named, Some(Named::Remapped(..))) {
             self.add_label_check(&plan, &mut found);
+        } else {
+            plan.label_warning = None;
         }
         match &self.series {
             Series::Window(window) if self.kind() == JoinKind::Feedback => {
@@ -123,7 +126,7 @@ impl Session<'_> {
         add_field(&mut value, "clauses", &plan.clauses);
         self.out.result(&value, || {
             let refusal = preview.refused.as_ref().map(|refusal| refusal.message.as_str());
-            let mut parts = vec![self.verdict(refusal)];
+            let mut parts = vec![self.verdict(refusal, plan.label_warning.as_ref())];
             // Without clauses, the rest describes a guarantee that would not hold.
             if !plan.clauses.is_empty() {
                 parts.push(terms::in_full(&plan.clauses));
@@ -153,7 +156,9 @@ impl Session<'_> {
             ("first window", first),
         ]);
         let mut parts = vec![
-            format!("{}\n{fields}", self.verdict(None)).trim_end().to_owned(),
+            format!("{}\n{fields}", self.verdict(None, plan.label_warning.as_ref()))
+                .trim_end()
+                .to_owned(),
             terms::in_full(&plan.clauses),
         ];
         parts.extend(match &expected.own_forecast {
@@ -193,7 +198,7 @@ impl Session<'_> {
             "mode": self.mode(), "refused": refused, "mismatches": found, "preview": preview,
             "binding": found.binding.to_json(), "clauses": plan.clauses,
         });
-        let mut verdict = self.verdict(refused.as_deref());
+        let mut verdict = self.verdict(refused.as_deref(), plan.label_warning.as_ref());
         if named.is_some_and(|named| named.takes_bounds(&self.data(&[]))) {
             verdict += "\nA dry run does not store the new bound.";
         }
@@ -204,9 +209,12 @@ impl Session<'_> {
     }
 
     /// The outcome of the dry run.
-    fn verdict(&self, refusal: Option<&str>) -> String {
+    fn verdict(&self, refusal: Option<&str>, label_warning: Option<&Warning>) -> String {
         let outcome = match refusal {
             Some(why) => format!("would be rejected: {why}"),
+            None if label_warning.is_some() => {
+                "would be rejected for its labels, as the warning explains.".to_owned()
+            }
             None if self.series.runs_model() => {
                 "would succeed, provided that its models run on this machine and finish in time.".to_owned()
             }

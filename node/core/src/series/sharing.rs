@@ -13,12 +13,13 @@ use fieldmark_ledger::campaigns as ledger;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
+use fieldmark_results::Remedy;
 
 use super::consent::{self, CONSENTS, Consent};
 use super::contributor::{self, Payer, State};
 use super::join::{Join, Joined, Source, Target};
 use super::{campaigns, feedback};
-use crate::kernel::context::{Checked, or_refuse};
+use crate::kernel::context::{Checked, or_refuse, refuse_with};
 use crate::privacy::datasets::{self, Declaration};
 use crate::privacy::sharing::{self, Link, Pair};
 use crate::privacy::{budgets, generations, populations};
@@ -56,6 +57,8 @@ pub(super) struct Sharing<'a> {
     new_filter: Option<Filter>,
     /// Each with its stored link.
     pub(super) pairs: BTreeMap<Pair, Option<Link>>,
+    /// In the join of a dataset, the traffic of its models that is charged to persons.
+    with_persons: BTreeSet<String>,
 }
 
 /// What a pair has spent and has agreed to spend, with this join.
@@ -96,6 +99,7 @@ impl<'a> Sharing<'a> {
             data,
             new_filter: None,
             pairs: BTreeMap::new(),
+            with_persons: BTreeSet::new(),
         };
         if let Source::Assumed(assumed) = &join.source
             && let Ok((filter, false)) = budgets::of_source(store, &sharing.data.source, &assumed.budget)?
@@ -108,6 +112,7 @@ impl<'a> Sharing<'a> {
 
     /// The new links, unless a shared budget cannot pay for the join whose dry run gave `joined`.
     pub(super) fn checked(&self, store: &dyn Read, joined: &Joined) -> Checked<Batch> {
+        or_refuse!(self.have_one_unit(store, joined)?);
         let mut writes = Batch::new();
         for total in or_refuse!(self.totals(store, joined)?) {
             let Total { pair, filter, .. } = &total;
@@ -123,6 +128,26 @@ impl<'a> Sharing<'a> {
         Ok(Ok(writes))
     }
 
+    /// Refuses a pair of which only the traffic has persons. No budget covers both, so a row that is in both would get two.
+    fn have_one_unit(&self, store: &dyn Read, joined: &Joined) -> Checked<()> {
+        let is_per_person = matches!(joined, Joined::Traffic { price, .. } if price.per_person);
+        let mixed = self.pairs.iter().find(|(pair, link)| {
+            link.is_none() && (is_per_person || self.with_persons.contains(&pair.traffic))
+        });
+        let Some((pair, _)) = mixed else {
+            return Ok(Ok(()));
+        };
+        if self.only_confirms(store, &consent::of_series(store, &self.view.id)?)? {
+            return Ok(Ok(()));
+        }
+        let message = format!(
+            "the traffic '{}' is charged to persons and data source '{}' has none, so a row that is in both would get two budgets; \
+             name the persons in both, or in neither",
+            pair.traffic, pair.dataset
+        );
+        refuse_with("refused", message, Remedy::SeparateTraffic { epsilon: None })
+    }
+
     const fn is_traffic(&self) -> bool {
         matches!(self.join.source, Source::Traffic(_))
     }
@@ -134,7 +159,11 @@ impl<'a> Sharing<'a> {
         if let Source::Traffic(chosen) = &self.join.source {
             models.extend(chosen.traffic.iter().cloned());
         }
-        let partners = partners(store, &models, !is_traffic)?;
+        let mut partners = partners(store, &models, !is_traffic)?;
+        if !is_traffic {
+            self.with_persons = traffic_with_persons(store, &models)?;
+            partners.extend(self.with_persons.iter().cloned());
+        }
         let links = sharing::links(store)?;
         if partners.is_empty() && links.is_empty() {
             return Ok(Ok(()));
@@ -265,6 +294,19 @@ fn partners(store: &dyn Read, models: &[String], of_traffic: bool) -> Result<BTr
         }
     }
     Ok(open)
+}
+
+/// The traffic of some models that this node reports within a population, by the name that stands for it.
+fn traffic_with_persons(store: &dyn Read, models: &[String]) -> Result<BTreeSet<String>, StoreError> {
+    let mut found = BTreeSet::new();
+    for consent in CONSENTS.all(store)?.iter().filter(|one| one.follows()) {
+        let mut served = consent.enrolment().into_iter().flat_map(|own| &own.traffic);
+        if served.any(|name| models.contains(name)) {
+            let data = datasets::declared(store, &consent.choice.dataset)?;
+            found.extend(data.filter(|data| data.has_persons).map(|data| data.name));
+        }
+    }
+    Ok(found)
 }
 
 /// Some sources, with all other generations of their datasets.

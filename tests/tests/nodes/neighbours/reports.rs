@@ -551,7 +551,8 @@ fn a_version_window_without_one_company_is_not_released() -> Result<()> {
     }
     let waited = harness.run(OPERATOR, "leaderboard sign-in-use-v1 --wait 200")?;
     ensure!(
-        waited.code == Some(1) && format!("{waited:?}").contains("the window was aborted: it differs"),
+        waited.code == Some(1)
+            && format!("{waited:?}").contains("the window was aborted: too few reports: it differs"),
         "{waited:?}"
     );
     let board = harness.ask(OPERATOR, "leaderboard sign-in-use-v1")?;

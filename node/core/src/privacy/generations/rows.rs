@@ -90,7 +90,7 @@ impl Generation {
         if has_too_many_changes(known, unchanged, draw) {
             let message = format!(
                 "{found}, so new records may be left out. If these are updated records, export only the new ones; if each export is \
-                 numbered anew, register it under another name"
+                 numbered anew, register only its new rows, under another name"
             );
             return Err(CommandError::new("refused", message));
         }

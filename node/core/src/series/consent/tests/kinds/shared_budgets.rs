@@ -139,6 +139,26 @@ fn either_order_links_the_pair_or_refuses_the_second_join() {
 }
 
 #[test]
+fn traffic_with_persons_and_a_dataset_without_need_the_statement() {
+    for kind in WITH_DATASET {
+        for is_traffic_first in [false, true] {
+            let mut both = Both::new(kind, 20.0);
+            both.traffic.source = Source::Traffic(Box::new(TrafficChoice {
+                population: Some("customers".to_owned()),
+                ..TrafficChoice::default()
+            }));
+            let [first, mut second] = both.in_order(is_traffic_first);
+            both.node.join(first).unwrap();
+            let refusal = both.node.join(second.clone()).unwrap_err();
+            assert!(refusal.message.contains("two budgets"), "{kind}: {refusal:?}");
+            second.options.distinct_traffic = true;
+            both.node.join(second).unwrap();
+            assert_eq!(both.sources(Link::Distinct), ["own"], "{kind}");
+        }
+    }
+}
+
+#[test]
 fn a_file_is_refused_before_it_is_registered_with_the_budget_that_suffices() {
     let needed = needed("campaign");
     let mut both = Both::new("campaign", 20.0);
