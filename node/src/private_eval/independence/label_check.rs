@@ -34,6 +34,7 @@ fn table(lone: &Lone, rows: &[&str]) -> Dataset {
     std::fs::write(&path, text).unwrap();
     let options = ReadOptions {
         person: Some("patient".to_owned()),
+        by_row: true,
         ..ReadOptions::default()
     };
     Dataset {

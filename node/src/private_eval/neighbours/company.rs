@@ -146,12 +146,9 @@ impl Company {
         let slices = String::from_iter(slices.iter().map(|name| format!("[[slice]]\nname = '{name}'\n")));
         let file = format!(
             "name = '{SERIES}'\nmodels = ['m']\ncommittee = ['{}', '{}']\nepsilon = 2.0\ndelta = 1e-6\nrecords_max = 12\nmin_batch = 2\n\
-             eligible = ['{}', '{}']\nwindow_seconds = 86400\nconditions = true\nplans_by_size = {plans_by_size}\n[feedback]\nperiod_seconds = 604800\nwindows = 52\nrate = {rate:?}\n\
+             open = true\nwindow_seconds = 86400\nconditions = true\nplans_by_size = {plans_by_size}\n[feedback]\nperiod_seconds = 604800\nwindows = 52\nrate = {rate:?}\n\
              follow_releases = true\nscore_logs = true\nhistory = true\n{slices}",
-            committee[0],
-            committee[1],
-            company.node.home.identity.public(),
-            committee[0]
+            committee[0], committee[1]
         );
         testing::create(&company.node, &file).await;
         lock(&company.core).now = now_ms();
