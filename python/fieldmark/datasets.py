@@ -44,8 +44,9 @@ class Datasets(Connection):
         """Registers a DataFrame, an Arrow table or a file as a private dataset, which `join` then takes by `name`.
 
         It needs a column "id", or the one that `id` names. The node keeps a copy of a table, and uploads nothing. To update it,
-        repeat the call. With `new_budget`, the records whose id (without ids: whose values) no earlier version had get their own
-        budget, and the others are left out. If neither shows that, `distinct_records` states that no other record had an earlier budget.
+        repeat the call. With `new_budget`, the records whose id (without ids: whose values) no earlier version had get their
+        own budget, and the others are left out. If neither shows that, `distinct_records` states that no other record had an
+        earlier budget.
 
         `epsilon` (default 4) and `delta` are the lifetime privacy budget of new records, and `source` names a data source
         whose budget they share. `for_challenge` reads the data under the contract of that challenge or campaign. The

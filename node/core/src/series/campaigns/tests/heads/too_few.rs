@@ -127,7 +127,7 @@ fn companies_that_are_ready_and_never_report_get_a_delay_too() {
 /// A report that has not left is refunded at any abort, so the test needs one that the leader has.
 fn mark_uploaded(node: &mut Node) {
     let mut own = contributor::contributions(node.store()).unwrap().remove(0);
-    own.state = contributor::State::Uploaded { received_at_ms: 1 };
+    own.state = State::Uploaded { received_at_ms: 1 };
     own.schedule.held_back = false;
     let mut writes = fieldmark_protocol::machine::Batch::new();
     own.put(&mut writes);
