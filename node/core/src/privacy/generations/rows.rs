@@ -39,8 +39,8 @@ pub struct Relative {
     pub first_source: String,
     /// The number of its generation.
     pub number: u32,
-    /// Whether its registration has recorded the entries that are needed. A first generation never counts as recorded: one record can
-    /// decide whether it is filtered, and must not decide the time that is planned for reading it.
+    /// Whether its registration has recorded the entries that are needed. A first generation that compares rows records them whether
+    /// or not it leaves any out, so no record decides the time that is planned for reading it.
     pub is_recorded: bool,
 }
 
@@ -135,8 +135,7 @@ pub fn relatives(store: &dyn Read, dataset: &Dataset, source: &str) -> Result<Ve
         found.push(Relative {
             first_source: own.first_source().to_owned(),
             number: own.number(),
-            is_recorded: own.is_later()
-                && filtered_for(&other.reading).is_some()
+            is_recorded: (!own.is_later() || filtered_for(&other.reading).is_some())
                 && id_column(&other).is_some() == has_ids
                 && own
                     .rows

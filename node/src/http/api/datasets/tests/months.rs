@@ -292,13 +292,12 @@ async fn a_few_rows_of_another_dataset_stay_out_even_after_its_removal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_third_dataset_is_filtered_and_planned_alike_whether_or_not_the_second_lost_a_row() {
+    let mut planned = Vec::new();
     for start in [99, 100] {
         let ward = Ward::empty();
-        let mut rows_max = 0;
         for (name, records) in [("january", 0..100), ("february", start..200)] {
             let export = rows(records);
-            let added = ward.put(name, TABLE, &export, Asked::Nothing).await.unwrap();
-            rows_max += added.dataset.declaration().rows_max;
+            ward.put(name, TABLE, &export, Asked::Nothing).await.unwrap();
         }
         // The entries of the second outlast its snapshot.
         let february = crate::private_eval::find(&ward.node, "february").unwrap();
@@ -306,13 +305,13 @@ async fn a_third_dataset_is_filtered_and_planned_alike_whether_or_not_the_second
         let export = rows(198..300);
         let march = ward.put("march", TABLE, &export, Asked::Nothing).await.unwrap();
         assert!(ward.keeps("march", 200..300), "{start}");
-        rows_max += march.dataset.declaration().rows_max;
-        assert!(march.dataset.compared_rows_max.unwrap() >= rows_max, "{start}");
+        planned.push(march.dataset.compared_rows_max.unwrap());
 
         ward.write_export("february", TABLE, &rows(98..200));
         ward.read_again("february").await.unwrap();
         assert!(ward.keeps("february", 100..200), "{start}");
     }
+    assert_eq!(planned[0], planned[1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
