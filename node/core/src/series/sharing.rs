@@ -131,10 +131,16 @@ impl<'a> Sharing<'a> {
     /// Refuses a pair of which only the traffic has persons. No budget covers both, so a row that is in both would get two.
     fn have_one_unit(&self, store: &dyn Read, joined: &Joined) -> Checked<()> {
         let is_per_person = matches!(joined, Joined::Traffic { price, .. } if price.per_person);
-        let mixed = self.pairs.iter().find(|(pair, link)| {
-            link.is_none() && (is_per_person || self.with_persons.contains(&pair.traffic))
-        });
-        let Some((pair, _)) = mixed else {
+        let mut mixed = None;
+        for (pair, link) in &self.pairs {
+            if *link != Some(Link::Distinct)
+                && (is_per_person || self.with_persons.contains(&pair.traffic))
+                && populations::takes_records(store, &pair.dataset)?.is_ok()
+            {
+                mixed = Some(pair);
+            }
+        }
+        let Some(pair) = mixed else {
             return Ok(Ok(()));
         };
         if self.only_confirms(store, &consent::of_series(store, &self.view.id)?)? {
@@ -296,7 +302,7 @@ fn partners(store: &dyn Read, models: &[String], of_traffic: bool) -> Result<BTr
     Ok(open)
 }
 
-/// The traffic of some models that this node reports within a population, by the name that stands for it.
+/// The traffic of some models that this node reports or has reported within a population, by the name that stands for it.
 fn traffic_with_persons(store: &dyn Read, models: &[String]) -> Result<BTreeSet<String>, StoreError> {
     let mut found = BTreeSet::new();
     for consent in CONSENTS.all(store)?.iter().filter(|one| one.follows()) {
@@ -304,6 +310,19 @@ fn traffic_with_persons(store: &dyn Read, models: &[String]) -> Result<BTreeSet<
         if served.any(|name| models.contains(name)) {
             let data = datasets::declared(store, &consent.choice.dataset)?;
             found.extend(data.filter(|data| data.has_persons).map(|data| data.name));
+        }
+    }
+    for own in contributor::contributions(store)? {
+        if own.state != State::Failed
+            && feedback::is_stand_in(&own.dataset)
+            && own.is_per_person
+            && !found.contains(&own.dataset)
+            && let Some(view) = tasks::task(store, &own.task)?
+            && feedback::traffic(store, &view.task, Vec::new())?
+                .iter()
+                .any(|name| models.contains(name))
+        {
+            found.insert(own.dataset);
         }
     }
     Ok(found)

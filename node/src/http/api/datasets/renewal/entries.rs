@@ -47,6 +47,8 @@ impl Entries<'_> {
             (None, Some(rows)) if self.generation.compares_rows() => self.select_by_values(file, rows),
             (None, _) => Ok(Selection {
                 keep: self.unseen(&file.roster(self.secret())?, &[])?,
+                // A narrow table leaves nothing out, but a later dataset with its columns may not be narrow.
+                rosters: self.of_values(file).unwrap_or_default(),
                 ..Selection::default()
             }),
         }

@@ -154,6 +154,11 @@ fn traffic_with_persons_and_a_dataset_without_need_the_statement() {
             second.options.distinct_traffic = true;
             both.node.join(second).unwrap();
             assert_eq!(both.sources(Link::Distinct), ["own"], "{kind}");
+
+            // The statement does not cover the next generation.
+            both.renew();
+            let refusal = both.node.join(both.traffic.clone()).unwrap_err();
+            assert!(refusal.message.contains("budget"), "{kind}: {refusal:?}");
         }
     }
 }
