@@ -96,6 +96,16 @@ impl<'r> Omissions<'r> {
         Share::of_unscored(self.unmatched, self.scored)
     }
 
+    /// The number of records with a label that the models can predict. Unless significantly many lack one, it is the number of all records.
+    pub fn usable_records(&self) -> f64 {
+        let all = self.release.records();
+        let unusable = Share::of_unscored(less(all, self.scored), self.scored);
+        match unusable.is_significant || self.unmatched().is_significant {
+            true => self.scored.value.min(all.value),
+            false => all.value,
+        }
+    }
+
     /// The scored records on which a regressor's error exceeds the cap; `None` for a classifier.
     pub fn clipped(&self, model: u16) -> Option<Share> {
         let clipped = self.release.count(EntryKind::Clipped { model })?;

@@ -121,6 +121,7 @@ fn counting_unmatched_labels_costs_no_noise_and_leaves_the_score() {
             share.is_significant && (share.value - 0.3).abs() < 1e-9,
             "{share:?}"
         );
+        assert!((Omissions::of(&release, &[]).unwrap().usable_records() - 700.0).abs() < 1e-6);
         assert!((mean_score(&release, 0).value().unwrap().to_f64() - 6.0 / 7.0).abs() < 1e-6);
     }
 }

@@ -134,6 +134,9 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
         };
         format!("With {companies} companies of about {records} records at ε = {epsilon}, {outlook}.")
     }));
+    lines.extend(forecast.unusable_records.map(|count| {
+        format!("That excludes about {count} records per company whose label is missing or not a class of the model.")
+    }));
     lines.extend(forecast.last_layer.then(|| match forecast.public_rows {
         Some(rows) => format!(
             "It publishes the features {} {rows} public rows. Training replays two thirds, and the others measure {}.",

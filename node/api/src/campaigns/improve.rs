@@ -18,7 +18,7 @@ pub struct ImproveModel {
     pub epsilon: Option<f64>,
     /// Number of companies that the first round waits for.
     pub companies: Option<u32>,
-    /// Maximum number of records per company, which the forecast then assumes.
+    /// Maximum number of records per company, which the forecast then assumes, less the series' fraction of unmatched labels.
     pub records: Option<u32>,
     /// Aggregators, leader first.
     pub committee: Option<Vec<String>>,
@@ -60,8 +60,11 @@ pub struct ImprovementForecast {
     pub series: Option<String>,
     /// Assumed number of companies.
     pub companies: u32,
-    /// Assumed number of records or persons of each.
+    /// Assumed number of usable records or persons of each.
     pub records: u32,
+    /// How many more each has that are not counted, because the series shows that their label is missing or not a class of the model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unusable_records: Option<u32>,
     /// Total ε.
     pub epsilon: f64,
     /// The columns whose levels are corrected; empty for a head.

@@ -124,7 +124,7 @@ impl Improvable {
             }
             (method, _) => method,
         };
-        let mut forecast = self.forecast(spec, records);
+        let mut forecast = self.forecast(spec, request, records);
         forecast
             .warnings
             .extend(series.and_then(|series| series.budget_warning(&campaign)));
@@ -320,8 +320,10 @@ impl Improvable {
         Ok(head)
     }
 
-    fn forecast(&self, spec: CampaignSpec, records: u32) -> ImprovementForecast {
+    /// The forecast for companies with `all` records each, of which it counts the usable ones.
+    fn forecast(&self, spec: CampaignSpec, request: &ImproveModel, all: u32) -> ImprovementForecast {
         let series = self.series.as_ref();
+        let records = series.map_or(all, |series| series.usable_records(request.records));
         let scenario = Scenario {
             companies: spec.companies,
             records,
@@ -333,7 +335,7 @@ impl Improvable {
         let needed = records_needed(&scenario, spec.target_range.is_some()).filter(|needed| total < *needed);
         let too_few = needed.map(|needed| {
             format!(
-                "the companies have about {total} records together, but any verdict at ε = {} needs about {needed:.0}; they would pay for nothing",
+                "the companies have about {total} usable records together, but any verdict at ε = {} needs about {needed:.0}; they would pay for nothing",
                 spec.epsilon
             )
         });
@@ -344,6 +346,7 @@ impl Improvable {
             series: series.map(|series| series.task.name.clone()),
             companies: spec.companies,
             records,
+            unusable_records: all.checked_sub(records).filter(|count| *count > 0),
             epsilon: spec.epsilon,
             columns: self.columns.iter().map(|column| column.name.clone()).collect(),
             last_layer: self.is_last_layer(),

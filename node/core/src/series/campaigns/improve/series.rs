@@ -3,6 +3,7 @@
 use fieldmark_api::campaigns::FindingForecast;
 use fieldmark_fl::cast::to_u32;
 use fieldmark_fl::improvement::{Reach, reach};
+use fieldmark_fl::omissions::Omissions;
 use fieldmark_fl::privacy::{Delta, Epsilon, Rho, epsilon_of, rho_limit};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::series::{self, Window};
@@ -31,6 +32,10 @@ pub struct ModelSeries {
     pub(super) companies: u32,
     /// Their mean number of records, or else the usual number.
     pub(super) records: u32,
+    /// The fraction of those records with a label that is one of the model's classes, or a value.
+    usable: f64,
+    /// The same among the labelled records.
+    matched: f64,
     /// The release's open findings; `None` if no version has scores by condition.
     findings: Option<Vec<OpenFinding>>,
     /// What the records of its latest scheduled result have paid since, if their company took part in everything.
@@ -70,6 +75,8 @@ impl ModelSeries {
         let mut found = Self {
             companies: companies.max(task.min_batch),
             records: task.statistics.records_max.min(RECORDS_DEFAULT),
+            usable: 1.0,
+            matched: 1.0,
             task,
             findings: open_findings(store, trust, base)?,
             spent: spent(store, base, &windows)?,
@@ -85,9 +92,24 @@ impl ModelSeries {
                 found.companies = u32::try_from(transcript.count).unwrap_or(u32::MAX);
                 let mean = to_u32((largest / f64::from(found.companies)).round());
                 found.records = mean.min(found.task.statistics.records_max).max(1);
+                let counts = Omissions::of(&sum, &omissions::covering_slices(&window.task.task));
+                found.usable = counts.map_or(1.0, |counts| counts.usable_records() / largest);
+                let unmatched = counts
+                    .map(|counts| counts.unmatched())
+                    .filter(|share| share.is_significant);
+                found.matched = unmatched.map_or(1.0, |share| 1.0 - share.value);
             }
         }
         Ok(Some(found))
+    }
+
+    /// How many of a company's records a campaign can use. A `stated` number replaces the series' mean, and counts as labelled.
+    pub(super) fn usable_records(&self, stated: Option<u32>) -> u32 {
+        let usable = match stated {
+            Some(records) => f64::from(records) * self.matched,
+            None => f64::from(self.records) * self.usable,
+        };
+        to_u32(usable.round())
     }
 
     /// The levels by which it tests a table's columns.

@@ -1,5 +1,6 @@
 //! The defaults and the forecast of an improvement campaign.
 
+use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_protocol::{Kind, RecordId};
 
 use super::*;
@@ -68,6 +69,51 @@ fn a_campaign_takes_the_terms_of_the_series_and_a_free_name_and_version() {
         (second.name(), second.version.as_str()),
         ("digits-improved-2", "1.2.0")
     );
+}
+
+#[test]
+fn the_forecast_counts_only_usable_records() {
+    // Of every 100 records, so many have another label, and so many have none.
+    let forecast = |unmatched: usize, unlabelled: usize, records: Option<u32>| {
+        let mut field = Field::new();
+        let model = release("1.0.0").with_labels(&["no", "yes"]).encode();
+        let model = field.operator.say(&mut field.store, Kind::Release, model);
+        let details = |record: usize| match record % 100 {
+            at if at < unmatched => Details::unmatched(1, 1),
+            at if at < unmatched + unlabelled => Details::unlabelled(1, 1),
+            _ => Details {
+                views: vec![vec![Some(ViewOutcome::of_score(1.0))]],
+                ..Details::default()
+            },
+        };
+        let outcomes = Vec::from_iter((0..2_000).map(details).map(RecordOutcome::detailed));
+        let extra = Extra {
+            missing_views: true,
+            ..Extra::default()
+        };
+        field.measuring(&[model], extra, &outcomes);
+        let request = ImproveModel {
+            records,
+            ..ImproveModel::default()
+        };
+        let (campaign, forecast) = table_model(&field, model)
+            .draft(&request, &field.store, 0)
+            .unwrap();
+        // A dataset's unusable records still count towards its limit.
+        assert_eq!(campaign.round.statistics.records_max, records.unwrap_or(10_000));
+        forecast
+    };
+    let counts = |own: &ImprovementForecast| (own.records, own.unusable_records);
+    let all = forecast(0, 0, None);
+    assert_eq!(counts(&all), (400, None));
+    let some = forecast(60, 0, None);
+    assert_eq!(counts(&some), (160, Some(240)));
+    assert!(some.detectable_gain > all.detectable_gain);
+    assert_eq!(counts(&forecast(60, 0, Some(1_200))), (480, Some(720)));
+    assert_eq!(counts(&forecast(0, 50, None)), (200, Some(200)));
+    assert_eq!(counts(&forecast(0, 50, Some(1_200))), (1_200, None));
+    let few = forecast(95, 0, None);
+    assert!(few.warnings[0].contains("about 100 usable records"), "{few:?}");
 }
 
 #[test]
