@@ -136,6 +136,9 @@ pub struct Selector {
     /// Whether the whole correction is kept whenever it passes. A last layer's learning rate already allows for the noise, so a
     /// part of it is rarely better, and comparing their noisy losses would choose almost at random.
     pub prefers_whole: bool,
+    /// Whether a significantly higher accuracy can make up for the lower recall of a minority class. It is a signed term, which only
+    /// campaigns of releases up to 0.6.0 lack. Reports do not depend on it.
+    pub accepts_accuracy_gain: bool,
     /// Whether the reports' loss has class weights.
     is_class_weighted: bool,
     classes: usize,
@@ -177,6 +180,7 @@ impl Selector {
             counts_omissions: false,
             findings: 0,
             prefers_whole: false,
+            accepts_accuracy_gain: true,
             is_class_weighted: false,
             trained: Vec::new(),
             temperatures: Temperatures {

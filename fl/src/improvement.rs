@@ -52,6 +52,7 @@ pub fn read(campaign: &Campaign, units: Option<SelectionUnits>, sum: &[i128]) ->
         .fold(Selector::new(terms.classes.len(), range), Selector::with_units);
     selector.counts_omissions = task.statistics.extra.counts_omissions();
     selector.findings = terms.tested().count();
+    selector.accepts_accuracy_gain = terms.accepts_accuracy_gain;
     selector.prefers_whole = campaign.method.last_layer().is_some();
     let steps = task.round()?.steps;
     Some(selector.read(sum, steps, variance.sqrt() / f64::from(steps)))

@@ -10,6 +10,8 @@ use crate::omissions::Share;
 const FALSE_GAIN_RATE: f64 = 0.025;
 /// A class is rare below this fraction of the mean size of a class.
 const RARE: f64 = 0.7;
+/// Below this fraction, ignoring a class costs little accuracy, so a higher accuracy is not evidence of a better model.
+const VERY_RARE: f64 = 0.35;
 /// The recall that rare classes may lose where a majority class gains some.
 const RECALL_MARGIN: f64 = 0.05;
 /// Beyond this number of classes, the companies usually have only some of them.
@@ -27,7 +29,8 @@ pub enum Decision {
     /// No candidate has a significantly lower loss.
     NoSignificantGain,
     /// It lowers the recall of a rare class, or favours the majority class without evidence that the others keep theirs. From task
-    /// version 13, a significantly higher balanced accuracy makes up for that.
+    /// version 13, a significantly higher balanced accuracy makes up for that, and so can a significantly higher accuracy if the
+    /// campaign has [`Selector::accepts_accuracy_gain`].
     LowersRecall,
     /// It lowers the accuracy significantly, and raises the recall of no rare class.
     LowersAccuracy,
@@ -268,7 +271,18 @@ fn of_recalls(mut headline: Block, classes: &[Block]) -> Block {
     headline
 }
 
-fn decide(loss: &Block, headline: &Block, classes: &[Block], balanced: Option<Compared>) -> Decision {
+/// Whether a gain in accuracy corrects the parent's bias, and does not come from neglecting a class.
+///
+/// The balanced accuracy has the wide interval of the smallest class, so it only must not fall, and the accuracy supplies the evidence.
+fn corrects_bias(headline: &Block, classes: &[Block], balanced: Option<Compared>) -> bool {
+    let least = VERY_RARE * headline.records.value / classes.len().max(1) as f64;
+    bound(headline.change, -threshold()) > 0.0
+        && balanced.is_some_and(|mean| mean.change.value >= 0.0)
+        && classes.iter().all(|class| class.records.value >= least)
+}
+
+/// `allows_trade` waives the guards of the recalls and of the accuracy.
+fn decide(loss: &Block, headline: &Block, classes: &[Block], allows_trade: bool) -> Decision {
     let records = loss.records.value;
     let is_rare = |class: &&Block| class.records.value * (classes.len() as f64) < RARE * records;
     let rare = || classes.iter().filter(is_rare);
@@ -285,7 +299,7 @@ fn decide(loss: &Block, headline: &Block, classes: &[Block], balanced: Option<Co
         Decision::TooFewRecords
     } else if bound(loss.change, threshold()) >= 0.0 {
         Decision::NoSignificantGain
-    } else if balanced.is_some_and(|mean| mean.change.low > 0.0) {
+    } else if allows_trade {
         Decision::Kept
     } else if rare().any(falls) || has_moved && may_fall {
         Decision::LowersRecall
@@ -372,8 +386,10 @@ impl Selector {
         let [_, change_unit] = units;
         let finding = |entries: &Entries| block(entries).compared([error_cap.unwrap_or(1.0), change_unit]);
         let loss_change = || Bounded::new(loss.mean_change(1.0), fraction * self.loss_clip, [-1.0, 1.0]);
+        let allows_trade = balanced.is_some_and(|mean| mean.change.low > 0.0)
+            || self.accepts_accuracy_gain && corrects_bias(&printed, &classes, balanced);
         let selection = Selection {
-            decision: decide(&loss, &printed, &classes, balanced),
+            decision: decide(&loss, &printed, &classes, allows_trade),
             fraction,
             records: loss.records.value.max(0.0),
             records_margin: Z95 * loss.records.variance.sqrt(),

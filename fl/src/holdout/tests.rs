@@ -120,6 +120,40 @@ fn a_higher_balanced_accuracy_makes_up_for_a_lower_recall() {
     );
 }
 
+/// Held-out records on which the parent over-predicts class 0. The candidates lose `lost` of its `minority` records, and correct
+/// `gained` of the `majority`.
+fn trade([minority, lost]: [usize; 2], [majority, gained]: [usize; 2]) -> [Vec<Vec<Outcome>>; 4] {
+    [
+        persons(minority - lost, 0, [-3.0; 2]),
+        persons(lost, 0, [-0.2, 0.5]),
+        persons(majority - gained, 1, [3.0; 2]),
+        persons(gained, 1, [-2.0, 3.0]),
+    ]
+}
+
+#[test]
+fn a_higher_accuracy_makes_up_for_the_bias_of_a_parent() {
+    // The recalls go from 100% and 67% to 77% and 100%.
+    let groups = trade([90, 21], [210, 70]);
+    let mut selector = current(2, 0);
+    let selection = select_with(&selector, &groups, || 0.0);
+    assert_eq!(selection.decision, Decision::Kept);
+    assert!(selection.balanced.unwrap().change.low < 0.0, "{selection:?}");
+    selector.accepts_accuracy_gain = false;
+    let earlier = select_with(&selector, &groups, || 0.0);
+    assert_eq!(earlier.decision, Decision::LowersRecall);
+}
+
+#[test]
+fn a_higher_accuracy_does_not_make_up_for_a_neglected_class() {
+    // The balanced accuracy falls in the first case. In the second it rises a little, but the class has 3% of the records.
+    for groups in [trade([900, 540], [2_100, 840]), trade([90, 27], [2_910, 960])] {
+        let selection = select_with(&current(2, 0), &groups, || 0.0);
+        assert!(selection.headline.unwrap().change.low > 0.0, "{selection:?}");
+        assert_eq!(selection.decision, Decision::LowersRecall, "{selection:?}");
+    }
+}
+
 #[test]
 fn a_record_that_meets_every_finding_has_at_most_unit_norm() {
     for (classes, findings) in [0, 2, 3, 11]

@@ -68,6 +68,9 @@ pub struct Improvement {
     pub selection_norm_max: u32,
     /// The base release's open findings, the most important first.
     pub findings: Vec<ParentFinding>,
+    /// Whether a significantly higher accuracy can make up for the lower recall of a minority class. Every new campaign has this
+    /// term. Those of releases up to 0.6.0 lack it, and keep their verdicts.
+    pub accepts_accuracy_gain: bool,
 }
 
 impl Campaign {
@@ -206,6 +209,7 @@ impl Improvement {
             classes: wire.classes,
             selection_length: wire.selection_length,
             selection_norm_max: wire.selection_norm_max,
+            accepts_accuracy_gain: wire.accepts_accuracy_gain,
         })
     }
 
@@ -216,6 +220,7 @@ impl Improvement {
             selection_length: self.selection_length,
             selection_norm_max: self.selection_norm_max,
             findings: self.findings.iter().map(ParentFinding::to_wire).collect(),
+            accepts_accuracy_gain: self.accepts_accuracy_gain,
         }
     }
 }

@@ -281,6 +281,7 @@ fn improving() -> Campaign {
             selection_length: 20,
             selection_norm_max: 5_000,
             findings: Vec::new(),
+            accepts_accuracy_gain: false,
         },
     );
     campaign
@@ -300,6 +301,14 @@ fn an_improvement_needs_no_contract_and_ends_with_a_selection() {
     assert_eq!((round.number, round.length, round.norm_max), (2, 20, 5_000));
     assert_eq!(selection.privacy, campaign.comparison);
     assert_eq!(with_head().selection(), None);
+}
+
+#[test]
+fn the_rule_of_a_selection_is_signed() {
+    let mut campaign = improving();
+    terms_of(&mut campaign).accepts_accuracy_gain = true;
+    assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
+    assert!(hex::encode(campaign.encode()).ends_with("18142088273001"));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use fieldmark_fl::cast::{to_u64, to_usize};
 use fieldmark_fl::gradient::{self, Shape};
 use fieldmark_fl::head::last_layer::{self, Basis, LayerTraining, Row, Setup};
 use fieldmark_fl::head::{self, Label, Linear, Objective, plan};
-use fieldmark_fl::holdout;
+use fieldmark_fl::holdout::{self, Selection};
 use fieldmark_fl::privacy::{Delta, Epsilon, rho_limit};
 use fieldmark_fl::splitmix::mixed;
 use fieldmark_fl::training::Recipe;
@@ -39,6 +39,10 @@ struct Run {
     layer: Linear,
     has_version: bool,
     claims_accuracy: bool,
+    /// Whether the selection shows a significantly better loss and accuracy, under either rule.
+    is_better: bool,
+    /// The published layer under the rule of 0.6.0, and under today's, from the same released sums.
+    versions: [Option<Linear>; 2],
 }
 
 /// The step of the random numbers.
@@ -92,6 +96,22 @@ impl Shift {
             input,
             label: Some(Label::Class(*class)),
         })
+    }
+
+    /// A random sample with so many records of each class.
+    fn resampled(&self, counts: [usize; 2], random: &mut Random) -> Self {
+        let mut drawn = Vec::from_iter(self.records.iter().map(|record| (random.uniform(), record)));
+        drawn.sort_by(|one, other| one.0.total_cmp(&other.0));
+        let mut records = Vec::new();
+        for (class, count) in counts.into_iter().enumerate() {
+            let own = drawn.iter().map(|pair| pair.1).filter(|record| record.1 == class);
+            records.extend(own.take(count).cloned());
+        }
+        Self {
+            parent: self.parent.clone(),
+            basis: Arc::clone(&self.basis),
+            records,
+        }
     }
 
     /// A campaign with the defaults, among three companies with so many random records each.
@@ -152,20 +172,34 @@ impl Shift {
         let outcomes = |row| Vec::from_iter(training.outcome(row));
         let reports = Vec::from_iter(side(true).map(|rows| selector.report(shape, rows.map(outcomes))));
         let sigma_squared = noise(shape, 1)?[0];
-        let selection = selector.read(
-            &random.release(&reports, sigma_squared),
-            steps,
-            deviation(sigma_squared),
-        );
-        let has_version = selection.kept().is_some();
+        let sum = random.release(&reports, sigma_squared);
+        let selections = [false, true].map(|accepts_accuracy_gain| {
+            let mut reader = selector.clone();
+            reader.accepts_accuracy_gain = accepts_accuracy_gain;
+            reader.read(&sum, steps, deviation(sigma_squared))
+        });
         let others = Vec::from_iter(others.iter().map(|row| row.2).chain(side(true).flatten()));
+        Ok(self.run(&training, &selections, &others))
+    }
+
+    /// The result of a campaign with these verdicts under the rule of 0.6.0 and today's. `others` did not train.
+    fn run(&self, training: &LayerTraining<'_>, selections: &[Selection; 2], others: &[Row<'_>]) -> Run {
+        let is_more_accurate = |own: &Selection| own.headline.is_some_and(|all| all.change.low > 0.0);
+        let has_lower_loss = |own: &Selection| own.loss_change.is_some_and(|change| change.high < 0.0);
+        let version = |own: &Selection| own.kept().map(|fraction| training.result(fraction));
+        let [_, selection] = selections;
+        let has_version = selection.kept().is_some();
         let layer = training.result(selection.fraction);
-        Ok(Run {
-            accuracies: [&self.parent, &layer].map(|layer| accuracy(layer, &others)),
+        Run {
+            accuracies: [&self.parent, &layer].map(|layer| accuracy(layer, others)),
             layer,
             has_version,
-            claims_accuracy: has_version && selection.headline.is_some_and(|own| own.change.low > 0.0),
-        })
+            claims_accuracy: has_version && is_more_accurate(selection),
+            is_better: selections
+                .iter()
+                .any(|own| has_lower_loss(own) && is_more_accurate(own)),
+            versions: selections.each_ref().map(version),
+        }
     }
 }
 
@@ -279,5 +313,54 @@ fn a_last_layer_learns_real_shifts_and_claims_none_that_is_not_there() -> Result
     let claims = runs.iter().filter(|run| run.claims_accuracy);
     missed.extend((claims.count() > 3).then(|| "no shift".to_owned()));
     ensure!(missed.is_empty(), "{missed:?}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: downloads two models, and runs them on 10,000 records"]
+fn a_campaign_that_helps_gives_a_version_and_a_rare_class_stays_guarded() -> Result<()> {
+    const CAMPAIGNS: usize = 100;
+    let Some(folder) = features()? else { return Ok(()) };
+    let (finance, mut random) = (Shift::read(&folder, "finance")?, Random(0));
+    let mut missed = Vec::new();
+    for percent in [70, 30, 3, 97] {
+        let counts = [15 * (100 - percent), 15 * percent];
+        let runs = (0..CAMPAIGNS).map(|_| {
+            let sample = finance.resampled(counts, &mut random);
+            sample.campaign(500, 4.0, &mut random)
+        });
+        let runs = runs.collect::<Result<Vec<_>>>()?;
+        let label = Some(Label::Class(usize::from(percent < 50)));
+        let minority = Vec::from_iter(finance.rows().filter(|row| row.label == label));
+        let least_recall = accuracy(&finance.parent, &minority) - 5.0;
+        let better = runs.iter().filter(|run| run.is_better).count();
+        let published = [0, 1].map(|rule| {
+            let versions = runs
+                .iter()
+                .filter(|run| run.is_better && run.versions[rule].is_some());
+            versions.count()
+        });
+        let losing = [0, 1].map(|rule| {
+            let versions = runs.iter().filter_map(|run| run.versions[rule].as_ref());
+            versions
+                .filter(|layer| accuracy(layer, &minority) < least_recall)
+                .count()
+        });
+        println!(
+            "finance, 3 × 500, {percent}% positives: {better} of {CAMPAIGNS} have a significantly better loss and accuracy"
+        );
+        for (rule, name) in ["old", "new"].into_iter().enumerate() {
+            println!(
+                "  {name} rule: {} of those publish; {} versions in all lose over 5 points of the minority's recall",
+                published[rule], losing[rule]
+            );
+        }
+        let is_met = match percent {
+            30 | 70 => better >= 5 && 10 * published[1] >= 9 * better,
+            _ => losing[1] <= losing[0],
+        };
+        missed.extend((!is_met).then_some(percent));
+    }
+    ensure!(missed.is_empty(), "missed with {missed:?}% positives");
     Ok(())
 }

@@ -27,6 +27,7 @@ pub fn with_selection(mut campaign: Campaign, mut terms: Improvement) -> Result<
     campaign.comparison =
         params::promise_for(&task.statistics.extra, promised, shape.l2_sensitivity_squared())?;
     (terms.selection_length, terms.selection_norm_max) = (length, norm_max);
+    terms.accepts_accuracy_gain = true;
     campaign.method = match campaign.method {
         Method::Head(plan) => Method::HeadImprovement(plan, terms),
         Method::Additive(plan) => Method::Correction(plan, terms),

@@ -122,6 +122,7 @@ fn campaign(base: RecordId, classes: &[String]) -> Campaign {
                 selection_length: holdout::length(classes.len()),
                 selection_norm_max: plan.norm_max,
                 findings: Vec::new(),
+                accepts_accuracy_gain: false,
             },
         ),
     }

@@ -331,6 +331,47 @@ fn a_selection_that_keeps_nothing_has_no_result_whatever_a_release_claims() {
 }
 
 #[test]
+fn a_stored_campaign_keeps_the_rule_that_it_was_signed_with() {
+    let author = Author::new(false);
+    let lesson = lesson(author.node.store(), &author.latest().task)
+        .unwrap()
+        .unwrap();
+    // The accuracy rises from 66% to 87%, and the balanced accuracy only from 76% to 78%.
+    let groups = [
+        (170, 0, [-3.0, -3.0]),
+        (130, 0, [-0.2, 0.5]),
+        (360, 1, [3.0, 3.0]),
+        (340, 1, [-2.0, 3.0]),
+    ];
+    let persons = groups
+        .into_iter()
+        .flat_map(|(count, class, [parent, corrected])| {
+            let outcome = holdout::Outcome {
+                label: Some(Label::Class(class)),
+                parent: vec![0.0, parent],
+                corrected: vec![0.0, corrected],
+                findings: 0,
+            };
+            vec![vec![outcome]; count]
+        });
+    let mut selector = Selector::new(2, None);
+    selector.counts_omissions = true;
+    let report = selector.report(lesson.shape().unwrap(), persons);
+    let sum = Vec::from_iter(report.into_iter().map(i128::from));
+    let decision = |campaign: &Campaign| {
+        let selection = fieldmark_fl::improvement::read(campaign, None, &sum);
+        selection.unwrap().decision
+    };
+    let mut campaign = author.view.campaign.clone();
+    assert_eq!(decision(&campaign), holdout::Decision::Kept);
+    let Method::HeadImprovement(_, terms) = &mut campaign.method else {
+        panic!("the campaign improves a head")
+    };
+    terms.accepts_accuracy_gain = false;
+    assert_eq!(decision(&campaign), holdout::Decision::LowersRecall);
+}
+
+#[test]
 fn a_company_chooses_the_mode_needs_no_slice_and_checks_the_classes() {
     let joined = |change: fn(&mut Campaign)| {
         let mut node = with_data();
