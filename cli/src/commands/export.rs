@@ -9,6 +9,7 @@ use fieldmark_export::tokens::Tokens;
 use fieldmark_export::trial::{self, Tried};
 use fieldmark_export::{Description, Draft, mobile};
 use fieldmark_package::Package;
+use fieldmark_package::refitted::NOTICE_FILE;
 use fieldmark_pipeline::models::Models;
 use fieldmark_prediction::PixelRange;
 use fieldmark_protocol::Runtime;
@@ -97,6 +98,12 @@ impl Work<'_> {
             self.warn(&mut warnings, large(self.args, bytes));
         }
         let draft = Draft::begin(&self.args.dir)?;
+        if let Some(notice) = package.refitted_notice() {
+            let path = draft.folder().join(NOTICE_FILE);
+            std::fs::write(&path, format!("Warning: {notice}.\n"))
+                .with_context(|| format!("cannot write {}", path.display()))?;
+            self.warn(&mut warnings, notice.to_owned());
+        }
         let libraries = is_web.then(|| self.libraries()).transpose()?;
         let onnx = self.onnx(&draft)?;
         let description = &self.description(&onnx, &draft)?;

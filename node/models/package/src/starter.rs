@@ -327,7 +327,8 @@ fn finish(
         write(&folder.join(SAMPLE_FILE), &sample, SAMPLE_FILE, &mut written)?;
     }
     let with_sample = folder.join(SAMPLE_FILE).exists();
-    let manifest = text::manifest(&draft, with_sample);
+    let manifest = crate::refitted::inherit(text::manifest(&draft, with_sample), &start.from)
+        .map_err(PackageError::manifest(&folder))?;
     write(
         &folder.join(MANIFEST_FILE),
         &manifest,
