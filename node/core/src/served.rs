@@ -20,6 +20,7 @@ pub mod labels;
 pub mod migration;
 mod packed;
 pub mod prediction;
+pub mod refitted;
 pub mod report;
 pub mod selection;
 pub mod sources;
@@ -152,6 +153,8 @@ pub(crate) fn serve(
         return not_found("release", release.short());
     };
     let (secret, mut counts, mut ids) = (draw_key(ctx)?, Counts::read(&ctx.view)?, Vec::new());
+    // No label waits for a random id.
+    let mut classes = labels::Classes::new(|_, _| Ok(None));
     for request in requests {
         let id = ServedId::new(ctx.random::<16>());
         let mut kept = Prediction {
@@ -164,13 +167,7 @@ pub(crate) fn serve(
         counts.with_input += u64::from(kept.input.is_some());
         let mut writes = Batch::new();
         let drawn = (draw::of(&secret, &id), request.exact.as_slice());
-        // No label waits for a random id.
-        windows.offer(
-            ctx,
-            (&mut kept, &model),
-            drawn,
-            &mut labels::Classes::new(|_, _| Ok(None)),
-        )?;
+        windows.offer(ctx, (&mut kept, &model), drawn, &mut classes)?;
         write(&mut writes, place(ctx.now, &id), &kept);
         write(&mut writes, key(PLACE, &[id.as_bytes()]), &ctx.now);
         ctx.persist(writes);

@@ -244,6 +244,9 @@ pub struct RecordOutcome {
     /// Number left out because they are in no slice of their series.
     #[serde(default)]
     pub outside_slices: u64,
+    /// Number left out because they were logged for a refitted model.
+    #[serde(default)]
+    pub refitted: u64,
     /// Always 0 from version 0.5.0 on, in which no person enters a series with several requests unless the owner chooses that.
     #[serde(default)]
     pub unprotected_persons: u64,
@@ -263,6 +266,7 @@ impl RecordOutcome {
         self.recurring += other.recurring;
         self.same_person += other.same_person;
         self.outside_slices += other.outside_slices;
+        self.refitted += other.refitted;
         self.unprotected_persons += other.unprotected_persons;
     }
 }

@@ -283,6 +283,10 @@ impl Summary<'_> {
                 "are in no slice of their series, which leaves them out; name each row's slice with --slice",
             ),
             (
+                predictions.refitted,
+                "enter no feedback series, because their model was refitted on private records; record its requests with `fieldmark serve --feedback`, or log the published release's predictions as NAME@VERSION",
+            ),
+            (
                 predictions.recurring,
                 "enter no feedback series, because their ids were used before, for this model or another; if they are other requests, log them with unique ids",
             ),

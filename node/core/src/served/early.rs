@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::labels::Classes;
 use super::traffic::eviction::AT_ONCE;
-use super::{Prediction, key, read, time_in, write};
+use super::{Prediction, key, read, refitted, time_in, write};
 use crate::kernel::context::Context;
 
 /// The most items that wait for one row. The oldest is dropped.
@@ -115,6 +115,9 @@ pub(super) fn claim(
             (item.predicted_at_ms, item.satisfaction, item.comment) = (Some(kept.at_ms), None, None);
         }
         left.push(item);
+    }
+    if table != Early::ForStore && classes.refitted(&ctx.view, kept.release)?.is_some() {
+        refitted::conceal(kept);
     }
     waiting.items = left;
     put(ctx, table, &row, &waiting).map(|()| is_ambiguous)

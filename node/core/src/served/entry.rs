@@ -20,7 +20,7 @@ use self::pool::{Claim, Pools, Window};
 use super::draw::Rate;
 use super::early::{self, Early};
 use super::labels::Classes;
-use super::{Prediction, Truth, key, read};
+use super::{Prediction, Truth, key, read, refitted};
 use crate::kernel::context::Context;
 
 mod members;
@@ -113,6 +113,8 @@ pub(super) enum LeftOut {
     Recurring,
     /// Another request of its person was offered outside a population.
     SamePerson,
+    /// It was logged for a refitted model.
+    Refitted,
 }
 
 /// The windows that requests can enter now.
@@ -143,8 +145,44 @@ impl<'a> Windows<'a> {
         }
     }
 
-    /// Decides whether a request counts, and offers it to its window. Offering it again changes nothing.
+    /// Offers a request to its window. Of one to a [`refitted`] model, it passes on only what was known before the model ran.
     pub(super) fn offer(
+        &mut self,
+        ctx: &mut Context<'_>,
+        (kept, model): (&mut Prediction, &ServedModel),
+        (draw, input): (u64, &[u8]),
+        classes: &mut Classes,
+    ) -> Result<Option<LeftOut>, StoreError> {
+        let Some(names) = classes.refitted(&ctx.view, model.id)? else {
+            return self.admit(ctx, (kept, model), (draw, input), classes);
+        };
+        let renamed = self.renamed(model, names);
+        let model = renamed.as_ref().unwrap_or(model);
+        let Some(mut copy) = refitted::pool_copy(kept) else {
+            kept.counted = is_sampled(draw, kept.rate.ppm());
+            self.note_other_model(ctx, kept, model)?;
+            let is_wanted = self.series.iter().any(|series| series.takes(model));
+            return Ok(is_wanted.then_some(LeftOut::Refitted));
+        };
+        let left_out = self.admit(ctx, (&mut copy, model), (draw, input), classes)?;
+        kept.counted = copy.counted;
+        kept.rate = copy.rate;
+        kept.enters = copy.enters;
+        Ok(left_out)
+    }
+
+    /// A model under the first of its other `names` that a series takes; `None` if one takes its own name, or none takes any.
+    fn renamed(&self, model: &ServedModel, names: &[String]) -> Option<ServedModel> {
+        let is_taken = |name: &String| self.series.iter().any(|series| series.traffic.contains(name));
+        let name = names.iter().find(|name| is_taken(name))?;
+        (!is_taken(&model.name)).then(|| ServedModel {
+            name: name.clone(),
+            ..model.clone()
+        })
+    }
+
+    /// Decides whether a request counts, and offers it to its window. Offering it again changes nothing.
+    fn admit(
         &mut self,
         ctx: &mut Context<'_>,
         (kept, model): (&mut Prediction, &ServedModel),
@@ -230,20 +268,13 @@ impl<'a> Windows<'a> {
             && let Some(own) = place.candidates.iter_mut().find(|candidate| candidate.is_of(row))
         {
             let shared = pool::window_of(&place.key).key(SHARED, row);
-            if let Some(other) = ctx
-                .view
-                .get(Column::Served, &shared)?
-                .filter(|_| item.model.is_none())
+            let other = ctx.view.get(Column::Served, &shared)?;
+            let other = other.map(|id| RecordId::from_slice(&id).unwrap_or(own.first.release));
+            let item = &refitted::concealed_feedback(&ctx.view, classes, (own.first.release, other), item)?;
+            if let Some(other) = other.filter(|_| item.model.is_none())
+                && is_ambiguous(&ctx.view, classes, (&own.first, other), item)?
             {
-                let other = RecordId::from_slice(&other).unwrap_or(own.first.release);
-                if item.satisfaction.is_some()
-                    || item.label.is_some() && !matches!(classes.spelled(&ctx.view, &own.first, item)?, Ok(Some(_)))
-// Any text is a transcript, including a label for the other model.
-|| own.first.output == ServedOutput::Structured && classes.is_class(&ctx.view, other, item)?
-|| classes.is_contested(&ctx.view, [own.first.release, other], item)?
-                {
-                    return Ok(false);
-                }
+                return Ok(false);
             }
             let is_current = own.reused_at_ms.is_none_or(|reused| item.at_ms < reused);
             let is_meant = |kept: &Prediction| {
@@ -370,6 +401,22 @@ impl<'a> Windows<'a> {
     }
 }
 
+/// Whether feedback that names no model may be meant for an `other` model, which received the same request.
+fn is_ambiguous(
+    store: &dyn Read,
+    classes: &mut Classes,
+    (own, other): (&Prediction, RecordId),
+    item: &Feedback,
+) -> Result<bool, StoreError> {
+    let is_unknown = item.label.is_some() && !matches!(classes.spelled(store, own, item)?, Ok(Some(_)));
+    // Any text is a transcript, including a label for the other model.
+    let is_others = own.output == ServedOutput::Structured && classes.is_class(store, other, item)?;
+    Ok(item.satisfaction.is_some()
+        || is_unknown
+        || is_others
+        || classes.is_contested(store, [own.release, other], item)?)
+}
+
 /// Handles another prediction for a request that has a place. One of another model is the same record. A later one of the same model
 /// replaces an unlabelled one in the same window, because labels go to the latest. Returns whether the window accounts for it, and its
 /// entry if it is now the copy.
@@ -429,7 +476,7 @@ fn repeat(
 }
 
 /// Corrects the response in an open window's copy of a logged prediction. Its mark, place, person, slice and input stay as they are, so
-/// no request enters or leaves a window.
+/// no request enters or leaves a window. Only a prediction that turns out to be a refitted model's is erased.
 pub(super) fn correct(
     ctx: &mut Context<'_>,
     new: &Prediction,
@@ -438,6 +485,15 @@ pub(super) fn correct(
     let Some(mut place) = Mark::read(&ctx.view, &request_row(&new.request_id))?.open_place(ctx)? else {
         return Ok(());
     };
+    if classes.refitted(&ctx.view, new.release)?.is_some() {
+        let is_corrected = |copy: &Prediction| copy.request_id == new.request_id && copy.is_logged();
+        place.remove(ctx, |candidate| is_corrected(&candidate.first));
+        for candidate in &mut place.candidates {
+            candidate.others.retain(|other| !is_corrected(other));
+        }
+        place.save(ctx);
+        return Ok(());
+    }
     let fits = Candidate::of(new, 0, &[]).bytes <= place.room;
     let mut copies = place
         .candidates

@@ -12,7 +12,7 @@ use super::entry::{self, Windows};
 use super::keep::Counts;
 use super::sources::{self, Unmatched};
 use super::traffic::{self, Traffic};
-use super::{Prediction, Truth, model, place, prediction, report, text, view};
+use super::{Prediction, Truth, model, place, prediction, refitted, report, text, view};
 use crate::kernel::context::{CommandResult, Context, or_refuse, refuse};
 use crate::kernel::output::Reply;
 
@@ -410,7 +410,11 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
         traffic.update(ctx, &old, &kept)?;
         traffic.save(ctx)?;
     }
-    entry::relabel(ctx, &id, kept.truth.clone())?;
+    let mut copy = kept.clone();
+    if refitted::is_refitted(&model) {
+        refitted::conceal(&mut copy);
+    }
+    entry::relabel(ctx, &id, copy.truth)?;
     Ok(Ok(Reply::of(kept)))
 }
 

@@ -39,10 +39,13 @@ const MINUTE_MS: u64 = 60_000;
 /// Lengths of periods in minutes. Each divides the next, so that periods can be merged. Longer ones double.
 const PERIODS: [u64; 7] = [1, 10, 60, 360, 1_440, 10_080, 40_320];
 
-/// Whether `name` or `name@version` refers to a model.
+/// Whether `name` or `name@version` refers to a model. A refitted one is both `NAME` and `NAME-refitted`.
 #[must_use]
 pub fn is_named(model: &ServedModel, name: &str) -> bool {
-    model.name == name.trim_end_matches(":latest") || model.title() == name || model.base_title() == name
+    model.name == name.trim_end_matches(":latest")
+        || model.title() == name
+        || model.base_title() == name
+        || super::refitted::is_alias(model, name)
 }
 
 /// The analysis of a model's stored labels, which completes its counts.

@@ -35,7 +35,7 @@ use crate::services::handle::NodeHandle;
 use crate::support::lock;
 
 pub(super) const SERIES: &str = "m-in-use";
-const MANIFEST: &str = "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'onnx'\nartifact = 'model.onnx'\nlabels = ['no', 'yes']\n\
+pub(super) const MANIFEST: &str = "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'onnx'\nartifact = 'model.onnx'\nlabels = ['no', 'yes']\n\
     [[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, 1]\n[[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\n";
 /// Stands for the time that the trial measures on generated records, which differs between any two runs.
 const MODEL_MS: u64 = 5_000;

@@ -18,6 +18,7 @@ mod history;
 mod logs;
 mod neighbours;
 mod population;
+mod refitted;
 mod registered;
 mod series;
 pub(in crate::series) mod traffic;

@@ -8,7 +8,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{Feedback, ServedModel, ServedOutput};
 
 use crate::served::report::is_named;
-use crate::served::{Prediction, Truth, model, traffic};
+use crate::served::{Prediction, Truth, model, refitted, traffic};
 
 /// The most models that an error lists.
 const NAMES_SHOWN_MAX: usize = 20;
@@ -40,6 +40,8 @@ pub type Matcher = fn(&Feedback, &ServedModel) -> Result<Option<Matched>, String
 pub(in crate::served) struct Classes {
     matcher: Matcher,
     models: BTreeMap<RecordId, Option<ServedModel>>,
+    /// What [`refitted::other_names`] has returned.
+    refitted: BTreeMap<RecordId, Option<Vec<String>>>,
     /// Whether `models` has all that servers have recorded.
     is_complete: bool,
     /// The number of malformed labels that [`Self::attach`] has left out.
@@ -51,6 +53,7 @@ impl Classes {
         Self {
             matcher,
             models: BTreeMap::new(),
+            refitted: BTreeMap::new(),
             is_complete: false,
             malformed: 0,
         }
@@ -132,10 +135,36 @@ impl Classes {
         kept: &Prediction,
         item: &Feedback,
     ) -> Result<bool, StoreError> {
-        let model = self.model(store, kept.release)?;
+        self.may_mean(store, kept.release, item)
+    }
+
+    /// Whether an item names a model, or none.
+    pub(in crate::served) fn may_mean(
+        &mut self,
+        store: &dyn Read,
+        id: RecordId,
+        item: &Feedback,
+    ) -> Result<bool, StoreError> {
+        let model = self.model(store, id)?;
         let is_meant =
             |name: &String| model.is_some_and(|model| model.name == *name || is_named(model, name));
         Ok(item.model.as_ref().is_none_or(is_meant))
+    }
+
+    /// The other names of a refitted model; `None` if it is not refitted.
+    pub(in crate::served) fn refitted(
+        &mut self,
+        store: &dyn Read,
+        id: RecordId,
+    ) -> Result<Option<&[String]>, StoreError> {
+        if !self.refitted.contains_key(&id) {
+            let names = match self.model(store, id)? {
+                Some(model) => refitted::other_names(store, model)?,
+                None => None,
+            };
+            self.refitted.insert(id, names);
+        }
+        Ok(self.refitted.get(&id).and_then(Option::as_deref))
     }
 
     /// The name of a prediction's model, without its version.

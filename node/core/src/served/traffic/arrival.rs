@@ -69,6 +69,7 @@ pub(crate) fn record(
         }
         outcome.in_windows += u64::from(kept.enters.is_some());
         outcome.same_person += u64::from(left_out == Some(LeftOut::SamePerson));
+        outcome.refitted += u64::from(left_out == Some(LeftOut::Refitted));
         windows.count_other_unit(&kept, model, &mut outcome);
         if let Some(first) = first.as_ref().filter(|first| replaces && first.is_logged()) {
             outcome.replaced += 1;
