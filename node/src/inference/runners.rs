@@ -412,6 +412,12 @@ impl Runners {
         Some(fieldmark_package::inspect::table_facts(&manifest, &artifact))
     }
 
+    /// Whether the manifest of a release is here, and marks it as refitted.
+    pub(crate) fn is_refitted(&self, release: &Release) -> bool {
+        self.manifest(release)
+            .is_some_and(|manifest| manifest.is_refitted())
+    }
+
     fn manifest(&self, release: &Release) -> Option<Manifest> {
         Manifest::parse(&self.text(release, MANIFEST_FILE)?).ok()
     }

@@ -90,6 +90,7 @@ impl Tests {
     /// The inner error is the reason why none runs. It blocks.
     fn choose(node: &NodeHandle, request: Request, plan: Plan) -> Result<Result<Self, String>, CommandError> {
         let terms = Terms::read(&node.store, &request.record).map_err(storage)??;
+        super::runnable::refuse_refitted(node, &terms.task)?;
         if let Some(reason) = labels::exemption(&terms.task, &request.data) {
             return Ok(Err(reason));
         }

@@ -17,6 +17,8 @@ use super::judge::Question;
 use super::{invalid, levels, storage};
 use crate::services::handle::NodeHandle;
 
+const REFITTED: &str = "it was refitted on private records, so no private task scores it; use the release that it was refitted from";
+
 /// The specification with the defaults that depend on its models, and the models that nobody could run. Other mistakes are left to
 /// [`Draft::mistakes_here`].
 pub(crate) fn runnable(
@@ -147,8 +149,23 @@ fn inputs_of(signature: &Signature) -> InputsSpec {
     }
 }
 
-/// Checks that a task's models output what its ranking metric and its threshold need, as far as this node knows them.
+/// Refuses a task on a refitted model, as far as this node has the manifests. Only `--allow-private-data` makes one a release.
+pub(super) fn refuse_refitted(node: &NodeHandle, task: &Task) -> Result<(), CommandError> {
+    let releases = task.statistics.releases.iter();
+    let mut releases = releases.filter_map(|id| node.runners.release(*id).ok());
+    match releases.find(|release| node.runners.is_refitted(release)) {
+        Some(release) => Err(invalid(format!(
+            "{}@{}: {REFITTED}",
+            release.name, release.version
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a task's models are not refitted, and output what its ranking metric and its threshold need, as far as this node knows
+/// them.
 pub(crate) fn check_outputs(node: &NodeHandle, task: &Task) -> Result<(), CommandError> {
+    refuse_refitted(node, task)?;
     let extra = &task.statistics.extra;
     let question = Question::new(&[], extra);
     for id in task
@@ -184,6 +201,9 @@ fn decoder(
     let refuse = |reason: &str| Err(Unrunnable::Release(invalid(reason)));
     let (release, signature) = (node.runners.release(id)?, node.runners.signature(id)?);
     contributor::counts(&release)?;
+    if node.runners.is_refitted(&release) {
+        return refuse(REFITTED);
+    }
     // The release shows an output that marks a kind, so no file is needed.
     if question
         .kind()

@@ -36,6 +36,7 @@ mod persons;
 mod power;
 mod ratings;
 mod real_data;
+mod refitted;
 mod remembers;
 mod routes;
 mod selected_labels;
