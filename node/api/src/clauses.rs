@@ -161,6 +161,8 @@ codes! {
         Guarantee,
         /// There is none.
         NoGuarantee,
+        /// It does not cover how a refitted model's decisions change later requests.
+        RefittedModel,
     }
     "cost", "Privacy cost" {
         /// The ε that is charged, and how often.

@@ -28,6 +28,8 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
             )
         }),
         Some(report(terms)),
+        // A consent also covers a model that is refitted later.
+        (chosen.data == ChosenData::Traffic).then(refitted_model),
         (!chosen.send_data_to.is_empty()).then(|| {
             let summary = format!(
                 "the records themselves are sent to {}",
@@ -51,6 +53,16 @@ fn data(terms: &Terms<'_>) -> Clause {
         .lines(drawn(preview))
         .lines((!preview.registration.is_empty()).then_some(registration))
         .lines(&preview.registration)
+}
+
+fn refitted_model() -> Clause {
+    let summary = "if you serve a refitted model, ε cannot cover how its decisions change later requests";
+    Clause::new(ClauseCode::RefittedModel, summary)
+        .line("A report uses only its requests and their labels, never its predictions, failures, timing or ratings.")
+        .line(
+            "But the model depends on your records. If its responses decide which requests arrive or get a label, one record can \
+             affect many of them.",
+        )
 }
 
 /// How much of which data is in a report.

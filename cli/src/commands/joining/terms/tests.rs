@@ -239,6 +239,14 @@ fn the_label_check_is_stated_only_for_a_dataset_whose_labels_are_compared() {
 }
 
 #[test]
+fn traffic_has_the_clause_on_refitted_models_before_any_is_served() {
+    let mut chosen = with_dataset(JoinKind::Feedback);
+    assert!(!has(&preview(), &chosen, ClauseCode::RefittedModel));
+    chosen.data = ChosenData::Traffic;
+    assert!(has(&preview(), &chosen, ClauseCode::RefittedModel));
+}
+
+#[test]
 fn an_operators_words_are_cut_on_the_screen_and_never_reach_the_terminal_as_controls() {
     let mut preview = preview();
     preview.series = Some(Box::new(SeriesFacts {
