@@ -53,7 +53,7 @@ pub(crate) enum FeedbackAction {
     /// Store the predictions of a model that runs elsewhere
     ///
     /// Reads CSV, Parquet, JSON Lines and workbooks. Logging a row again changes nothing, and the same id at another time is another
-    /// prediction. Invalid rows are skipped and make the command fail. If the node is not running, the rows are queued for it.
+    /// prediction. A request that was served here counts once. Invalid rows are skipped and make the command fail. If the node is not running, the rows are queued for it.
     #[command(
         after_help = "Examples:\n  fieldmark feedback log fraud-model scores/ --id payment --time scored_at --prediction p_fraud\n  \
                             fieldmark feedback log eta trips.csv --id trip --time start --prediction eta --target value\n  \

@@ -218,7 +218,7 @@ pub struct LogSource {
 pub struct RecordOutcome {
     /// Number that were new.
     pub stored: u64,
-    /// Number that were already stored, with the same model, id and time.
+    /// Number that were already stored, with the same model, id and time, or that a server has recorded.
     pub repeated: u64,
     /// Number of those whose prediction differs from the stored one, which is kept.
     pub conflicting: u64,

@@ -227,7 +227,10 @@ impl Summary<'_> {
             ),
             (
                 "repeated",
-                line(predictions.repeated, " already stored with the same id and time"),
+                line(
+                    predictions.repeated,
+                    " already stored with the same id and time, or served",
+                ),
             ),
             (
                 "in windows",

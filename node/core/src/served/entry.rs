@@ -20,6 +20,7 @@ use self::pool::{Claim, Pools, Window};
 use super::draw::Rate;
 use super::early::{self, Early};
 use super::labels::Classes;
+use super::prediction::LOG_SKEW_MS;
 use super::{Prediction, Truth, key, read};
 use crate::kernel::context::Context;
 
@@ -246,9 +247,11 @@ impl<'a> Windows<'a> {
                 }
             }
             let is_current = own.reused_at_ms.is_none_or(|reused| item.at_ms < reused);
+            let is_only = own.reused_at_ms.is_none();
             let is_meant = |kept: &Prediction| {
-                item.predicted_at_ms
-                    .map_or(is_current, |at_ms| at_ms == kept.at_ms)
+                item.predicted_at_ms.map_or(is_current, |at_ms| {
+                    at_ms == kept.at_ms || is_only && kept.was_served_near(at_ms, LOG_SKEW_MS)
+                })
             };
             is_taken = is_meant(&own.first) && classes.attach(&ctx.view, &mut own.first, item)?;
             for other in own.others.iter().filter(|other| is_meant(other)) {
@@ -371,8 +374,8 @@ impl<'a> Windows<'a> {
 }
 
 /// Handles another prediction for a request that has a place. One of another model is the same record. A later one of the same model
-/// replaces an unlabelled one in the same window, because labels go to the latest. Returns whether the window accounts for it, and its
-/// entry if it is now the copy.
+/// replaces an unlabelled one in the same window, because labels go to the latest. The log of a served request only adds its label.
+/// Returns whether the window accounts for it, and its entry if it is now the copy.
 fn repeat(
     ctx: &mut Context<'_>,
     mut place: Place,
@@ -387,6 +390,16 @@ fn repeat(
     else {
         return Ok((false, None));
     };
+    if new.first.is_logged() && !own.first.is_logged() {
+        let copy = members::input(&ctx.view, &own.first.request_id)?;
+        if (new.first).is_log_of(&own.first, !input.is_empty() && copy.as_deref() == Some(input)) {
+            if own.first.truth.is_none() {
+                own.first.truth = new.first.truth;
+                place.save(ctx);
+            }
+            return Ok((true, None));
+        }
+    }
     let window =
         |kept: &Prediction| (kept.enters.as_ref()).map(|entry| (entry.dataset.clone(), entry.closes_at_ms));
     let is_alike = window(&own.first) == window(&new.first) && own.first.person == new.first.person;
@@ -460,6 +473,15 @@ pub(super) fn correct(
         place.save(ctx);
     }
     Ok(())
+}
+
+/// The id of an open window's copy of a stored prediction. It differs if the request was served before the join, and logged after it.
+pub(super) fn copy_of(ctx: &Context<'_>, kept: &Prediction) -> Result<ServedId, StoreError> {
+    let row = request_row(&kept.request_id);
+    let place = Mark::read(&ctx.view, &row)?.open_place(ctx)?;
+    let mut candidates = place.iter().flat_map(|place| &place.candidates);
+    let logged = candidates.find(|own| own.is_of(&row) && own.first.is_log_of(kept, false));
+    Ok(logged.map_or(kept.request_id, |own| own.first.request_id))
 }
 
 /// Sets the label of a window's copy of a prediction.

@@ -10,6 +10,7 @@ use fieldmark_results::traffic::{Feedback, FeedbackOutcome, PREFIX_BYTES, Served
 use super::early::{self, Early};
 use super::entry::{self, Windows};
 use super::keep::Counts;
+use super::prediction::{LOG_SHIFT_MS, LOG_SKEW_MS};
 use super::sources::{self, Unmatched};
 use super::traffic::{self, Traffic};
 use super::{Prediction, Truth, model, place, prediction, report, text, view};
@@ -22,7 +23,7 @@ pub(super) use classes::Classes;
 pub use classes::{Matched, Matcher};
 
 /// The most predictions of one row of a request among which feedback finds its own.
-const RECURRENCES_MAX: usize = 10_000;
+pub(super) const RECURRENCES_MAX: usize = 10_000;
 
 /// The leading bytes of the ids of a request's predictions: a keyed hash of its id.
 pub type Prefix = [u8; PREFIX_BYTES];
@@ -244,9 +245,11 @@ fn latest(
             "more than {RECURRENCES_MAX} predictions have this id; give every request its own"
         )));
     }
-    stored.retain(|kept| item.predicted_at_ms.is_none_or(|at_ms| at_ms == kept.at_ms));
-    // If all are later, the clocks differ.
-    stored.sort_by_key(|kept| (kept.at_ms > item.at_ms, kept.at_ms.abs_diff(item.at_ms)));
+    match item.predicted_at_ms {
+        Some(at_ms) => retain_at(&mut stored, item, at_ms),
+        // If all are later, the clocks differ.
+        None => stored.sort_by_key(|kept| (kept.at_ms > item.at_ms, kept.at_ms.abs_diff(item.at_ms))),
+    }
     let mut found: BTreeMap<Option<String>, Vec<Addressed>> = BTreeMap::new();
     for kept in stored {
         if classes.is_for(store, &kept, item)? {
@@ -271,6 +274,20 @@ fn latest(
         return Ok(classes.misnamed(store, name)?.map_or(Ok(Vec::new()), Err));
     }
     Ok(Ok(found.into_values().flatten().collect()))
+}
+
+/// Keeps the predictions of a stated time, closest first. A logged row that repeated a served request has no prediction of its own, so
+/// its time stands for that request.
+fn retain_at(stored: &mut Vec<Prediction>, item: &Feedback, at_ms: u64) {
+    let exact = stored.iter().filter(|kept| kept.at_ms == at_ms);
+    let exact = BTreeSet::from_iter(exact.map(|kept| kept.release));
+    let is_in_row = at_ms == item.at_ms;
+    let within_ms = if is_in_row { LOG_SHIFT_MS } else { LOG_SKEW_MS };
+    stored.retain(|kept| {
+        let has_exact = exact.contains(&kept.release) || item.model.is_none() && !exact.is_empty();
+        kept.at_ms == at_ms || !has_exact && kept.was_served_near(at_ms, within_ms)
+    });
+    stored.sort_by_key(|kept| kept.at_ms.abs_diff(at_ms));
 }
 
 /// The predictions that feedback is for, or why it cannot be used.
@@ -410,7 +427,8 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
         traffic.update(ctx, &old, &kept)?;
         traffic.save(ctx)?;
     }
-    entry::relabel(ctx, &id, kept.truth.clone())?;
+    let copy = entry::copy_of(ctx, &kept)?;
+    entry::relabel(ctx, &copy, kept.truth.clone())?;
     Ok(Ok(Reply::of(kept)))
 }
 

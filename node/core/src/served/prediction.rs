@@ -11,6 +11,10 @@ use super::text;
 
 /// What the keys and fixed fields of a prediction take on disk, after compression.
 const FIXED_BYTES: usize = 56;
+/// How far the time in an application's log may be from the server's time of the same request.
+pub(super) const LOG_SKEW_MS: u64 = 10 * 60_000;
+/// The same if the inputs are equal too. It covers a log without a time zone, or with dates only.
+pub(super) const LOG_SHIFT_MS: u64 = 24 * 3_600_000;
 
 /// A record that this node is about to pass to a model. Its response follows separately.
 #[derive(Debug, Clone, PartialEq)]
@@ -254,6 +258,17 @@ impl Prediction {
     /// Whether two predictions for one id were made together, by different models or versions.
     pub(super) fn is_shadow_of(&self, other: &Self) -> bool {
         self.release != other.release && self.at_ms == other.at_ms
+    }
+
+    /// Whether a server recorded it less than `within_ms` from a time.
+    pub(super) fn was_served_near(&self, at_ms: u64, within_ms: u64) -> bool {
+        self.origin.is_some() && !self.is_logged() && self.at_ms.abs_diff(at_ms) < within_ms
+    }
+
+    /// Whether it is the log's row for a `served` prediction with its id and row. Windows use this too, so no response decides it.
+    pub(super) fn is_log_of(&self, served: &Self, has_same_input: bool) -> bool {
+        let within_ms = if has_same_input { LOG_SHIFT_MS } else { LOG_SKEW_MS };
+        self.is_logged() && self.release == served.release && served.was_served_near(self.at_ms, within_ms)
     }
 
     /// The time from which its retention counts.

@@ -4,7 +4,8 @@
 //! reads this store, because what it holds depends on the sizes of other requests ([`eviction`]).
 //!
 //! Layout in `Column::Served`, with numbers in 8 bytes, big endian: `h` ‖ request ‖ row ‖ the rest of the id → prediction;
-//! `g` ‖ model ‖ id → a copy, if it has feedback; `y` ‖ time of storing in ms ‖ id → input; `q` ‖ that time in seconds ‖ serial number → ids.
+//! `g` ‖ model ‖ id → a copy, if it has feedback; `y` ‖ time of storing in ms ‖ id → input; `q` ‖ that time in seconds ‖ serial number → ids;
+//! `L` ‖ model → its id, while it has only been logged.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;

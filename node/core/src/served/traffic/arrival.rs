@@ -4,22 +4,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{
     Feedback, RecordOutcome, Recorded, Response, Sample, ServedModel, request_row,
 };
 
-use super::{Traffic, eviction, stored};
+use super::{Traffic, eviction, starting_with, stored};
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
+use crate::kernel::table::Table;
 use crate::served::draw::Rate;
 use crate::served::early::{self, Early};
 use crate::served::entry::{self, LeftOut, Windows};
-use crate::served::labels::{Classes, Matcher};
+use crate::served::labels::{Classes, Matcher, RECURRENCES_MAX};
+use crate::served::prediction::LOG_SHIFT_MS;
 use crate::served::sources::{self, SEQUENCE, SUPERSEDED, Unmatched};
 use crate::served::totals::HOUR_MS;
 use crate::served::{MODELS, Origin, Prediction, Provenance, prediction};
+
+/// The models whose traffic has come only from logs, so that their rows need no search for a served request.
+const ONLY_LOGGED: Table<RecordId> = Table::new(Column::Served, b"L");
 
 /// Stores what was recorded or logged, evicts what is beyond the limits, and replies with a [`RecordOutcome`]. `labels` are those in
 /// the rows of a log.
@@ -33,7 +38,7 @@ pub(crate) fn record(
     let upload_ms = recorded.logged_at_ms;
     let replaces = recorded.replaces && upload_ms.is_some();
     let samples = take_samples(ctx, &mut recorded)?;
-    let models = describe(ctx, recorded.models, replaces)?;
+    let models = describe(ctx, recorded.models, upload_ms.is_some(), replaces)?;
     let mut classes = Classes::new(matcher);
     let has_early = early::bytes(&ctx.view, Early::ForStore)? > 0;
     let labels = labels.iter().filter(|item| item.check().is_ok());
@@ -50,7 +55,7 @@ pub(crate) fn record(
             .copied();
         let (draw, input) = (sample.draw, std::mem::take(&mut sample.input));
         let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now), provenance);
-        let first = finder.stored(&ctx.view, &mut traffic, &kept)?;
+        let first = finder.find(&ctx.view, &mut traffic, &kept, &input)?;
         let own = responses
             .get_mut(&kept.request_id)
             .filter(|_| first.is_none() || kept.is_logged());
@@ -75,7 +80,7 @@ pub(crate) fn record(
             outcome.conflicting += u64::from(traffic.replace(ctx, first, kept, input, &mut classes)?);
         } else if let Some(first) = first {
             outcome.repeated += 1;
-            outcome.conflicting += u64::from(kept.is_logged() && !kept.has_response_of(&first));
+            outcome.conflicting += u64::from(contradicts(&kept, &first));
             traffic.repeat(ctx, &first, &kept, input)?;
         } else if traffic.may_have_evicted(&ctx.view, &kept, upload_ms)? {
             outcome.expired += 1;
@@ -95,6 +100,15 @@ pub(crate) fn record(
     traffic.count_left_out(&outcome);
     traffic.evict(ctx, most)?;
     Ok(Ok(Reply::of(outcome)))
+}
+
+/// Whether a logged prediction differs from the stored one. A log may round or omit the numbers that a server recorded.
+fn contradicts(new: &Prediction, stored: &Prediction) -> bool {
+    match (new.is_logged(), stored.is_logged()) {
+        (false, _) => false,
+        (true, true) => !new.has_response_of(stored),
+        (true, false) => stored.class().is_some_and(|class| new.class() != Some(class)),
+    }
 }
 
 /// Stores the sources, and returns each sample with its provenance, in the order in which to store them.
@@ -141,6 +155,8 @@ struct Finder {
     /// The first and last time of each hour before this batch.
     spans: BTreeMap<(u64, RecordId), Option<(u64, u64)>>,
     in_batch: BTreeSet<u128>,
+    /// The models of a log for which a server may have recorded requests.
+    served: BTreeSet<RecordId>,
 }
 
 impl Finder {
@@ -154,11 +170,42 @@ impl Finder {
                 .values()
                 .any(|model| model.id != other.id && model.title() == other.title())
         };
+        let mut served = BTreeSet::new();
+        for id in models.keys().filter(|_| is_log) {
+            if ONLY_LOGGED.get(store, id.as_bytes())?.is_none() {
+                served.insert(*id);
+            }
+        }
         Ok(Self {
+            served,
             uses_times: is_log && !MODELS.all(store)?.iter().any(is_twin),
             spans: BTreeMap::new(),
             in_batch: BTreeSet::new(),
         })
+    }
+
+    /// The stored prediction with the same id or, for a logged row, the closest served request that it repeats.
+    fn find(
+        &mut self,
+        store: &dyn Read,
+        traffic: &mut Traffic,
+        kept: &Prediction,
+        input: &[u8],
+    ) -> Result<Option<Prediction>, StoreError> {
+        let same = self.stored(store, traffic, kept)?;
+        if same.is_some() || !self.served.contains(&kept.release) {
+            return Ok(same);
+        }
+        let mut near = starting_with(store, &request_row(&kept.request_id), RECURRENCES_MAX)?;
+        near.retain(|other| other.was_served_near(kept.at_ms, LOG_SHIFT_MS));
+        near.sort_by_key(|other| other.at_ms.abs_diff(kept.at_ms));
+        for other in near {
+            let has_same_input = !input.is_empty() && super::input(store, &other)?.as_deref() == Some(input);
+            if kept.is_log_of(&other, has_same_input) {
+                return Ok(Some(other));
+            }
+        }
+        Ok(None)
     }
 
     fn stored(
@@ -255,6 +302,9 @@ impl Traffic {
         again: &Prediction,
         input: Vec<u8>,
     ) -> Result<(), StoreError> {
+        if again.is_logged() && !first.is_logged() {
+            return Ok(());
+        }
         self.usage.duplicates +=
             u64::from(first.at_ms != again.at_ms && !first.is_unanswered && !first.is_free_text);
         let is_wanted =
@@ -286,11 +336,17 @@ impl Traffic {
 fn describe(
     ctx: &mut Context<'_>,
     mut models: Vec<ServedModel>,
+    is_log: bool,
     replaces: bool,
 ) -> Result<BTreeMap<RecordId, ServedModel>, StoreError> {
     models.retain(|_| ctx.shared.policy.keeping.inputs_max > 0);
     for model in &mut models {
         let stored = MODELS.get(&ctx.view, model.id.as_bytes())?;
+        if is_log && stored.is_none() {
+            ctx.write(|writes| ONLY_LOGGED.put(writes, model.id.as_bytes(), &model.id));
+        } else if !is_log && ONLY_LOGGED.get(&ctx.view, model.id.as_bytes())?.is_some() {
+            ctx.write(|writes| ONLY_LOGGED.delete(writes, model.id.as_bytes()));
+        }
         if replaces {
             for other in MODELS.all(&ctx.view)? {
                 if other.title() == model.title() && other.manifest.is_none() {

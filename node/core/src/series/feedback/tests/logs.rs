@@ -111,6 +111,69 @@ fn a_recurring_id_is_another_prediction_and_labels_go_to_the_latest_or_the_state
     assert_eq!((labels(&node), requests(&node)), (vec!["dog".to_owned(); 2], 2));
 }
 
+/// The log's row for a request that was served at `served_ms`.
+fn row_after(node: &Node, request: &str, served_ms: u64, later_ms: u64, input_bytes: usize) -> Sample {
+    row(
+        node,
+        request,
+        u32::try_from(served_ms + later_ms).unwrap(),
+        input_bytes,
+    )
+}
+
+#[test]
+fn a_served_request_that_is_logged_counts_once_and_takes_the_label_of_its_row() {
+    let mut node = with_room(5);
+    let served = sample(&node, "r0", 5);
+    let served_ms = served.at_ms;
+    record(&mut node, vec![served], &[0.9, 0.1]);
+    let logged = row_after(&node, "r0", served_ms, 1, 0);
+    let item = json!({ "id": "r0", "label": "dog", "predicted_at_ms": logged.at_ms });
+    for _ in 0..2 {
+        let label = Feedback::from_json(&item, logged.at_ms).unwrap();
+        let outcome = log_labelled(&mut node, vec![logged.clone()], vec![label]);
+        let counts = [
+            outcome.stored,
+            outcome.repeated,
+            outcome.conflicting,
+            outcome.recurring,
+        ];
+        assert_eq!(counts, [0, 1, 0, 0]);
+        assert_eq!(
+            give(&mut node, logged.at_ms, std::slice::from_ref(&item)).unknown,
+            0
+        );
+    }
+    assert_eq!((labels(&node), requests(&node)), (vec!["dog".to_owned()], 1));
+    assert_eq!(Usage::read(node.store()).unwrap().duplicates, 0);
+    pass(&mut node, 200_000);
+    let expected = (id_of("r0", 0), Some("dog".to_owned()), 600);
+    assert_eq!(report(&node, 0), BTreeSet::from([expected]));
+}
+
+#[test]
+fn a_logged_row_hours_from_a_served_request_repeats_it_only_with_the_same_input() {
+    const HOUR_MS: u64 = 3_600_000;
+    for (later_ms, input_bytes, expected) in [
+        (2 * HOUR_MS, 600, 1),
+        (2 * HOUR_MS, 599, 2),
+        (25 * HOUR_MS, 600, 2),
+    ] {
+        let mut node = Node::keeping(10, 1_000_000);
+        // The model has only been logged at first.
+        log(&mut node, 1..2, 1, 0);
+        let served = sample(&node, "r0", 5);
+        let logged = row_after(&node, "r0", served.at_ms, later_ms, input_bytes);
+        record(&mut node, vec![served], &[0.9, 0.1]);
+        log_rows(&mut node, vec![logged]);
+        assert_eq!(
+            requests(&node),
+            1 + expected,
+            "{later_ms} ms, {input_bytes} bytes"
+        );
+    }
+}
+
 #[test]
 fn a_label_waits_for_its_prediction_and_reaches_no_later_one() {
     let mut node = with_room(5);
