@@ -5,6 +5,7 @@ Arguments: the public tables, the data directories of a researcher and a company
 
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -317,9 +318,17 @@ class Market(unittest.TestCase):
             before = post(f"{url}/infer", coded)["outputs"]
             more = rows.assign(ocean_proximity=rows.ocean_proximity.mask(rows.index % 7 == 0, "DESERT"))
             new = Model("housing", "lightgbm", more, "1.1.0")
+            sample = rows[:200]
+            log = sample[old.columns].assign(id=range(200), time="2025-03-01", prediction=old.predict(sample))
+            log.assign(label=sample.median_house_value).to_csv("served.csv", index=False)
+            columns = ["--id=id", "--time=time", "--prediction=prediction", "--label=label", "--all-inputs"]
+            run(ACME, "feedback", "log", old.name, "served.csv", *columns)
             wait("the upgrade", lambda: "roll back" in run(ACME, "status"))
             [upgrade] = [one["upgrade"] for one in json.loads(run(ACME, "list", "--json"))["releases"] if "upgrade" in one]
             self.assertEqual((upgrade["version"], upgrade["is_better"]), ("1.1.0", False))
+            self.assertIn(upgrade["compare"], run(ACME, "status"))
+            compared = json.loads(run(ACME, *shlex.split(upgrade["compare"])[1:], "--json"))
+            self.assertEqual([model["overall"]["records"] for model in compared["models"]], [200, 200])
             load = f"http://{ready['http']}/v2/repository/models/{old.name}/load"
             self.assertIn(
                 "housing-lightgbm@1.1.0", run(ACME, "search", "--dataset=housing.csv", "--label=median_house_value", "--yes")

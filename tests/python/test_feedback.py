@@ -1,14 +1,18 @@
 """Predictions are recorded under the caller's ids, get their labels later, and become a dataset."""
 
+import json
+import subprocess
 import unittest
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import numpy
 import pandas
 from people import data_folder, people, pipeline
 from sklearn.linear_model import LogisticRegression
 
 import fieldmark
+from fieldmark.program import program
 from fieldmark.recording import identify
 
 
@@ -93,6 +97,54 @@ class Logging(unittest.TestCase):
         )
         with self.assertRaisesRegex(fieldmark.FieldmarkError, "row 1: .* ambiguous"):
             node.log(broken)
+
+
+class Reusing(unittest.TestCase):
+    """Traffic of 120 requests, of which 100 have a label."""
+
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(TemporaryDirectory(ignore_cleanup_errors=True)))
+        self.home = data_folder(self.folder / "node")
+        self.node, (self.rows, self.truth) = fieldmark.Node(self.home), people(120)
+        self.model = pipeline(LogisticRegression()).fit(self.rows, self.truth)  # type: ignore[attr-defined]
+        self.node.publish(self.model, self.rows, name="risk")
+        self.ids = [f"r{at:03}" for at in range(120)]
+        self.node.predict(self.rows, "risk", id=self.ids)
+        self.node.feedback(pandas.DataFrame({"id": self.ids[:100], "label": self.truth[:100]}))
+        self.accuracy = self.model.score(self.rows[:100], self.truth[:100])
+
+    def command(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([program(), "--home", self.home, *words, "--json"], capture_output=True, text=True, check=False)
+
+    def test_an_export_is_read_by_pandas_and_evaluate_and_gets_no_second_budget(self) -> None:
+        for name in ("all.csv", "all.parquet"):
+            path = self.folder / name
+            done = self.command("feedback", "export", "risk", "--out", path)
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertEqual([json.loads(done.stdout)[count] for count in ("rows", "labelled")], [120, 100])
+            self.assertNotEqual(self.command("feedback", "export", "risk", "--out", path).returncode, 0)
+            refused = self.command("data", "add", path, "--name", "copy")
+            self.assertIn("second privacy budget", refused.stdout + refused.stderr)
+        frame = pandas.read_csv(self.folder / "all.csv").set_index("record_id").loc[self.ids]
+        self.assertEqual(frame.label[:100].tolist(), self.truth[:100].tolist())
+        self.assertEqual(frame.group.fillna("").tolist(), self.rows.group.fillna("").tolist())
+        self.assertEqual(frame["attr.prediction"].tolist(), self.model.predict(self.rows).tolist())
+        numpy.testing.assert_allclose(frame.x, self.rows.x, rtol=1e-6)
+        numpy.testing.assert_allclose(frame["attr.probability_yes"], self.model.predict_proba(self.rows)[:, 1], atol=1e-4)
+        self.assertTrue(pandas.to_datetime(frame["attr.time"]).notna().all())
+        for name in ("labelled.csv", "labelled.parquet"):
+            self.command("feedback", "export", "risk", "--labelled", "--out", self.folder / name).check_returncode()
+            self.assertAlmostEqual(self.node.evaluate(self.folder / name, "risk")[0]["overall"], self.accuracy, places=4)
+
+    def test_traffic_is_the_dataset_of_search_and_explain(self) -> None:
+        self.node.publish(pipeline(LogisticRegression(C=0.01)).fit(self.rows, self.truth), self.rows, name="rival")  # type: ignore[attr-defined]
+        done = self.command("search", "--dataset", "feedback:risk", "--yes")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        scores = [model["overall"] for model in json.loads(done.stdout)["evaluation"]["models"]]
+        self.assertEqual([score["records"] for score in scores], [100, 100])
+        self.assertAlmostEqual(max(score["value"] for score in scores), self.accuracy, places=4)
+        done = self.command("explain", "rival", "--dataset", "feedback:risk", "--record", "r007")
+        self.assertIn("r007", done.stdout, done.stderr)
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ pub(crate) struct Compress {
     /// Release, or path to a package directory such as ./digits
     #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
-    /// Evaluation data: a registered dataset, or a data file or directory
+    /// Evaluation data: a registered dataset, a data file or directory, or feedback:MODEL
     #[arg(long, value_name = "NAME|PATH")]
     pub(crate) dataset: String,
     /// Maximum score loss, in percentage points

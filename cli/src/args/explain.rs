@@ -17,7 +17,7 @@ pub(crate) struct Explain {
     /// Write a package directory or model file as a path, such as ./risk.onnx.
     #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
-    /// Registered dataset, a data file or directory, or a single image
+    /// Registered dataset, a data file or directory, a single image, or feedback:MODEL
     #[arg(long, value_name = "NAME|PATH", required_unless_present = "task")]
     pub(crate) dataset: Option<String>,
     /// Explain this record's prediction, not the dataset (repeatable)

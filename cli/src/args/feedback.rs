@@ -69,6 +69,14 @@ pub(crate) enum FeedbackAction {
                             fieldmark feedback import survey.xlsx --id request --rating stars --scale 5"
     )]
     Import(Box<Import>),
+    /// Write the stored requests to a model, with their predictions and labels, as CSV or Parquet
+    ///
+    /// Each row has the id, the inputs under their original names, and the label. The names of all other columns start with `attr.`.
+    #[command(
+        after_help = "Examples:\n  fieldmark feedback export churn --out requests.csv\n  \
+                            fieldmark feedback export churn@1.0.0 --labelled --out train.parquet"
+    )]
+    Export(Export),
     /// Record the ground truth or a rating for one prediction
     #[command(
         name = "label",
@@ -138,6 +146,22 @@ pub(crate) enum FeedbackAction {
         #[arg(long)]
         replica: bool,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    /// Served or logged model: NAME for all versions, or NAME@VERSION
+    #[arg(value_name = "MODEL")]
+    pub(crate) reference: String,
+    /// File to create, ending in .csv or .parquet
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+    /// Export only the requests that have a label
+    #[arg(long)]
+    pub(crate) labelled: bool,
+    /// Also export the requests whose input is not stored, with empty cells
+    #[arg(long)]
+    pub(crate) keep_incomplete: bool,
 }
 
 #[derive(Debug, Args)]

@@ -170,7 +170,7 @@ pub(crate) struct Search {
     /// Search terms, matched against names, summaries, tags, vendors, columns, classes and model cards [default: list all releases]
     #[arg(value_name = "TEXT")]
     pub(crate) terms: Vec<String>,
-    /// Find the models that fit this file, directory or registered dataset, and rank them on it
+    /// Find the models that fit this file, directory, registered dataset or feedback:MODEL, and rank them on it
     ///
     /// The data stays on this machine. Candidates follow from its header, and are downloaded before any value is read.
     #[arg(long, value_name = "NAME|PATH", conflicts_with = "sort")]

@@ -83,7 +83,7 @@ pub(crate) struct Rehearse {
     /// Releases, packages or model files to use instead of assumed scores
     #[arg(long, value_name = "LIST", value_delimiter = ',', requires = "data")]
     pub(crate) models: Vec<String>,
-    /// Dataset or file to run --models on
+    /// Dataset, file or feedback:MODEL to run --models on
     ///
     /// The models run once, and the records are then split among the sites.
     #[arg(long, value_name = "DATA")]

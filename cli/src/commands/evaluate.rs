@@ -4,7 +4,7 @@
 mod node;
 pub(super) mod outcome;
 pub(super) mod report;
-mod traffic;
+pub(super) mod traffic;
 
 use std::path::Path;
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use fieldmark_pipeline::{Prompting, Request, explain};
 
-use super::evaluate::outcome;
+use super::evaluate::{outcome, traffic};
 use super::host;
 use super::reading;
 use crate::args::Global;
@@ -37,6 +37,8 @@ pub(crate) fn explain(global: &Global, args: &Explain, out: &Output) -> anyhow::
         },
         ..Request::default()
     };
+    let host = host::new(global, &args.runner, out);
+    let request = traffic::prepare(global, &host, request, out)?;
     let options = explain::Explain {
         record: args.record.clone(),
         class: args.class.clone(),
@@ -51,7 +53,7 @@ pub(crate) fn explain(global: &Global, args: &Explain, out: &Output) -> anyhow::
         view: args.view.clone(),
     };
     super::audit::events::data_transfer(global, "explain", &args.send_data_to, args.dataset.as_deref())?;
-    let report = explain::explain(&host::new(global, &args.runner, out), &request, options)?;
+    let report = explain::explain(&host, &request, options)?;
     let is_permuted = report
         .overview
         .as_ref()

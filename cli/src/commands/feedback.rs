@@ -2,6 +2,7 @@
 //! except what a series reports privately.
 
 pub(super) mod check;
+mod export;
 mod first_window;
 mod import;
 pub(super) mod intake;
@@ -78,6 +79,7 @@ pub(crate) fn feedback(
     match &args.action {
         FeedbackAction::Log(args) => log::log(global, args, out),
         FeedbackAction::Import(args) => import::import(global, args, out),
+        FeedbackAction::Export(args) => export::export(global, args, out),
         FeedbackAction::Give(args) => give(global, args, out),
         FeedbackAction::Show(args) => show::show(global, args, out),
         FeedbackAction::Check(args) => check::check(global, args, out),

@@ -41,8 +41,12 @@ pub(super) fn upgrades(held: &Held) -> String {
             true => "is significantly better",
             false => "is newer, but not known to be better,",
         };
+        let compare = upgrade.compare.as_ref().map_or_else(
+            || " ".to_owned(),
+            |command| format!(" Compare both on your labelled requests first:\n  {command}\n"),
+        );
         Some(format!(
-            "\n\n{}@{} {what} than {}. A server changes when you send it SIGHUP after one of these, unless it was started with NAME@VERSION:\n  upgrade    {}\n  roll back  {}",
+            "\n\n{}@{} {what} than {}.{compare}A server changes when you send it SIGHUP after one of these, unless it was started with NAME@VERSION:\n  upgrade    {}\n  roll back  {}",
             release.name, upgrade.version, release.version, upgrade.command, upgrade.rollback
         ))
     };

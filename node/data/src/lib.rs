@@ -123,7 +123,9 @@ pub use json_file::Members;
 pub use label_names::{LabelGroup, is_negative, is_opposite, label_names, looks_like_weights};
 pub use layout::Layout;
 pub use limits::{FEATURES_MAX, GROUPS_MAX, LABELS_MAX, ROWS_MAX};
-pub use mapping::{LabelMap, Mapping, boolean, column_names, is_boolean_word, map_option, pairs_option};
+pub use mapping::{
+    LabelMap, Mapping, boolean, column_names, is_boolean_word, map_option, pairs_option, usual_column_names,
+};
 pub use matrix::Matrix;
 pub use media_sizes::{ASPECT_RATIO_MAX, FileAllowance, MediaUsage, SizeLimits};
 pub use named_roles::ColumnHeader;

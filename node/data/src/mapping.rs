@@ -137,7 +137,8 @@ impl Mapping {
     }
 
     /// A header with the new names. All are replaced at once, so two columns can be swapped.
-    pub(crate) fn renamed(&self, names: &[String]) -> Vec<String> {
+    #[must_use]
+    pub fn renamed(&self, names: &[String]) -> Vec<String> {
         let mut renamed = names.to_vec();
         for (original, new) in &self.columns {
             if let Some(name) = position(names, original).and_then(|at| renamed.get_mut(at)) {
@@ -296,12 +297,64 @@ pub fn column_names(path: &Path, options: &ReadOptions) -> BTreeSet<String> {
     table.iter().flat_map(|table| table.names()).cloned().collect()
 }
 
+/// As [`column_names`]. JSON records have no header, so only the keys that more than half of them have count.
+#[must_use]
+pub fn usual_column_names(path: &Path, options: &ReadOptions) -> Vec<String> {
+    if crate::is_label_studio(path, options) {
+        let table = format::table(path, options, Purpose::Inspection);
+        return table.map(usually_filled).unwrap_or_default();
+    }
+    match format::json_files(path).as_slice() {
+        [] => Vec::from_iter(column_names(path, options)),
+        files => options.mapping.renamed(&crate::json_file::usual_keys(files)),
+    }
+}
+
+/// The columns that have a value in more than half of the valid rows.
+fn usually_filled(mut table: Box<dyn Table>) -> Vec<String> {
+    let (mut filled, mut all) = (vec![0_u64; table.names().len()], 0_u64);
+    while let Some(row) = table.advance() {
+        match row {
+            Ok(_) => all += 1,
+            Err(error) if error.is_of_row() => continue,
+            Err(_) => break,
+        }
+        for (at, count) in filled.iter_mut().enumerate() {
+            *count += u64::from(table.cell(at) != Cell::Missing);
+        }
+    }
+    let usual = table
+        .names()
+        .iter()
+        .zip(filled)
+        .filter(|(_, count)| 2 * *count > all);
+    usual.map(|(name, _)| name.clone()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const TABLE: &str =
         "Nr,status,a,b\n1,1.0,1,10\n2,2,2,20\n3,False,3,30\n4,,4,40\n5,other,5,50\n6,open,6,60\n";
+
+    #[test]
+    fn a_key_of_one_json_record_is_not_a_usual_column() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("rows.jsonl");
+        let usual = "{\"Nr\": 1, \"age\": 30}\n".repeat(3);
+        for other in [
+            "",
+            "{\"Nr\": 2, \"age\": 40, \"hiv\": 1}\n",
+            "{\"text\": \"a\"}\n",
+        ] {
+            for text in [format!("{other}{usual}"), format!("{usual}{other}")] {
+                std::fs::write(&path, &text).unwrap();
+                let names = usual_column_names(&path, &options(&[("Nr", "id")], &[]));
+                assert_eq!(names, ["id", "age"], "{text}");
+            }
+        }
+    }
 
     fn options(columns: &[(&str, &str)], labels: &[(&str, &str)]) -> ReadOptions {
         let map = |pairs: &[(&str, &str)]| {

@@ -1,19 +1,21 @@
-//! `evaluate --dataset feedback:NAME`: the labelled requests to a served model.
+//! `--dataset feedback:NAME` in local commands: the labelled requests to a served model.
 
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_node::services::traffic::dataset::{self, PREFIX, Purpose, has_queued};
+use fieldmark_node_data::ReadOptions;
 use fieldmark_package::Package;
-use fieldmark_pipeline::{Context, Request};
+use fieldmark_pipeline::candidates::Outline;
+use fieldmark_pipeline::{Context, Request, is_path};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 
 use crate::args::Global;
-use crate::client::Client;
-use crate::commands::{feedback, releases};
+use crate::client::{Client, encoded};
+use crate::commands::{feedback, pull, releases};
 use crate::output::Output;
 
 /// If the request names recorded traffic, makes it read the store.
-pub(super) fn prepare(
+pub(in crate::commands) fn prepare(
     global: &Global,
     host: &Context,
     request: Request,
@@ -30,21 +32,6 @@ pub(super) fn prepare(
     let client = Client::connect(global).ok();
     let spinner = out.spinner("reading the labelled requests");
     client.as_ref().map(feedback::catch_up).transpose()?;
-    let manifest = |id: &RecordId| match &client {
-        Some(client) => {
-            let release = client
-                .get::<ReleaseDetail>(&format!("releases/{id}"))
-                .ok()?
-                .into_read();
-            release.restricted_manifest.or(release.manifest)
-        }
-        None => std::fs::read_to_string(
-            releases::laid_out(global, &id.to_string())
-                .ok()?
-                .join("fieldmark.toml"),
-        )
-        .ok(),
-    };
     let (home, store) = feedback::stored(global)?;
     let classes = |named: &String| {
         let package =
@@ -55,9 +42,55 @@ pub(super) fn prepare(
         has_queued: client.is_none() && has_queued(home.path()),
         replays_chats: !is_packaged && !request.models.is_empty() && request.prompting.tasks.is_empty(),
         classes: &|| request.models.iter().find_map(classes).unwrap_or_default(),
-        manifest: &manifest,
+        manifest: &|id| manifest(global, client.as_ref(), id),
     };
     let prepared = dataset::open(Box::new(store), model, &purpose, request.clone());
     spinner.finish_and_clear();
-    prepared
+    let prepared = prepared?;
+    if let Some(client) = &client {
+        cache_versions(client, &request.models, out)?;
+    }
+    Ok(prepared)
+}
+
+/// The outline of the requests to a model, for a search.
+pub(in crate::commands) fn outline(
+    global: &Global,
+    client: &Client,
+    model: &str,
+    options: &ReadOptions,
+) -> anyhow::Result<Outline> {
+    feedback::catch_up(client)?;
+    let (_, store) = feedback::stored(global)?;
+    dataset::outline(&store, model, &|id| manifest(global, Some(client), id), options)
+}
+
+/// Downloads the stated versions into the cache. A comparison comes before an upgrade, so it must not change what a server loads.
+fn cache_versions(client: &Client, models: &[String], out: &Output) -> anyhow::Result<()> {
+    for name in models.iter().filter(|name| name.contains('@') && !is_path(name)) {
+        // The pipeline reports a name that is not a release.
+        if let Ok(release) = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))
+            && release.missing_to_run().is_some()
+        {
+            pull::cache(client, &release.row, out)?;
+        }
+    }
+    Ok(())
+}
+
+/// The text of a release's manifest.
+pub(in crate::commands) fn manifest(
+    global: &Global,
+    client: Option<&Client>,
+    id: &RecordId,
+) -> Option<String> {
+    let Some(client) = client else {
+        let directory = releases::laid_out(global, &id.to_string()).ok()?;
+        return std::fs::read_to_string(directory.join("fieldmark.toml")).ok();
+    };
+    let release = client
+        .get::<ReleaseDetail>(&format!("releases/{id}"))
+        .ok()?
+        .into_read();
+    release.restricted_manifest.or(release.manifest)
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use fieldmark_api::node::Status;
 use fieldmark_api::releases::{DataOutline, Matches, NearMiss, ReleaseDetail, ReleaseRow};
 use fieldmark_eval::conclusion::{is_unranked, ranked};
+use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_node_core::kernel::company_policy::Subject;
 use fieldmark_node_data::{TargetKind, alike};
 use fieldmark_pipeline::Request;
@@ -19,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::args::{Global, Search};
 use crate::client::Client;
-use crate::commands::evaluate::report;
+use crate::commands::evaluate::{report, traffic};
 use crate::commands::reading;
 use crate::commands::{host, policy, pull};
 use crate::failure::Failure;
@@ -87,10 +88,10 @@ pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output
         metrics: args.metrics.options(),
         ..Request::default()
     };
-    let outline = candidates::outline(&*host, dataset, &request.reading)?;
-    if outline.is_from_records {
-        out.warning("JSON has no header, so a key in a single record can decide which models are downloaded, which peers see");
-    }
+    let outline = match dataset.strip_prefix(PREFIX) {
+        Some(model) => traffic::outline(global, &client, model, &request.reading)?,
+        None => candidates::outline(&*host, dataset, &request.reading)?,
+    };
     let label = outline.label;
     let outline = DataOutline {
         columns: outline.columns,
@@ -117,7 +118,8 @@ pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output
                 Err(error) => found.leave_out(row, causes(&error)),
             }
         }
-        let ranking = (!request.models.is_empty()).then(|| candidates::rank(&host, &request));
+        let ranking = (!request.models.is_empty())
+            .then(|| candidates::rank(&host, &traffic::prepare(global, &host, request, out)?));
         evaluated = conclude(
             ranking.transpose()?.unwrap_or_default(),
             &best,

@@ -7,7 +7,7 @@ use fieldmark_node_core::series::contributor;
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, edges};
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, SliceRule, TargetKind, alike, open_with};
 use fieldmark_pipeline::models::Models;
-use fieldmark_pipeline::{Host, data as source};
+use fieldmark_pipeline::{Host, Request, data as source};
 use fieldmark_protocol::task::Extra;
 
 use crate::args::Global;
@@ -43,10 +43,20 @@ pub(crate) fn answers(
     let mut extra = Draft(&spec).extra()?;
     let spinner = out.spinner("loading the models");
     let host = host::new(global, &RunnerArgs::default(), out);
+    let request = Request {
+        models: models.to_vec(),
+        dataset: Some(data.to_owned()),
+        ..Request::default()
+    };
+    let request =
+        spinner.suspend(|| crate::commands::evaluate::traffic::prepare(global, &host, request, out))?;
     let models = Models::find(&host, models, &spinner)?;
     models.releases().try_for_each(contributor::counts)?;
     spinner.set_message(format!("reading {data}"));
-    let (file, sample) = read(&*host, data, &extra, &models)?;
+    let (file, sample) = match request.reading.rows.is_some() {
+        true => source::found(data, request.reading, &models.signatures())?,
+        false => read(&*host, data, &extra, &models)?,
+    };
     let mut notes = sample.listed_notes();
     let (file, more) = completed(file, (data, column), &spec, &models)?;
     notes.extend(more);

@@ -62,6 +62,9 @@ pub struct Upgrade {
     pub version: String,
     /// Whether trusted committees found each version since the stored one significantly better than its parent.
     pub is_better: bool,
+    /// The command that compares both versions on this node's traffic, if requests to the model are stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compare: Option<String>,
     /// The command that upgrades.
     pub command: String,
     /// The command that rolls back.

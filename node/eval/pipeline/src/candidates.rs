@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use fieldmark_node_data::{ReadOptions, alike, column_names, has_encoded_images};
+use fieldmark_node_data::{ReadOptions, alike, has_encoded_images, usual_column_names};
 use fieldmark_prediction::{Signature, Takes};
 use fieldmark_results::{CommandError, Evaluated};
 
@@ -28,11 +28,26 @@ pub struct Outline {
     pub label: Option<String>,
     pub has_texts: bool,
     pub has_images: bool,
-    /// Whether the columns are the keys of JSON records, so that a single record can add one.
-    pub is_from_records: bool,
 }
 
-/// The outline of a registered dataset or a path. No value of a record has an influence on it, but the keys of JSON records do.
+impl Outline {
+    /// Of a table with these columns, after renaming.
+    #[must_use]
+    pub fn of_columns(mut columns: Vec<String>, options: &ReadOptions) -> Self {
+        let is_label = |column: &mut String| options.label.as_ref().is_some_and(|label| alike(column, label));
+        let label = columns.extract_if(.., is_label).last();
+        let is_text = |column: &String| TEXT_NAMES.iter().any(|name| alike(column, name));
+        Self {
+            has_texts: options.text.is_some() || columns.iter().any(is_text),
+            has_images: false,
+            columns,
+            label,
+        }
+    }
+}
+
+/// The outline of a registered dataset or a path. No value of a record has an influence on it, and of JSON only the keys that
+/// most records have.
 ///
 /// # Errors
 /// It does not exist, or is neither a table nor images.
@@ -47,7 +62,7 @@ pub fn outline(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Res
             ..Outline::default()
         });
     }
-    let mut columns = Vec::from_iter(column_names(&path, &options));
+    let columns = usual_column_names(&path, &options);
     if columns.is_empty() {
         // The reader knows why.
         let cause = fieldmark_node_data::open_with(&path, &options)
@@ -56,16 +71,7 @@ pub fn outline(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Res
         let cause = cause.unwrap_or_else(|| format!("{name} has neither named columns nor image files"));
         return Err(CommandError::new("invalid", cause).into());
     }
-    let is_label = |column: &mut String| options.label.as_ref().is_some_and(|label| alike(column, label));
-    let label = columns.extract_if(.., is_label).last();
-    let is_text = |column: &String| TEXT_NAMES.iter().any(|name| alike(column, name));
-    Ok(Outline {
-        has_texts: options.text.is_some() || columns.iter().any(is_text),
-        has_images: false,
-        is_from_records: fieldmark_node_data::is_json(&path),
-        columns,
-        label,
-    })
+    Ok(Outline::of_columns(columns, &options))
 }
 
 /// The result for the models of a request that could be scored.

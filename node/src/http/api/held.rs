@@ -14,10 +14,12 @@ use fieldmark_api::releases::{
 use fieldmark_ledger::catalogue::{self, ReleaseView, ResolveError};
 use fieldmark_ledger::identity;
 use fieldmark_node_core::io::{Command, RegistryCommand, Reply};
-use fieldmark_node_core::{registry::blobs, registry::inventory, series::campaigns};
+use fieldmark_node_core::{registry::blobs, registry::inventory, series::campaigns, served};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::shell_quoted;
+use fieldmark_results::traffic::{ServedModel, ServedOutput};
 use fieldmark_store::BlobHash;
 
 use super::extract::{Json, JsonResult, Path, Query};
@@ -27,6 +29,7 @@ use crate::inference::runners::laid_out;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::releases::held_bytes;
+use crate::services::traffic::dataset::PREFIX;
 
 /// Longest time for asking who holds a release: what peers are given, and some for the machines.
 const HOLDERS_MAX: Duration = Duration::from_millis(blobs::ANSWERS_MS + 2_000);
@@ -132,8 +135,22 @@ fn upgrade(store: &dyn Read, view: &ReleaseView, handle: &NodeHandle) -> Result<
     Ok(Some(Upgrade {
         version: latest.release.version.clone(),
         is_better: step.is_some(),
+        compare: comparison(store, view, &latest)?,
         command: pull(&latest),
         rollback: pull(view),
+    }))
+}
+
+/// The command that evaluates both versions on the requests to any version of their model.
+fn comparison(store: &dyn Read, held: &ReleaseView, latest: &ReleaseView) -> Result<Option<String>, Failure> {
+    let models = served::traffic::models(store)?;
+    let own = models.iter().find(|model| model.id == held.id);
+    let model = own.or_else(|| models.iter().find(|model| model.name == held.release.name));
+    let is_dataset = |model: &&ServedModel| matches!(model.output, ServedOutput::Text | ServedOutput::Value);
+    Ok(model.filter(is_dataset).map(|model| {
+        let [old, new] = [held, latest].map(|view| shell_quoted(&catalogue::resolve::exact(view)));
+        let dataset = shell_quoted(&format!("{PREFIX}{}", model.name));
+        format!("fieldmark evaluate {old} {new} --dataset {dataset}")
     }))
 }
 

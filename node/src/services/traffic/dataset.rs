@@ -1,9 +1,11 @@
-//! The labelled requests to a model as a dataset, for `evaluate --dataset feedback:NAME`.
+//! The labelled requests to a model as a dataset, for `--dataset feedback:NAME` in local commands.
 //!
 //! The pipeline reads each row from the store when it needs it, so no copy outlives an erasure. The dataset is never registered, so it
 //! has no privacy budget and cannot enter a challenge.
 
 mod cells;
+pub mod export;
+mod outline;
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -28,7 +30,7 @@ use fieldmark_prompts::chat::{self, Chat};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::{Manifest, TEXT_PAIR};
 use fieldmark_protocol::{RecordId, ServedId, text};
-use fieldmark_results::traffic::{ServedModel, ServedOutput};
+use fieldmark_results::traffic::{ServedModel, ServedOutput, request_row};
 use fieldmark_results::{Sample, TrafficWarning};
 use fieldmark_spool::Spool;
 use fieldmark_tensors::{Tensor, packed};
@@ -37,6 +39,8 @@ use super::chat::{missing_context, strip};
 use super::labelling::Labels;
 use super::{classes, columns};
 use crate::home::now_ms;
+
+pub use outline::outline;
 
 /// What the name of such a dataset starts with.
 pub const PREFIX: &str = "feedback:";
@@ -57,6 +61,7 @@ const NO_INPUT: &str = "their input is not stored (it was not logged, was too la
 const NO_NUMBER: &str = "their label is not a number";
 const NO_CLASS: &str = "they were only marked as incorrect, so their class is unknown";
 const OTHER_INPUTS: &str = "they were sent to a version with other inputs or image preprocessing";
+const SHADOWED: &str = "they were sent to several versions at once, and count once";
 
 /// The evaluation that a dataset is read for.
 pub struct Purpose<'a> {
@@ -89,6 +94,20 @@ pub(crate) fn no_traffic<'n>(name: &str, known: impl Iterator<Item = &'n str>) -
             known.join(", ")
         ),
     }
+}
+
+/// The versions that a name selects, of which there is at least one.
+fn versions(store: &dyn Read, name: &str) -> anyhow::Result<Vec<ServedModel>> {
+    let (named, others): (Vec<_>, Vec<_>) = view::models(store)?
+        .into_iter()
+        .partition(|model| is_named(model, name));
+    if named.is_empty() {
+        let known = Vec::from_iter(others.iter().map(ServedModel::title));
+        return Err(
+            CommandError::new("not-found", no_traffic(name, known.iter().map(String::as_str))).into(),
+        );
+    }
+    Ok(named)
 }
 
 /// Removes the copies of traffic that killed evaluations of versions up to 0.4.0 left. Those in use are locked.
@@ -423,7 +442,7 @@ struct Converter {
 
 impl Converter {
     fn new(store: Box<dyn Read + Send + Sync>, selection: Selection, purpose: &Purpose<'_>) -> Option<Self> {
-        let signatures = signatures(&selection, purpose.manifest);
+        let signatures = signatures(selection.models.values(), purpose.manifest);
         let latest = selection.requests.last()?.1;
         let declared = signatures.get(&latest).into_iter().flat_map(Signature::columns);
         let logged = selection.logged.iter().map(|(name, _)| name.clone());
@@ -484,7 +503,8 @@ impl Converter {
         let cells = match tensors.as_deref().and_then(columns::of) {
             Some(named) => Ok(self.selection.logged_cells(named)),
             None => cells::stored(tensors, kept.input.as_ref())
-                .map_or(Err(NO_INPUT), |stored| cells::of(stored, inputs(&kept.release))),
+                .map_or(Err(NO_INPUT), |stored| cells::of(stored, inputs(&kept.release)))
+                .map(|own| cells::for_version(own, inputs(&kept.release), inputs(&self.latest))),
         };
         if self.replays_chats
             && cells.is_ok()
@@ -535,9 +555,18 @@ impl Converter {
         let mut rows = Rows::default();
         let mut skipped = BTreeMap::<&str, usize>::new();
         let mut ids = HashSet::new();
+        let mut occasions = BTreeMap::new();
         let mut failed = 0;
         for (RequestOrder { id: request, .. }, _) in self.selection.requests.iter().rev() {
             let kept = self.request(request)?;
+            let occasion = (request_row(request), kept.at_ms);
+            if occasions
+                .get(&occasion)
+                .is_some_and(|version| *version != kept.release)
+            {
+                *skipped.entry(SHADOWED).or_default() += 1;
+                continue;
+            }
             // The latest prediction of an id that recurs keeps it.
             let mut id = record_id(&kept);
             while ids.contains(&id) {
@@ -548,6 +577,9 @@ impl Converter {
                     rows.has_gaps |= row.iter().any(|(_, cell)| matches!(cell, Cell::Number(None)));
                     failed += usize::from(kept.is_unanswered);
                     ids.insert(id.clone());
+                    if self.selection.models.len() > 1 {
+                        occasions.insert(occasion, kept.release);
+                    }
                     rows.requests.push((*request, id));
                 }
                 Ok(_) if kept.release == self.latest && self.selection.logged.is_empty() => anyhow::bail!(
@@ -612,15 +644,15 @@ impl Converter {
 }
 
 /// The signatures of the served models. That of a release which only `infer` ran comes from `of_release`.
-fn signatures(
-    selection: &Selection,
+fn signatures<'m>(
+    models: impl Iterator<Item = &'m ServedModel>,
     of_release: &dyn Fn(&RecordId) -> Option<String>,
 ) -> BTreeMap<RecordId, Signature> {
     let signature = |model: &ServedModel| {
         let manifest = model.manifest.clone().or_else(|| of_release(&model.id))?;
         Some((model.id, Signature::of(&Manifest::parse(&manifest).ok()?)))
     };
-    selection.models.values().filter_map(signature).collect()
+    models.filter_map(signature).collect()
 }
 
 /// Makes a request read the labelled requests to `name` or `name@version` from a store, which must not change.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::Context as _;
-use fieldmark_node_data::{DatasetFile, Source, open_with};
+use fieldmark_node_data::{DatasetFile, ReadOptions, Source, open_with};
 use fieldmark_package::{CalibratedOn, Package};
 use fieldmark_pipeline::Host;
 use fieldmark_pipeline::unlabelled::{self, Opened};
@@ -55,12 +55,16 @@ impl Data {
         args: &Compress,
         model: &Signature,
     ) -> anyhow::Result<Self> {
+        // The options of recorded traffic hold its rows, which must not stand in for another dataset.
+        let is_other = args.request.reading.rows.is_some() && name != args.dataset();
+        let plain = ReadOptions::default();
+        let reading = if is_other { &plain } else { &args.request.reading };
         let Opened {
             file,
             notes,
             has_labels,
             laid_out,
-        } = unlabelled::open(host, (name, &args.request.reading), model)?;
+        } = unlabelled::open(host, (name, reading), model)?;
         let preparation = Preparation::new(model, &DatasetSchema::of(&file)).map_err(|error| {
             CommandError::new(
                 "invalid",

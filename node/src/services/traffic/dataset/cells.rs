@@ -144,6 +144,25 @@ pub(super) fn of(mut stored: Stored, inputs: &[Input]) -> Result<Vec<(String, Ce
     Ok(cells)
 }
 
+/// The cells of a request to a version with the inputs `own`, in the columns and order of another version. Only columns that both
+/// versions name can be matched.
+pub(super) fn for_version(
+    mut cells: Vec<(String, Cell)>,
+    own: &[Input],
+    other: &[Input],
+) -> Vec<(String, Cell)> {
+    let are_named =
+        |inputs: &[Input]| !inputs.is_empty() && inputs.iter().all(|input| !input.columns.is_empty());
+    if std::ptr::eq(own, other) || !are_named(own) || !are_named(other) {
+        return cells;
+    }
+    let wanted = Vec::from_iter(other.iter().flat_map(|input| &input.columns));
+    let place = |name: &String| wanted.iter().position(|column| *column == name);
+    cells.retain(|(name, _)| place(name).is_some() || name == TEXT && wanted.len() == 1);
+    cells.sort_by_cached_key(|(name, _)| place(name).unwrap_or(usize::MAX));
+    cells
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -192,6 +211,29 @@ mod tests {
         };
         let expected = ["message", TEXT].map(|name| (name.to_owned(), Cell::Text(Some("Hi".into()))));
         assert_eq!((row("Hi"), row(" ")), (Ok(expected.to_vec()), Err(NO_VALUE)));
+    }
+
+    #[test]
+    fn a_request_to_an_earlier_version_gets_the_columns_of_a_later_one() {
+        let inputs = |columns: &[&str]| {
+            [Input {
+                name: "features".into(),
+                datatype: "FP32".into(),
+                shape: vec![-1, 3],
+                columns: columns.iter().map(|name| (*name).to_owned()).collect(),
+                categories: [].into(),
+                picture: None,
+            }]
+        };
+        let earlier = inputs(&["age", "zip", "income"]);
+        let row = cells(Tensor::fp32("features", [1, 3], &[1.0, 2.0, 3.0]), &earlier).unwrap();
+        let expected =
+            [("income", 3.0), ("age", 1.0)].map(|(name, value)| (name.to_owned(), Cell::Number(Some(value))));
+        assert_eq!(
+            for_version(row.clone(), &earlier, &inputs(&["income", "age"])),
+            expected
+        );
+        assert_eq!(for_version(row.clone(), &earlier, &inputs(&[])), row);
     }
 
     #[test]
