@@ -430,7 +430,7 @@ impl Postprocessing {
             (class, _) => json!([{ "label": class.text(), "score": null }]),
         };
         Ok(vec![match data {
-            DataKind::Texts => Predicted::Labels(labels),
+            DataKind::Texts => Predicted::Labels(serde_json::value::to_raw_value(&labels).map_err(unusable)?),
             _ => Predicted::Json(labels),
         }])
     }
@@ -529,6 +529,7 @@ mod tests {
         let [Predicted::Labels(labels)] = answer.as_slice() else {
             panic!("no labels");
         };
+        let labels: Value = serde_json::from_str(labels.get()).unwrap();
         assert_eq!([&labels[0]["score"], &labels[1]["score"]], [0.5, 0.5]);
     }
 }

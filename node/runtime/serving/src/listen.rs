@@ -157,8 +157,8 @@ async fn converse(stream: TcpStream, face: Face, options: &ServerOptions, stop: 
     let opened = Arc::new(opened);
     let worked_on = Arc::clone(&opened);
     let service = service_fn(move |request: Request<Incoming>| {
-        let (router, opened) = (router.clone(), Arc::clone(&worked_on));
-        async move { opened.busy(answer(router, request)).await }
+        let router = router.clone();
+        Arc::clone(&worked_on).busy(request.map(Body::new), move |request| answer(router, request))
     });
     let mut builder = Builder::new(TokioExecutor::new());
     builder
@@ -182,19 +182,20 @@ async fn converse(stream: TcpStream, face: Face, options: &ServerOptions, stop: 
         builder.http1_only()
     };
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = stop.wait() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-        () = opened.asked_to_leave() => {
-            if opened.is_silent() {
-                return;
+    let ended = loop {
+        tokio::select! {
+            ended = connection.as_mut() => break ended,
+            () = stop.wait() => {
+                connection.as_mut().graceful_shutdown();
+                break connection.as_mut().await;
             }
-            // What was begun is answered; an idle connection ends at once.
-            connection.as_mut().graceful_shutdown();
-            connection.await
+            () = opened.asked_to_leave() => {
+                if opened.is_expendable() {
+                    return;
+                }
+                // What was begun is answered, unless it stalls later; an idle connection ends at once.
+                connection.as_mut().graceful_shutdown();
+            }
         }
     };
     if let Err(error) = ended {
@@ -239,7 +240,7 @@ async fn establish(
 
 fn answer(
     router: Router,
-    request: Request<Incoming>,
+    request: Request<Body>,
 ) -> impl Future<Output = Result<axum::response::Response, Infallible>> {
-    router.oneshot(request.map(Body::new))
+    router.oneshot(request)
 }

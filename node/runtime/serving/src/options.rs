@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use crate::memory::Memory;
+use crate::memory::{BodyMemory, Memory};
 use crate::{Failure, FeedbackStore, Page, Repository, Tls, Upstream};
 
 /// Uploads of labels or predictions that are stored at once. Each occupies a thread, of which inference needs some too.
@@ -38,9 +38,11 @@ pub struct ServerOptions {
     pub body_bytes_max: usize,
     /// Memory for the bodies of all requests at once. Default: 1 GiB; at most 16 TiB.
     pub bodies_bytes_max: usize,
+    /// That memory, which all faces with clones of these options share.
+    pub bodies: BodyMemory,
     /// Longest time for a request's body to arrive, and for an answer to be read on. Default: 60 s.
     pub body_timeout: Duration,
-    /// Connections at a time; for the next the one leaves that has been idle longest, and it waits where none is.
+    /// Connections at a time. The next one replaces a stalled upload or the longest idle connection, and waits if there is neither.
     /// Default: 1,024.
     pub connections_max: usize,
     /// Longest time for a request's head to arrive, from its first byte or from the start of a new connection. Default: 60 s.
@@ -66,6 +68,7 @@ impl Default for ServerOptions {
             page: None,
             body_bytes_max: 64 << 20,
             bodies_bytes_max: 1 << 30,
+            bodies: BodyMemory::default(),
             body_timeout: Duration::from_secs(60),
             connections_max: 1024,
             head_timeout: Duration::from_secs(60),
@@ -90,7 +93,7 @@ impl Shared {
     pub(crate) fn new(repository: Repository, options: ServerOptions) -> Self {
         Self {
             repository,
-            memory: Memory::new(options.bodies_bytes_max),
+            memory: options.bodies.with_limit(options.bodies_bytes_max),
             decoding: Arc::new(Semaphore::new(DECODING_MAX)),
             labelling: Arc::new(Semaphore::new(LABELLING_MAX)),
             options: Arc::new(options),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fieldmark_tensors::Tensor;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::request::shown;
@@ -82,8 +83,9 @@ pub enum Predicted {
     Vector(Vec<f32>),
     /// The relevance of a passage.
     Score(f64),
-    /// The labels of a text with their scores, which Hugging Face returns as a batch even for one text.
-    Labels(Value),
+    /// The labels of a text with their scores, which Hugging Face returns as a batch even for one text. They are JSON already,
+    /// because a `Value` takes ten times the memory.
+    Labels(Box<RawValue>),
     Transcript {
         text: String,
     },

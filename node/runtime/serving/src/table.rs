@@ -1,6 +1,7 @@
 //! Serving a table model by column name. Its preprocessing belongs to evaluation, which supplies it as a [`Table`].
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::{Arc, Once};
 
 use fieldmark_tensors::{Datatype, Tensor};
@@ -111,14 +112,15 @@ pub trait Table: fmt::Debug + Send + Sync {
     /// The model was imported from MLflow, whose server would return something else.
     fn check_params(&self, params: &[String]) -> Result<(), Failure>;
 
-    /// The fields of a response about so many rows: `predictions`, and for a classifier `classes` with `probabilities` or `scores`.
+    /// The fields of a response: `predictions`, and for a classifier `classes` with `probabilities` or `scores`. `outputs` has only
+    /// these `rows` of the request. Every field but `classes` is a list with an item for each row, or an object of such lists.
     ///
     /// # Errors
     /// The outputs are unusable.
     fn predictions(
         &self,
         outputs: &[Tensor],
-        rows: usize,
+        rows: Range<usize>,
         layout: Layout,
     ) -> Result<Map<String, Value>, Failure>;
 }

@@ -62,4 +62,4 @@ pub use limits::{Limits, default_threads};
 pub use probe::{probe_gpu, probe_runtime};
 pub use runner::{Generator, Runner};
 pub use status::{EscapeCheck, Pause, RunnerState, RunnerStatus};
-pub use worker::{ChunkResult, ForwardResult, STATELESS_STRING_BYTES_MAX};
+pub use worker::{ChunkResult, ForwardResult, STATELESS_STRING_BYTES_MAX, output_bytes_max};

@@ -440,9 +440,15 @@ impl Worker {
     }
 }
 
+/// The most bytes of one request's outputs that a runner can return in `arena`.
+#[must_use]
+pub fn output_bytes_max(arena: &Arena) -> usize {
+    usize::try_from(arena.bytes()).unwrap_or(0) / WINDOW_PART
+}
+
 /// Room for the outputs of one request: a part of the arena, less if it is crowded, none if it is full.
 fn window(arena: &Arena) -> Option<Region> {
-    let mut bytes = usize::try_from(arena.bytes()).ok()? / WINDOW_PART;
+    let mut bytes = output_bytes_max(arena);
     while bytes >= WINDOW_BYTES_MIN {
         if let Some(region) = arena.allocate(bytes) {
             return Some(region);

@@ -1,5 +1,7 @@
 //! The response to rows: classes and probabilities only where the model states them, and otherwise its raw output.
 
+use std::ops::Range;
+
 use fieldmark_prediction::{Decoder, Prediction, Signature};
 use fieldmark_protocol::manifest::{Mlflow, Returned, Role};
 use fieldmark_serving::{Failure, Kind, Layout};
@@ -46,7 +48,7 @@ impl Responder {
     pub(super) fn fields(
         &self,
         outputs: &[Tensor],
-        rows: usize,
+        rows: &Range<usize>,
         layout: Layout,
     ) -> Result<Map<String, Value>, Failure> {
         let mut fields = Map::new();
@@ -86,20 +88,21 @@ impl Responder {
     fn classify(
         &self,
         outputs: &[Tensor],
-        rows: usize,
+        rows: &Range<usize>,
         fields: &mut Map<String, Value>,
     ) -> Result<Value, Failure> {
-        let decoded = self.decoder.decode(outputs, rows).map_err(unusable)?;
-        if decoded.len() != rows {
+        let count = rows.len();
+        let decoded = self.decoder.decode(outputs, count).map_err(unusable)?;
+        if decoded.len() != count {
             return Err(unusable(format_args!(
-                "expected {rows} predictions, found {}",
+                "expected {count} predictions, found {}",
                 decoded.len()
             )));
         }
         let is_invalid =
             |one: &Prediction| one.is_invalid() || one.numbers().iter().any(|number| !number.is_finite());
         if let Some(at) = decoded.iter().position(is_invalid) {
-            return Err(not_finite(at));
+            return Err(not_finite(rows.start + at));
         }
         let classes = self.classes();
         let predicted = |prediction: &Prediction| match prediction {
@@ -122,7 +125,7 @@ impl Responder {
             other => json!(other.text()),
         };
         let predictions = decoded.iter().map(predicted).collect();
-        if let Some((key, scores)) = self.scores(outputs, &decoded)? {
+        if let Some((key, scores)) = self.scores(outputs, rows, &decoded)? {
             fields.insert("classes".to_owned(), classes.into());
             fields.insert(key.to_owned(), scores);
         }
@@ -133,6 +136,7 @@ impl Responder {
     fn scores(
         &self,
         outputs: &[Tensor],
+        rows: &Range<usize>,
         decoded: &[Prediction],
     ) -> Result<Option<(&'static str, Value)>, Failure> {
         let derived = |prediction: &Prediction| match prediction {
@@ -147,7 +151,7 @@ impl Responder {
             (_, Some(scores)) => scores,
             (_, None) => return Ok(None),
         };
-        let mut rows = by_row(find(outputs, name)?, decoded.len())?;
+        let mut rows = by_row(find(outputs, name)?, rows)?;
         if role != Some(Role::Probabilities) {
             return Ok(Some(("scores", rows.into())));
         }
@@ -184,7 +188,9 @@ fn find<'t>(outputs: &'t [Tensor], name: &str) -> Result<&'t Tensor, Failure> {
 }
 
 /// The values of an output for each row.
-fn by_row(output: &Tensor, rows: usize) -> Result<Vec<Vec<Value>>, Failure> {
+fn by_row(output: &Tensor, rows: &Range<usize>) -> Result<Vec<Vec<Value>>, Failure> {
+    let first_row = rows.start;
+    let rows = rows.len();
     let all = values::data(output).map_err(unusable)?;
     let counts_rows = output
         .shape
@@ -205,7 +211,7 @@ fn by_row(output: &Tensor, rows: usize) -> Result<Vec<Vec<Value>>, Failure> {
         .position(Value::is_null)
         .filter(|_| output.datatype != Datatype::Bytes)
     {
-        Some(at) => Err(not_finite(at / width)),
+        Some(at) => Err(not_finite(first_row + at / width)),
         None => Ok(all.chunks(width).map(<[Value]>::to_vec).collect()),
     }
 }
@@ -216,7 +222,7 @@ fn unwrapped(values: Vec<Value>) -> Value {
 }
 
 /// The rows of an output as nested lists of its shape.
-fn shaped(output: &Tensor, rows: usize) -> Result<Vec<Value>, Failure> {
+fn shaped(output: &Tensor, rows: &Range<usize>) -> Result<Vec<Value>, Failure> {
     let mut values = by_row(output, rows)?.concat();
     for size in output.shape.iter().skip(1).rev() {
         let size = usize::try_from(*size).unwrap_or(1).max(1);
@@ -226,12 +232,12 @@ fn shaped(output: &Tensor, rows: usize) -> Result<Vec<Value>, Failure> {
 }
 
 /// As MLflow's ONNX flavor: a record of the outputs for each row of a data frame, and otherwise each output's tensor.
-fn named(outputs: &[Tensor], rows: usize, layout: Layout) -> Result<Value, Failure> {
+fn named(outputs: &[Tensor], rows: &Range<usize>, layout: Layout) -> Result<Value, Failure> {
     if layout == Layout::Tensors {
         let entry = |output: &Tensor| Ok((output.name.clone(), Value::from(shaped(output, rows)?)));
         return outputs.iter().map(entry).collect();
     }
-    let mut records = vec![Map::new(); rows];
+    let mut records = vec![Map::new(); rows.len()];
     for output in outputs {
         for (record, values) in records.iter_mut().zip(by_row(output, rows)?) {
             record.insert(output.name.clone(), unwrapped(values));
@@ -263,7 +269,7 @@ mod tests {
         );
         let responder = Responder::new(&Signature::of(&Manifest::parse(&text).unwrap()));
         let outputs = [Tensor::fp32("y", [1, width], values)];
-        responder.fields(&outputs, 1, Layout::Frame).unwrap().into()
+        responder.fields(&outputs, &(0..1), Layout::Frame).unwrap().into()
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The rows of a request, through the [`Preparation`] that `evaluate` uses.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use fieldmark_node_data::{DataKind, View, is_gap, match_columns, shortest_form};
 use fieldmark_prediction::{DatasetSchema, Preparation, Record, RecordError, Signature, Takes};
@@ -312,9 +313,9 @@ impl Table for ServedTable {
     fn predictions(
         &self,
         outputs: &[Tensor],
-        rows: usize,
+        rows: Range<usize>,
         layout: Layout,
     ) -> Result<Map<String, Value>, Failure> {
-        self.responder.fields(outputs, rows, layout)
+        self.responder.fields(outputs, &rows, layout)
     }
 }

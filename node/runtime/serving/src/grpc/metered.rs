@@ -1,22 +1,25 @@
 //! The body of a gRPC request while it arrives: its unfinished message is counted in the memory of all bodies, and
-//! bounded in time.
+//! bounded in time. A response is counted there until it is sent.
 //!
 //! A message is put together in memory before a method sees it; many half-sent ones would take memory that nobody
 //! counted. The whole ones of a stream are the method's to count: they are taken out before more is read.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use http_body_util::BodyExt as _;
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::memory::Reservation;
+use crate::memory::{COUNTED_BYTES_MIN, Memory, Reservation, counted};
 use crate::options::Shared;
 use crate::{Failure, Kind};
 
@@ -113,7 +116,26 @@ pub(super) async fn meter(State(shared): State<Shared>, request: Request, next: 
             held: shared.memory.reserve(),
         })
     });
-    next.run(request).await
+    let response = next.run(request).await;
+    let memory = shared.memory;
+    response.map(|body| Body::new(body.map_frame(move |frame| unsent(frame, &memory))))
+}
+
+/// Counts a frame of a response until the client has read it. If it does not fit, the response ends with that status.
+fn unsent(frame: Frame<Bytes>, memory: &Memory) -> Frame<Bytes> {
+    let bytes = frame.data_ref().map_or(0, Bytes::len);
+    if bytes < COUNTED_BYTES_MIN {
+        return frame;
+    }
+    let mut held = memory.reserve();
+    if let Err(failure) = held.set(bytes) {
+        let mut trailers = HeaderMap::new();
+        // Only a message that is not a valid header value fails, after the code has been added.
+        let _ = tonic::Status::from(failure).add_header(&mut trailers);
+        return Frame::trailers(trailers);
+    }
+    let held = Arc::new(held);
+    frame.map_data(|data| counted(data, &held))
 }
 
 impl Metered {
@@ -205,6 +227,17 @@ mod tests {
     fn message(bytes: usize) -> Vec<u8> {
         let length = u32::try_from(bytes).unwrap().to_be_bytes();
         [&[0], &length[..], &vec![7; bytes]].concat()
+    }
+
+    #[test]
+    fn a_response_counts_until_it_is_sent() {
+        let memory = Memory::new(COUNTED_BYTES_MIN);
+        let send = || unsent(Frame::data(vec![0; COUNTED_BYTES_MIN].into()), &memory);
+        let unread = send();
+        assert!(unread.is_data());
+        assert_eq!(send().into_trailers().unwrap()["grpc-status"], "14");
+        drop(unread);
+        assert!(send().is_data());
     }
 
     #[test]

@@ -16,6 +16,7 @@ use super::proto::model_metadata_response::TensorMetadata;
 use super::{convert, proto};
 use crate::memory::Reservation;
 use crate::options::Shared;
+use crate::outputs::{self, Encoding};
 use crate::recording::REQUEST_ID;
 use crate::statistics::Total;
 use crate::{EXTENSIONS, Failure, SERVER_NAME, SERVER_VERSION, State, Stop, Tag, VersionSnapshot};
@@ -83,13 +84,16 @@ impl Service {
         *tag = self
             .shared
             .tag_request(lease.model().servable(), &mut request, metadata)?;
-        let mut response = convert::response(
-            lease
-                .model()
-                .answer_tagged(request, arrived, tag.as_ref())
-                .await
-                .map_err(|failure| unknown.explain(failure))?,
-        )?;
+        let model = lease.model();
+        let reserved = self
+            .shared
+            .reserve_outputs(model, &request.inputs, &mut held, |_| Encoding::Binary);
+        reserved.map_err(|failure| model.refused(failure, arrived))?;
+        let answer = model.answer_tagged(request, arrived, tag.as_ref()).await;
+        let answer = answer.map_err(|failure| unknown.explain(failure))?;
+        // Once it is encoded, `metered` counts it until it is sent.
+        held.set(outputs::memory(&answer.outputs, |_| Encoding::Binary))?;
+        let mut response = convert::response(answer)?;
         if let Ok(count @ 1..) = i64::try_from(unknown.count) {
             let parameter_choice = Some(proto::infer_parameter::ParameterChoice::Int64Param(count));
             let parameter = proto::InferParameter { parameter_choice };

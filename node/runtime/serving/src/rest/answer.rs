@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use serde_json::json;
 
-use crate::memory::Reservation;
+use crate::memory::{Reservation, counted};
 use crate::{Failure, Kind};
 
 impl IntoResponse for Failure {
@@ -36,9 +36,6 @@ impl IntoResponse for Failure {
     }
 }
 
-/// Shorter pieces are not worth counting.
-const COUNTED_BYTES_MIN: usize = 64 * 1024;
-
 /// A body of pieces whose length is known.
 #[derive(Debug)]
 pub(super) struct Pieces {
@@ -46,32 +43,13 @@ pub(super) struct Pieces {
     left: u64,
 }
 
-/// Bytes that are counted until they are written: a socket's queue holds them longer than this body lives.
-struct Counted {
-    bytes: Bytes,
-    _held: Arc<Reservation>,
-}
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
 impl Pieces {
     pub(super) fn new(pieces: impl IntoIterator<Item = Bytes>, held: Reservation) -> Self {
         let held = Arc::new(held);
-        let counted = |bytes: Bytes| match bytes.len() < COUNTED_BYTES_MIN {
-            true => bytes,
-            false => Bytes::from_owner(Counted {
-                bytes,
-                _held: Arc::clone(&held),
-            }),
-        };
         let pieces: VecDeque<Bytes> = pieces
             .into_iter()
             .filter(|piece| !piece.is_empty())
-            .map(counted)
+            .map(|piece| counted(piece, &held))
             .collect();
         let left = pieces
             .iter()

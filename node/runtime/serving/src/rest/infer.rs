@@ -22,6 +22,7 @@ use super::answer::Pieces;
 use super::body::{Reader, check_type};
 use crate::memory::Reservation;
 use crate::options::Shared;
+use crate::outputs::{self, Encoding};
 use crate::{Failure, InferResponse, Request, Tag, Wanted, persons};
 
 /// Where the JSON ends and binary data begins.
@@ -42,6 +43,16 @@ struct Forms {
     binary: bool,
     /// By output, where it says something.
     named: Vec<(String, bool)>,
+}
+
+impl Forms {
+    fn encoding(&self, name: &str) -> Encoding {
+        let named = self.named.iter().find(|(named, _)| named == name);
+        match named.map_or(self.binary, |(_, binary)| *binary) {
+            true => Encoding::Binary,
+            false => Encoding::Json,
+        }
+    }
 }
 
 /// `POST /v2/models/{model}[/versions/{version}]/infer`
@@ -98,21 +109,31 @@ async fn answer(
     tracing::Span::current().record("request_id", request.id.as_str());
     // A slow client's upload is not the model's time.
     let arrived = Instant::now();
+    let mut held = reader.lend();
+    drop(reader);
+    // An output that is not returned is not encoded.
+    let encoding = |name: &str| {
+        let is_returned = request.outputs.is_empty() || request.outputs.iter().any(|it| it.name == name);
+        match is_returned {
+            true => forms.encoding(name),
+            false => Encoding::Binary,
+        }
+    };
+    let reserved = shared.reserve_outputs(lease.model(), &request.inputs, &mut held, encoding);
+    reserved.map_err(|failure| lease.model().refused(failure, arrived))?;
     let answer = lease
         .model()
         .answer_tagged(request, arrived, tag.as_ref())
         .await
         .map_err(|failure| unknown.explain(failure))?;
+    // In place of the request: an answer stays in memory for as long as its client takes to read it.
+    held.set(outputs::memory(&answer.outputs, |name| forms.encoding(name)))?;
     // Such a model still names a class, which a client would take for a prediction.
     if has_null && answer.outputs.iter().flat_map(Tensor::numbers).any(f64::is_nan) {
         let message = "the model returned NaN for a request with missing values (null); send values, or add an imputer to the model";
         return Err(Failure::new(crate::Kind::Model, message));
     }
-    let mut held = reader.lend();
-    drop(reader);
     let size = answer.outputs.iter().map(|output| output.elements.bytes()).sum();
-    // In place of the request: an answer stays in memory for as long as its client takes to read it.
-    held.set(size)?;
     let packing = wanted_packing(&parts.headers);
     let mut response = off_thread(size, move || written(&answer, &forms, packing, held)).await??;
     if unknown.count > 0 {
@@ -270,16 +291,12 @@ fn written(
     answer: &InferResponse,
     forms: &Forms,
     packing: Option<&'static str>,
-    held: Reservation,
+    mut held: Reservation,
 ) -> Result<Response, Failure> {
-    let is_binary = |name: &str| {
-        let named = forms.named.iter().find(|(named, _)| named == name);
-        named.map_or(forms.binary, |(_, binary)| *binary)
-    };
     let mut data = Vec::new();
     let mut outputs = Vec::with_capacity(answer.outputs.len());
     for output in &answer.outputs {
-        let form = if is_binary(&output.name) {
+        let form = if forms.encoding(&output.name) == Encoding::Binary {
             let bytes = binary::encode(&output.elements);
             let bytes = bytes.ok_or_else(|| Failure::invalid("an element is too long for binary data"))?;
             data.push(bytes.clone());
@@ -306,6 +323,7 @@ fn written(
     if let Some(packing) = packing {
         pieces = vec![packed(&pieces, packing)?];
     }
+    held.set(pieces.iter().map(Bytes::len).sum())?;
     let mut response = Response::new(Body::new(Pieces::new(pieces, held)));
     let headers = response.headers_mut();
     let content = match head_length {

@@ -2,6 +2,7 @@
 
 mod forms;
 mod json;
+mod response;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use serde_json::{Map, json};
 use tracing::Instrument as _;
 
 use super::answer::Pieces;
@@ -21,7 +22,8 @@ use super::body::Reader;
 use super::infer::UNKNOWN_CATEGORIES;
 use super::{Target, destination, off_thread, traceparent};
 use crate::options::Shared;
-use crate::{Failure, Kind, Lease, Table, Tag, Task, Tensor, UnknownCategories, persons};
+use crate::outputs::{self, Encoding};
+use crate::{Failure, Lease, Table, Tag, Task, Tensor, UnknownCategories, persons};
 
 /// The memory that parsing a body may take, for each of its bytes.
 const EXPANSION: usize = 16;
@@ -127,10 +129,13 @@ async fn answer(
         lease.check_meanings(&request.inputs).map_err(refused)?;
     }
     *tag = shared.tag_request(model.servable(), &mut request, &parts.headers)?;
+    let reserved = shared.reserve_outputs(model, &request.inputs, &mut held, |_| Encoding::Json);
+    reserved.map_err(refused)?;
     let answer = model.answer_tagged(request, arrived, tag.as_ref()).await;
     let answer = answer.map_err(|failure| unknown.explain(failure))?;
+    let work = outputs::memory(&answer.outputs, |_| Encoding::Json).max(bytes);
     let write = move || {
-        let mut fields = table.predictions(&answer.outputs, rows.count, envelope.layout)?;
+        let mut fields = Map::new();
         let mut add = |name: &str, value| fields.insert(name.to_owned(), value);
         add("model_name", json!(answer.model));
         add("model_version", json!(answer.version));
@@ -141,10 +146,9 @@ async fn answer(
         if !warnings.is_empty() {
             add("warnings", json!(warnings));
         }
-        let body =
-            serde_json::to_vec(&fields).map_err(|error| Failure::new(Kind::Internal, error.to_string()))?;
-        held.set(body.len())?;
-        let mut response = Response::new(Body::new(Pieces::new([body.into()], held)));
+        let predict = |outputs: &[Tensor], range| table.predictions(outputs, range, envelope.layout);
+        let body = response::write(&answer.outputs, rows.count, predict, fields, &mut held)?;
+        let mut response = Response::new(Body::new(Pieces::new(body, held)));
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         if unknown.count > 0 {
@@ -152,7 +156,7 @@ async fn answer(
         }
         Ok(response)
     };
-    off_thread(bytes, write).await?
+    off_thread(work, write).await?
 }
 
 /// Moves the cells and persons of `rows` into the request, as the model's inputs.

@@ -21,9 +21,12 @@ use super::openai::{Exchange, traced};
 use super::{Target, off_thread};
 use crate::memory::Reservation;
 use crate::options::Shared;
+use crate::outputs::{self, Encoding};
 use crate::request::shown;
 use crate::upstream::routes::{Api, Route};
-use crate::{Failure, Fields, Kind, Model, Pipeline, Prepared, Records, Task, Tensor, persons, recording};
+use crate::{
+    Failure, Fields, Kind, Model, Pipeline, Prepared, Records, Respond, Tag, Task, Tensor, persons, recording,
+};
 
 /// How many times larger than the longest body the tensors of a request may be.
 const EXPANSION_MAX: usize = 4;
@@ -106,6 +109,7 @@ pub(super) async fn respond(
     let pipeline = servable.pipeline.clone().filter(|pipeline| pipeline.serves(task));
     let pipeline = pipeline.ok_or_else(|| model.refused(unfit(model, task), arrived))?;
     let (records, format) = formats::read(task, &mut fields, file)?;
+    let encoding = encoding(model, task, &fields);
     let turn = match records {
         Records::File(_) | Records::TextOrFile(_) => Arc::clone(&shared.decoding).acquire_owned().await.ok(),
         _ => None,
@@ -123,16 +127,9 @@ pub(super) async fn respond(
     };
     let prepared = off_thread(usize::MAX, prepare).await?;
     let (inputs, read, records, mut held) = prepared.map_err(|failure| model.refused(failure, arrived))?;
-    // A query is one record, not one for each passage. Indexing a corpus would displace the records that can be labelled,
-    // so embeddings are recorded only under an id that the caller chose.
-    let is_wanted = task != Task::Embedding || headers.contains_key(recording::REQUEST_ID);
-    let (tag, ranking) = match (&records, servable.recorder.as_ref().zip(exchange.tag.as_ref())) {
-        (Records::Query(query, passages), Some((recorder, tag))) => (
-            None,
-            recording::sample_query(recorder, tag, query, passages).await?,
-        ),
-        _ => (exchange.tag.as_ref().filter(|_| is_wanted), None),
-    };
+    let reserved = shared.reserve_outputs(model, &inputs, &mut held, |_| encoding);
+    reserved.map_err(|failure| model.refused(failure, arrived))?;
+    let (tag, ranking) = sampled(model, task, &records, headers, exchange.tag.as_ref()).await?;
     drop(records);
     let request = crate::Request {
         inputs,
@@ -145,6 +142,7 @@ pub(super) async fn respond(
     };
     let response = model.counted(request, arrived, None, tag).await?;
     let write = move || {
+        held.set(outputs::memory(&response.outputs, |_| encoding))?;
         let predictions = read(&response.outputs)?;
         if let Some(respond) = ranking {
             recording::respond_ranking(respond, &formats::scores(&predictions));
@@ -158,6 +156,41 @@ pub(super) async fn respond(
             .into_response())
     };
     off_thread(usize::MAX, write).await?
+}
+
+/// The tag under which the model records a request, or for a query the function that records its ranking.
+async fn sampled<'t>(
+    model: &Model,
+    task: Task,
+    records: &Records,
+    headers: &HeaderMap,
+    tag: Option<&'t Tag>,
+) -> Result<(Option<&'t Tag>, Option<Respond>), Failure> {
+    // A query is one record, not one for each passage. Indexing a corpus would displace the records that can be labelled,
+    // so embeddings are recorded only under an id that the caller chose.
+    let is_wanted = task != Task::Embedding || headers.contains_key(recording::REQUEST_ID);
+    Ok(match (records, model.servable().recorder.as_ref().zip(tag)) {
+        (Records::Query(query, passages), Some((recorder, tag))) => (
+            None,
+            recording::sample_query(recorder, tag, query, passages).await?,
+        ),
+        _ => (tag.filter(|_| is_wanted), None),
+    })
+}
+
+/// A classifier returns every label with its score, unless `top_k` limits them.
+fn encoding(model: &Model, task: Task, fields: &Fields) -> Encoding {
+    let labels = &model.servable().labels;
+    let is_limited = fields.0.get("top_k").is_some_and(|count| !count.is_null());
+    let mean_bytes = labels
+        .iter()
+        .map(String::len)
+        .sum::<usize>()
+        .checked_div(labels.len());
+    match mean_bytes {
+        Some(bytes) if task == Task::Inference && !is_limited => Encoding::Labelled(bytes),
+        _ => Encoding::Json,
+    }
 }
 
 fn prepare(

@@ -121,6 +121,54 @@ async fn clients_who_keep_idle_connections_shut_nobody_out() {
 }
 
 #[tokio::test]
+async fn stalled_uploads_do_not_block_health_probes() {
+    let options = ServerOptions {
+        connections_max: 8,
+        body_timeout: Duration::from_secs(3600),
+        ..ServerOptions::default()
+    };
+    let listening = listening(options, over_rest).await;
+    let head = "POST /v2/models/net/infer HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 1000\r\n\r\n";
+    let mut stalled = Vec::new();
+    for _ in 0..8 {
+        let mut stream = TcpStream::connect(listening.address).await.unwrap();
+        stream.write_all(head.as_bytes()).await.unwrap();
+        // "100 Continue" shows that the server waits for the body.
+        stream.read_u8().await.unwrap();
+        stalled.push(stream);
+    }
+    let probe = b"GET /v2/health/live HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    let answer = tokio::time::timeout(Duration::from_secs(60), exchange(listening.address, probe)).await;
+    assert!(answer.unwrap().starts_with("HTTP/1.1 200"));
+}
+
+#[tokio::test]
+async fn outputs_that_cannot_fit_are_refused_before_the_model_runs() {
+    let server = Server::with(models::SQUARE, PoolOptions::default()).await;
+    // The model would return two values, not what it declares, so running it gives 500.
+    let mut wide = models::net(server.folder.path(), "2", models::SQUARE, PoolOptions::default());
+    wide.outputs[0].shape = vec![-1, 1000];
+    server.repository.swap(wide).await.unwrap();
+    assert_eq!(server.infer(&[[1.0, 2.0]]).await.0, 500);
+    let (status, _, answer) = server.infer(&vec![[1.0, 2.0]; 40_000]).await;
+    assert_eq!(status, 413, "{answer}");
+    assert!(
+        answer.to_string().contains("160000000 bytes for 40000 records"),
+        "{answer}"
+    );
+
+    let options = ServerOptions {
+        bodies_bytes_max: 1 << 20,
+        ..ServerOptions::default()
+    };
+    let router = rest::face(&server.repository, &options).router;
+    let small = Server { router, ..server };
+    let (status, _, answer) = small.infer(&[[1.0, 2.0]; 100]).await;
+    assert_eq!(status, 413, "{answer}");
+    assert!(answer.to_string().contains("bytes of memory"), "{answer}");
+}
+
+#[tokio::test]
 async fn a_streaming_response_does_not_keep_idle_connections_from_making_room() {
     let options = ServerOptions {
         connections_max: 2,

@@ -1,5 +1,7 @@
 //! Every form of a request gives the same rows.
 
+use std::ops::Range;
+
 use fieldmark_tensors::Tensor;
 use serde_json::{Map, Value};
 
@@ -59,7 +61,7 @@ impl Table for Columns {
         Ok(())
     }
 
-    fn predictions(&self, _: &[Tensor], _: usize, _: Layout) -> Result<Map<String, Value>, Failure> {
+    fn predictions(&self, _: &[Tensor], _: Range<usize>, _: Layout) -> Result<Map<String, Value>, Failure> {
         Ok(Map::new())
     }
 }
