@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use fieldmark_api::runs::{Infer as Ask, Inferred};
 use fieldmark_package::{Package, Source};
-use fieldmark_prediction::{Request, Signature, output_tensors, predictions};
+use fieldmark_prediction::{Request, Signature, output_tensors, predicted_classes, predictions};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_results::{LabelProbability, OutputTensor, Prediction};
 use fieldmark_serving::{Fields, Model, Pipeline as _};
@@ -246,6 +246,7 @@ async fn answer(model: &Model, signature: &Signature, requests: Vec<Request>) ->
             name: signature.title.clone(),
             outputs: output_tensors(&outputs)?,
             predictions: predictions(signature, &outputs),
+            classes: predicted_classes(signature),
             request_ids: Vec::new(),
         };
         answers.push((answer, (request.records, request.rows)));
@@ -372,6 +373,7 @@ mod tests {
                 data: data.iter().copied().map(Value::from).collect(),
             }],
             predictions,
+            classes: Vec::new(),
             request_ids: Vec::new(),
         }
     }

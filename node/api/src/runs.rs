@@ -44,6 +44,9 @@ pub struct Inferred {
     pub outputs: Vec<OutputTensor>,
     /// One prediction per record; empty if the model's outputs are not classes, numbers or free text.
     pub predictions: Vec<Prediction>,
+    /// The classes of a classifier, in the order of each prediction's `probabilities`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub classes: Vec<String>,
     /// Request IDs of the stored predictions, used to submit their ground truth.
     #[serde(default)]
     pub request_ids: Vec<ServedId>,

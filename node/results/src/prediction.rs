@@ -27,6 +27,9 @@ pub struct Prediction {
     /// Probability of that class, from 0 to 1, if the model provides it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probability: Option<f32>,
+    /// Probability of each class, in the order of the response's `classes`, if the model provides them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub probabilities: Vec<f32>,
     /// The predicted value; `null` if it is not finite.
     #[serde(
         default,

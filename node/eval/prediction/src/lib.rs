@@ -48,7 +48,7 @@ pub use kinds::{
 pub use labels::{
     CLASS_SEPARATOR, ClassGroups, LabelRules, binary_names, class_of_column, own_codes, similar_classes,
 };
-pub use prediction::{output_tensors, predictions, written};
+pub use prediction::{output_tensors, predicted_classes, predictions, written};
 pub use preparation::{BlockInputs, Preparation, Request};
 pub use raw_images::{preprocess_images, raw_image_spec};
 pub use recorded::Recorded;

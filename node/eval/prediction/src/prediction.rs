@@ -41,6 +41,15 @@ pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Prediction>
     decoded.map(|prediction| decoder.describe(&prediction)).collect()
 }
 
+/// The classes that the `probabilities` of [`predictions`] refer to, in their order.
+#[must_use]
+pub fn predicted_classes(signature: &Signature) -> Vec<String> {
+    match Decoder::of(signature) {
+        Decoder::Class(classifier) if !classifier.assumed => classifier.classes.clone(),
+        _ => Vec::new(),
+    }
+}
+
 /// What a language model answered to each text.
 #[must_use]
 pub fn written(outputs: &[Tensor]) -> Vec<String> {
@@ -65,6 +74,9 @@ mod tests {
             let shown = predictions(&model, &[Tensor::fp32("y", [1, 2], &[0.25, 0.75])]).remove(0);
             assert_eq!(shown.label.as_deref(), Some("yes"));
             assert_eq!(shown.probability.map(|value| (value * 100.0).round()), expected);
+            let percentages = Vec::from_iter(shown.probabilities.iter().map(|value| (value * 100.0).round()));
+            assert_eq!(percentages, expected.map_or(vec![], |yes| vec![100.0 - yes, yes]));
+            assert_eq!(predicted_classes(&model), ["no", "yes"]);
         }
     }
 }

@@ -14,7 +14,9 @@ use fieldmark_ledger::catalogue;
 use fieldmark_node_core::series::consent;
 use fieldmark_node_data::{DatasetFile, LabelMap};
 use fieldmark_pipeline::{Entrant, Lineage, Run, compare, data, weights};
-use fieldmark_prediction::{Signature, output_tensors, predictions, preprocess_images, raw_image_spec};
+use fieldmark_prediction::{
+    Signature, output_tensors, predicted_classes, predictions, preprocess_images, raw_image_spec,
+};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::TensorSpec;
 use fieldmark_protocol::task::RELEASES_MAX;
@@ -136,6 +138,7 @@ impl Asked {
             name: self.name,
             outputs: output_tensors(&outputs)?,
             predictions,
+            classes: predicted_classes(&signature),
             request_ids,
         })
     }

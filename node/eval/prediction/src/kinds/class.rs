@@ -95,14 +95,17 @@ impl ModelKind for Classifier {
     }
 
     fn describe(&self, prediction: &Prediction) -> fieldmark_results::Prediction {
+        let (class, probabilities) = match prediction {
+            Prediction::Class(_, scores) if self.has_probabilities() => {
+                (scores.class(), scores.probabilities())
+            }
+            _ => (None, None),
+        };
+        let probability = class.and_then(|class| probabilities.as_ref()?.get(class).copied());
         fieldmark_results::Prediction {
             label: prediction.text().map(Into::into),
-            probability: match prediction {
-                Prediction::Class(_, scores) if self.has_probabilities() => scores
-                    .class()
-                    .and_then(|class| scores.probabilities()?.get(class).copied()),
-                _ => None,
-            },
+            probability,
+            probabilities: probabilities.unwrap_or_default(),
             ..Default::default()
         }
     }

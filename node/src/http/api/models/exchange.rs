@@ -214,12 +214,14 @@ pub(crate) async fn sample(handle: NodeHandle, Path(reference): Path<String>) ->
     };
     let inputs = blocking(move || Ok(runners.sample(&release).map_err(unfit)?)).await?;
     let outputs = ask(&model, inputs).await?;
-    let predictions = predictions(handle.runners.signature(view.id)?.as_ref(), &outputs);
+    let signature = handle.runners.signature(view.id)?;
+    let predictions = predictions(&signature, &outputs);
     Ok(Json(Inferred {
         release: Some(view.id),
         name: view.label(),
         outputs: output_tensors(&outputs)?,
         predictions,
+        classes: fieldmark_prediction::predicted_classes(&signature),
         request_ids: Vec::new(),
     }))
 }
