@@ -10,25 +10,31 @@ digits-mlp@1.0.0  0.9...   0.8...  0.9...  accuracy  ...      0.9...  0.9...
 from fieldmark.evaluation import Evaluation
 from fieldmark.node import Node
 from fieldmark.program import FieldmarkError
+from fieldmark.serving import Server
 from fieldmark.simulation import Study, simulate
 from fieldmark.table import Table
+from fieldmark.traffic import TrafficReport
 
 __all__ = [
     "Evaluation",
     "FieldmarkError",
     "Node",
+    "Server",
     "Study",
     "Table",
+    "TrafficReport",
     "add_dataset",
     "approve_admission",
     "audit",
     "budgets",
+    "check_traffic",
     "create_campaign",
     "create_challenge",
     "create_series",
     "deny_access",
     "deny_admission",
     "evaluate",
+    "export_traffic",
     "feedback",
     "findings",
     "grant_access",
@@ -70,8 +76,10 @@ __all__ = [
     "results",
     "revoke_access",
     "search",
+    "serve",
     "show",
     "show_campaign",
+    "show_traffic",
     "sign_defaults",
     "simulate",
     "site",
@@ -94,12 +102,14 @@ add_dataset = _here.add_dataset
 approve_admission = _here.approve_admission
 audit = _here.audit
 budgets = _here.budgets
+check_traffic = _here.check_traffic
 create_campaign = _here.create_campaign
 create_challenge = _here.create_challenge
 create_series = _here.create_series
 deny_access = _here.deny_access
 deny_admission = _here.deny_admission
 evaluate = _here.evaluate
+export_traffic = _here.export_traffic
 feedback = _here.feedback
 findings = _here.findings
 grant_access = _here.grant_access
@@ -141,8 +151,10 @@ request_admission = _here.request_admission
 results = _here.results
 revoke_access = _here.revoke_access
 search = _here.search
+serve = _here.serve
 show = _here.show
 show_campaign = _here.show_campaign
+show_traffic = _here.show_traffic
 sign_defaults = _here.sign_defaults
 site = _here.site
 stop_challenge = _here.stop_challenge

@@ -48,9 +48,9 @@ class Joining(Connection):
         an error that lists them. `name` is the public name of a new data directory. `start` leaves a node running after Python
         exits.
 
-        `data` is a DataFrame, an Arrow table, a file or the name of a registered dataset. A file is registered as a dataset
-        under its own name, and a table as `frame-HASH`, with a lifetime privacy budget of `epsilon` (default 4) and `delta`
-        (default 1e-6).
+        `data` is a DataFrame, an Arrow table, a file, the name of a registered dataset, or "feedback:MODEL". A file is
+        registered as a dataset under its own name, and a table as `frame-HASH`, with a lifetime privacy budget of `epsilon`
+        (default 4) and `delta` (default 1e-6).
         Records that the node already knows keep their existing budget; omit both arguments in that case.
 
         `person` is the file's column that identifies persons, by default one named like `patient_id`, or "none". The budget is
@@ -86,7 +86,7 @@ class Joining(Connection):
         persons += ["--no-population"] if no_population else []
         persons += ["--distinct-persons"] if distinct_persons else []
         budget = option("budget", epsilon) + option("delta", delta)
-        if not isinstance(data, str | os.PathLike):
+        if not isinstance(data, str | os.PathLike) or str(data).startswith("feedback:"):
             mode += budget + persons
         elif persons and not Path(data).exists():
             raise FieldmarkError("person, weight and population apply to a file; a registered dataset keeps its own", "usage")
@@ -175,6 +175,7 @@ class Joining(Connection):
     ) -> Row:
         """Contributes a table, a file or a registered dataset to every round, at a total of at most `epsilon` for each record.
 
+        `dataset` may also be "feedback:MODEL", the model's labelled requests.
         `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
         `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,
         `person`, `weight` and `population` are as in `join`, and `open` and `distinct_traffic` as in `join_series`.

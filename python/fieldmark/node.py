@@ -19,13 +19,15 @@ from fieldmark.networks import Networks
 from fieldmark.program import FieldmarkError, Isolation, ask, report, sandboxed, several
 from fieldmark.results import Results, condition_table, finding_table, verdict_table
 from fieldmark.series import Series
+from fieldmark.serving import Serving
 from fieldmark.table import Row, Scores, Table
+from fieldmark.traffic import Traffic
 
 # What is told of a language model's answers.
 _ANSWERING = ("answers_per_second", "half_within", "unread", "truncated", "reused", "engine", "quantization")
 
 
-class Node(Access, Challenges, Datasets, Joining, Networks, Results, Series):
+class Node(Access, Challenges, Datasets, Joining, Networks, Results, Series, Serving, Traffic):
     """The node of a data directory.
 
     Methods use the node that is running in the directory. If there is none, they start one, which exits when no Python
@@ -175,6 +177,9 @@ class Node(Access, Challenges, Datasets, Joining, Networks, Results, Series):
     ) -> Table:
         """Returns a prediction for each row: a `label` and its `probability`, a `value`, a `text`, or the raw outputs.
 
+        A classifier also has the column `probability:CLASS` for each class. For many calls, `serve` is faster.
+        With "feedback:MODEL" as `data`, the rows are the stored requests, and the index has their ids.
+
         `data` is a DataFrame, an array, a list of texts or a file. `model` is a release, "hf:OWNER/NAME", or the path of
         a model file or package directory; only a release needs a node. If `data` is an image, its pixels are scaled to `range`.
 
@@ -184,9 +189,11 @@ class Node(Access, Challenges, Datasets, Joining, Networks, Results, Series):
         `["north"]`. With one `id`, the rows are a batch and are told apart by `row`. Only a keyed hash of a person is stored.
         `isolation` is as in `evaluate`.
 
-        >>> fieldmark.predict([[0.0] * 64], "digits-mlp").columns
-        ['label', 'probability']
+        >>> fieldmark.predict([[0.0] * 64], "digits-mlp").columns[:4]
+        ['label', 'probability', 'probability:0', 'probability:1']
         """
+        if isinstance(data, str) and data.startswith("feedback:"):
+            data = self.export_traffic(data).set_index("record_id").filter(regex=r"^(?!attr\.)")
         data, caller = recording.identify(data, id, slice, person)
         with sandboxed(isolation), exporting.scratch() as folder:
             words = [f"--input={exporting.request(data, folder)}", *option("range", _range(range))]
@@ -196,7 +203,7 @@ class Node(Access, Challenges, Datasets, Joining, Networks, Results, Series):
                 said = self._ask_about(several(model), "run", *words)
             else:
                 said = self._ask("infer", *words, *caller.options(folder), "--", *several(model))
-        rows = said["predictions"] or _outputs(said["outputs"])
+        rows = [_prediction(row, said.get("classes", [])) for row in said["predictions"]] or _outputs(said["outputs"])
         return Table(rows if caller is None else caller.added_to(rows), index=getattr(data, "index", None))
 
     def log(
@@ -290,7 +297,7 @@ class Node(Access, Challenges, Datasets, Joining, Networks, Results, Series):
         or if most labels are not classes of the model, unless `force` is set. `dry_run` returns the counts and stores nothing.
 
         >>> import pandas
-        >>> fieldmark.predict([[0.0] * 64], "digits-mlp", id="scan-1").columns
+        >>> fieldmark.predict([[0.0] * 64], "digits-mlp", id="scan-1").columns[:3]
         ['id', 'label', 'probability']
         >>> fieldmark.feedback(pandas.DataFrame({"id": ["scan-1"], "label": [4]}))["accepted"]
         1
@@ -697,6 +704,14 @@ def _evaluation(result: Row, predictions: Path | None) -> Evaluation:
 
 def _range(bounds: tuple[float, float] | None) -> str | None:
     return bounds and f"{bounds[0]}..{bounds[1]}"
+
+
+def _prediction(prediction: Row, classes: list[str]) -> Row:
+    """Gives the probability of each class or label its own column."""
+    row = dict(prediction)
+    pairs = [*zip(classes, row.pop("probabilities", []), strict=False)]
+    pairs += [(one["label"], one["probability"]) for one in row.get("labels", [])]
+    return row | {f"probability:{name}": probability for name, probability in pairs}
 
 
 def _outputs(outputs: list[Row]) -> list[Row]:

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
@@ -30,12 +30,16 @@ _isolation: ContextVar[Isolation | None] = ContextVar("isolation", default=None)
 
 
 class FieldmarkError(Exception):
-    """An error from `fieldmark`. `code` is a machine-readable error code, such as `not-found`."""
+    """An error from `fieldmark`. `code` is a machine-readable error code, such as `not-found`.
+
+    `result` is the JSON that the command printed before it failed, if any.
+    """
 
     def __init__(self, message: str, code: str = "failed") -> None:
         """Creates an error from the command line's message and code."""
         super().__init__(message)
         self.code = code
+        self.result: Any = None
 
 
 def program(name: str = "fieldmark") -> Path:
@@ -90,7 +94,11 @@ def ask(words: Sequence[str | os.PathLike[str]], *, lines: bool = False) -> Any:
         finally:
             progress.clear()
         if asked.wait() != 0:
-            raise error("".join(said), asked.returncode)
+            failure = error("".join(said), asked.returncode)
+            answer.seek(0)
+            with suppress(ValueError):
+                failure.result = json.load(answer)
+            raise failure
         answer.seek(0)
         if lines:
             return [json.loads(line) for line in answer]

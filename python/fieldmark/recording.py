@@ -14,6 +14,8 @@ from uuid import uuid4
 from fieldmark.program import FieldmarkError
 from fieldmark.table import Row
 
+_FIELDS = ("id", "slice", "person")
+
 
 @dataclass(frozen=True)
 class Caller:
@@ -27,10 +29,14 @@ class Caller:
         """Returns the options of `fieldmark infer`, and writes the file that they name to `folder`."""
         rows = [(*pair, person) for pair, person in zip_longest(self.pairs, self.persons)]
         if self.is_batch:
-            named = zip(("id", "slice", "person"), rows[0], strict=True)
-            return [f"--{name}={value}" for name, value in named if value is not None]
+            return [f"--{name}={value}" for name, value in self.tags()[0].items()]
         (folder / "ids.json").write_text(json.dumps(rows), "utf-8")
         return [f"--row-ids={folder / 'ids.json'}"]
+
+    def tags(self) -> list[Row]:
+        """Returns each pair with its person, as fields of a request to a server."""
+        rows = ((*pair, person) for pair, person in zip_longest(self.pairs, self.persons))
+        return [{name: value for name, value in zip(_FIELDS, row, strict=True) if value is not None} for row in rows]
 
     def added_to(self, rows: list[Row]) -> list[Row]:
         """Returns the predictions with their ids, and with their row numbers if they are a batch of several."""

@@ -28,7 +28,7 @@ class Commands(unittest.TestCase):
         return run.call_args.args[0][3:]
 
     def test_no_value_becomes_an_option(self):
-        one = "pull show subscribe join leaderboard own_scores results findings site trust request_admission approve_admission deny_admission create_series join_series report_series leave_series plan_challenge create_challenge leave_challenge create_campaign show_campaign improve verify_campaign verdicts remove_dataset init sign_defaults"
+        one = "pull show subscribe join leaderboard own_scores results findings site trust request_admission approve_admission deny_admission create_series join_series report_series leave_series plan_challenge create_challenge leave_challenge create_campaign show_campaign improve verify_campaign verdicts show_traffic check_traffic export_traffic remove_dataset init sign_defaults"
         two = "join proof model_index stop_series stop_challenge new_challenge add_dataset"
         for count, names in [(1, one), (2, two)]:
             for name in names.split():

@@ -51,6 +51,10 @@ class Publishing(unittest.TestCase):
                 numpy.testing.assert_allclose(answers["value"], expected, rtol=1e-4, atol=1e-4 * expected.std())
             else:
                 self.assertEqual(answers["label"].tolist(), [str(label) for label in expected])
+                if "probability" in answers.columns:
+                    every = answers[[name for name in answers.columns if name.startswith("probability:")]]
+                    numpy.testing.assert_allclose(every.sum(axis=1), 1, atol=1e-4)
+                    self.assertEqual([row[f"probability:{row['label']}"] for row in answers], answers["probability"].tolist())
             table = rows.sample(frac=1, axis="columns", random_state=1).assign(outcome=truth)
             scores = self.node.evaluate(table, name, label="outcome", fill="nan")
             self.assertAlmostEqual(scores[0]["overall"], model.score(rows, truth), places=4)
