@@ -227,10 +227,16 @@ pub struct FeatureDrift {
     pub drifted: bool,
 }
 
+/// What the name of a drift feature ends with if its values stand for the categories of a column.
+pub const CATEGORY_SUFFIX: &str = ".category";
+
 /// The name of a drift feature for display. Drift references store the prediction under the name `answer`.
 #[must_use]
 pub fn feature_title(name: &str) -> &str {
-    if name == "answer" { "prediction" } else { name }
+    match name {
+        "answer" => "prediction",
+        _ => name.strip_suffix(CATEGORY_SUFFIX).unwrap_or(name),
+    }
 }
 
 /// A stored value that could not be read. This format is stored in data directories, so fields are only ever added, with a

@@ -5,6 +5,7 @@
 //! `fieldmark ps` and on the server's own page, never on public pages. What leaves is the private statistics
 //! `drift`, `input-drift` and `calibration-bins`. Formulas and thresholds are those of `fieldmark_fl::drift`.
 
+mod categories;
 mod features;
 mod language;
 

@@ -7,6 +7,8 @@
 //! | up to 16 numbers a row | `name[0]`, `name[1]`, … |
 //! | more | `name.mean`, `name.deviation`, `name.least`, `name.most` |
 //! | texts | `name.bytes`, the text's length |
+//! | a column whose categories the manifest lists | `column.category`, the category's place, instead of its code or length |
+//! | any other named column of texts | also `column.category`, one of 64 hashes |
 //! | the first output, where the model has labels | also `confidence`, the highest probability, and `answer`, its class |
 //! | the texts that a language model is asked | also `name.language` |
 //! | its answers, where it has labels | also `answer`, the label's place; no `confidence` |
@@ -20,17 +22,21 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use fieldmark_api::node::CATEGORY_SUFFIX;
 use fieldmark_fl::drift::Collector;
 use fieldmark_fl::drift::reference::FEATURES_MAX;
 use fieldmark_prediction::Signature;
 use fieldmark_tensors::{Elements, Tensor, TensorSpec, numbers};
 
+use super::categories::Categories;
 use super::language;
 
 /// Most values of a row that are features of their own.
 const SINGLE_MAX: usize = 16;
 /// Largest tensor in shared memory that is looked at: it is copied for it.
 const COPIED_MAX: usize = 8 << 20;
+/// The longest name that a reference accepts.
+const NAME_BYTES_MAX: usize = 128;
 /// How far from 1 the sum of scores may be that are probabilities.
 const SUM_TOLERANCE: f64 = 1e-3;
 
@@ -48,6 +54,7 @@ enum Kind {
     Language,
     /// The place of a text among these labels.
     Label(Vec<String>),
+    Category(Categories),
 }
 
 #[derive(Debug, Clone)]
@@ -66,6 +73,8 @@ struct Feature {
 #[derive(Debug, Clone)]
 pub struct Features {
     list: Vec<Feature>,
+    /// The codes and lengths of categorical columns, which only references that were published earlier have.
+    replaced: Vec<Feature>,
 }
 
 impl Features {
@@ -87,7 +96,45 @@ impl Features {
                 feature.name.clone_from(column);
             }
         }
+        features.add_categories(signature);
         features
+    }
+
+    /// Adds a feature for each categorical column, in place of those that treat it as a number or as free text.
+    fn add_categories(&mut self, signature: &Signature) {
+        for input in &signature.inputs {
+            let names = match input.columns.as_slice() {
+                [] if input.categories.contains_key(&input.name) => std::slice::from_ref(&input.name),
+                [] if signature.inputs.len() > 1 && matches!(input.shape.as_slice(), [_, 1]) => {
+                    std::slice::from_ref(&input.name)
+                }
+                columns => columns,
+            };
+            let are_all_listed = names.iter().all(|name| input.categories.contains_key(name));
+            for (at, column) in names.iter().enumerate() {
+                let name = format!("{column}{CATEGORY_SUFFIX}");
+                let has_room = self.list.len() < FEATURES_MAX && name.len() <= NAME_BYTES_MAX;
+                let is_new = self.list.iter().all(|feature| feature.name != name);
+                let Some(categories) =
+                    Categories::of(input, column, (at, names.len())).filter(|_| has_room && is_new)
+                else {
+                    continue;
+                };
+                let is_replaced = |feature: &mut Feature| {
+                    !feature.of_output
+                        && feature.tensor == input.name
+                        && (feature.kind == Kind::Value(at) || feature.kind == Kind::Length && are_all_listed)
+                };
+                self.replaced.extend(self.list.extract_if(.., is_replaced));
+                let kind = Kind::Category(categories);
+                self.list.push(Feature::new(&input.spec(), false, name, kind));
+            }
+        }
+    }
+
+    /// Those that a reference may name.
+    fn known(&self) -> impl Iterator<Item = &Feature> {
+        self.list.iter().chain(&self.replaced)
     }
 
     /// Those of these inputs and outputs, for a model with so many labels; at most as many as a reference holds.
@@ -105,6 +152,7 @@ impl Features {
         }
         Self {
             list: with_unique_names(list),
+            replaced: Vec::new(),
         }
     }
 
@@ -118,6 +166,7 @@ impl Features {
         list.extend(outputs.first().filter(|_| labels.len() > 1).map(label));
         Self {
             list: with_unique_names(list),
+            replaced: Vec::new(),
         }
     }
 
@@ -131,6 +180,7 @@ impl Features {
                 Kind::Label(labels) => {
                     collector.categories(&feature.name, (0..).take(labels.len()).collect())
                 }
+                Kind::Category(categories) => collector.categories(&feature.name, categories.all()),
                 _ => {}
             }
         }
@@ -147,19 +197,16 @@ impl Features {
     #[must_use]
     pub fn is_input(&self, name: &str) -> bool {
         let named = |feature: &&Feature| feature.name == name;
-        self.list
-            .iter()
-            .find(named)
-            .is_some_and(|feature| !feature.of_output)
+        self.known().find(named).is_some_and(|feature| !feature.of_output)
     }
 
     /// Those of these names, in their order; one that the tensors do not have stays without a value.
     #[must_use]
     pub fn selected(&self, names: &[String]) -> Self {
         let of = |name: &String| {
-            let called = self.list.iter().find(|feature| feature.name == *name);
+            let called = self.known().find(|feature| feature.name == *name);
             // A reference may be older than the names.
-            let found = called.or_else(|| self.list.iter().find(|feature| feature.place == *name));
+            let found = called.or_else(|| self.known().find(|feature| feature.place == *name));
             found.cloned().unwrap_or_else(|| Feature {
                 name: name.clone(),
                 place: name.clone(),
@@ -171,6 +218,7 @@ impl Features {
         };
         Self {
             list: names.iter().map(of).collect(),
+            replaced: Vec::new(),
         }
     }
 
@@ -274,6 +322,9 @@ impl Feature {
             Some(first) if self.by_row => usize::try_from(*first).unwrap_or(0),
             _ => 1,
         };
+        if let Kind::Category(categories) = &self.kind {
+            return categories.values(tensor, bytes, rows);
+        }
         if matches!(self.kind, Kind::Length | Kind::Language | Kind::Label(_)) {
             let texts = tensor.text_elements().iter().take(rows);
             return texts.map(|text| self.of_text(text)).collect();
@@ -325,7 +376,7 @@ impl Feature {
             }),
             Kind::Confidence => confidence(row),
             Kind::Answer => highest(row).map_or(f64::NAN, |(class, _)| class as f64),
-            Kind::Length | Kind::Language | Kind::Label(_) => f64::NAN,
+            Kind::Length | Kind::Language | Kind::Label(_) | Kind::Category(_) => f64::NAN,
         }
     }
 }
@@ -420,6 +471,39 @@ mod tests {
             labelled.rows(&[asked], &[said], 10),
             [[4.0, 3.0, 0.0, 1.0].map(Some)]
         );
+    }
+
+    #[test]
+    fn another_category_of_the_same_length_is_drift() {
+        use fieldmark_fl::drift::{Binning, Watch};
+        use fieldmark_protocol::manifest::Manifest;
+
+        for listed in ["", "categories = { region = ['north', 'south'] }\n"] {
+            let manifest = format!(
+                "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n[[input]]\nname = 'x'\n\
+                 datatype = 'BYTES'\nshape = [-1, 2]\ncolumns = ['plan', 'region']\n{listed}[[output]]\nname = 'y'\n\
+                 datatype = 'FP32'\nshape = [-1, 2]\n"
+            );
+            let features = Features::of(&Signature::of(&Manifest::parse(&manifest).unwrap()));
+            let request = |region: &str| [Tensor::texts("x", [1, 2], ["basic", region])];
+            let mut collector = features.collector();
+            for at in 0..1_000 {
+                let region = if at % 10 == 0 { "south" } else { "north" };
+                collector.add(&features.rows(&request(region), &[], 1)[0]);
+            }
+            let reference = collector.finish(&mut Binning::Exact);
+            let names = Vec::from_iter(reference.features.iter().map(|feature| feature.name.clone()));
+            for region in ["south", "NORTH"] {
+                let row = features.selected(&names).rows(&request(region), &[], 1).remove(0);
+                let mut watch = Watch::new(reference.clone());
+                (0..200).for_each(|_| watch.add(&row));
+                let drifted = watch.findings().into_iter().filter(|found| found.drifted);
+                assert_eq!(
+                    Vec::from_iter(drifted.map(|found| found.name)),
+                    ["region.category"]
+                );
+            }
+        }
     }
 
     #[test]
