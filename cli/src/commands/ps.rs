@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fieldmark_api::feedback::{ReleaseTally, Served};
 use fieldmark_api::node::{Drifted, FeatureDrift, RunnerView, Status};
+use fieldmark_api::traffic::ModelDrift;
 use fieldmark_http::client;
 use fieldmark_supervisor::IsolationLevel;
 use serde::{Deserialize as _, Serialize};
@@ -82,6 +83,8 @@ struct Node {
     isolation: Option<IsolationLevel>,
     runners: Vec<RunnerView>,
     drift: Vec<Drifted>,
+    /// Against each model's earlier requests, where `drift` is against its vendor's reference.
+    traffic_drift: Vec<ModelDrift>,
     served: Vec<ReleaseTally>,
 }
 
@@ -94,6 +97,7 @@ fn node(global: &Global) -> anyhow::Result<Node> {
         isolation: status.isolation,
         runners: status.runners,
         drift: status.drift,
+        traffic_drift: client.get::<Vec<ModelDrift>>("served/drift")?.into_read(),
         served: served.tallies,
     })
 }
@@ -212,7 +216,7 @@ fn drifted(title: &str, features: &[FeatureDrift]) -> Vec<String> {
             told.push(format!("{count} rows with NaN or infinite values"));
         }
         format!(
-            "{title}: drift in {}: {}, {} rows with finite values",
+            "{title}: drift in {}: {}, {} rows with finite values, against the vendor's reference",
             text::plain(fieldmark_api::node::feature_title(&feature.name)),
             told.join(", "),
             feature.records,
@@ -262,6 +266,14 @@ fn node_drift(node: &Node) -> Vec<String> {
     let mut lines = Vec::new();
     for release in &node.drift {
         lines.extend(drifted(&text::plain(&release.name), &release.features));
+    }
+    for model in &node.traffic_drift {
+        let columns =
+            (model.input_drift.iter().chain(&model.prediction_drift)).flat_map(|drift| &drift.columns);
+        let columns = columns.map(|column| format!("drift in {}", column.message));
+        let daily = model.alerts.iter().filter(|alert| alert.columns.is_empty());
+        let daily = daily.map(|alert| format!("{}: {}", alert.signal.name(), alert.message));
+        lines.extend((columns.chain(daily)).map(|line| text::plain(&format!("{}: {line}", model.name))));
     }
     for tally in node.served.iter().filter(|tally| tally.calibration.drifted) {
         lines.push(format!(

@@ -16,7 +16,7 @@ pub enum AlertSignal {
     Satisfaction,
     /// The distribution of predicted classes, probabilities or values.
     PredictionDrift,
-    /// The distribution of the inputs' outlier scores.
+    /// The distribution of each input column, or of the inputs' outlier scores.
     InputDrift,
     /// The fraction of requests without a response.
     Failures,
@@ -64,6 +64,9 @@ pub struct Alert {
     pub since_ms: u64,
     /// Time of detection, in Unix milliseconds.
     pub raised_at_ms: u64,
+    /// The columns or scores that have drifted. Empty for other signals, and for a change that was found in daily totals.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<String>,
 }
 
 /// The alert that an event raises or ends.

@@ -137,9 +137,9 @@ pub struct ModelTraffic {
     pub other_slices: Option<TrafficScores>,
     /// Whether the model's confidence still matches its accuracy.
     pub calibration: CalibrationDrift,
-    /// Drift of the predicted classes; absent for free text, and with too few requests or periods.
+    /// Drift of the predicted classes and scores; absent for free text, and with too few requests.
     pub prediction_drift: Option<TrafficDrift>,
-    /// Drift of the inputs' outlier scores; absent without a drift reference, and with too few requests or periods.
+    /// Drift of the input columns; absent with too few requests whose inputs are stored.
     pub input_drift: Option<TrafficDrift>,
 }
 
@@ -235,24 +235,44 @@ pub struct TrafficSlice {
     pub scores: TrafficScores,
 }
 
-/// A comparison of the latest requests with all earlier ones.
+/// The drift of one version of a model.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ModelDrift {
+    /// `name@version`, or the name of an upstream model.
+    pub name: String,
+    /// Drift of the input columns; absent with too few requests whose inputs are stored.
+    pub input_drift: Option<TrafficDrift>,
+    /// Drift of the predicted classes and scores; absent for free text, and with too few requests.
+    pub prediction_drift: Option<TrafficDrift>,
+    /// The active drift alerts, as of the node's latest look.
+    pub alerts: Vec<crate::alerts::Alert>,
+}
+
+/// A comparison of the latest requests with the earlier ones, including those to earlier versions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TrafficDrift {
-    /// Start of the latest requests, in Unix milliseconds.
-    pub since_ms: u64,
-    /// Number of latest requests.
+    /// Number of requests in the sample that was tested.
     pub records: u64,
-    /// Number of earlier requests.
-    pub earlier_records: u64,
-    /// Population stability index.
-    pub psi: Option<f64>,
-    /// Whether the χ² or the Kolmogorov-Smirnov test finds a significant difference.
+    /// The earliest change that the test can find, in Unix milliseconds.
+    pub earliest_ms: u64,
+    /// Whether any column has drifted.
     pub drifted: bool,
-    /// The class or bin whose frequency changed most.
-    pub most_changed: String,
-    /// Its fraction of the earlier requests.
+    /// The columns that have drifted, most significant first.
+    pub columns: Vec<ColumnDrift>,
+}
+
+/// A significant, large and lasting change of an input column or a score.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ColumnDrift {
+    /// The column's name, or one such as `predicted class`.
+    pub name: String,
+    /// Its name and the fraction that changed most significantly, in words.
+    pub message: String,
+    /// Estimated start of the change, in Unix milliseconds.
+    pub since_ms: u64,
+    /// That fraction before the change.
     pub earlier_fraction: f64,
-    /// Its fraction of the latest requests.
+    /// That fraction since the change.
     pub latest_fraction: f64,
 }
 

@@ -12,6 +12,7 @@
 
 pub mod alerts;
 pub mod draw;
+pub mod drift;
 mod early;
 pub mod entry;
 pub mod keep;

@@ -87,6 +87,7 @@ impl Company {
                 ratings: Vec::new(),
                 labelled_until_ms: u64::MAX,
                 unidentified: None,
+                drift: Default::default(),
             },
         }
     }

@@ -1,5 +1,6 @@
 //! The local report on production traffic, as a self-contained file without scripts.
 
+use fieldmark_api::alerts::AlertSignal;
 use fieldmark_api::traffic::{
     ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficReport, TrafficScores,
 };
@@ -114,7 +115,7 @@ fn person_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
         return Vec::new();
     };
     let mut count = format!(
-        "{}; confidence intervals treat a person's requests as dependent, drift tests do not",
+        "{}; confidence intervals and drift tests treat a person's requests as dependent",
         text::count(persons.count)
     );
     if persons.requests_without_person > 0 {
@@ -146,20 +147,6 @@ fn person_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
 /// What there is to say about a model beside its scores, each with its heading.
 #[must_use]
 pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
-    let drift = |drift: &TrafficDrift, what: &str| {
-        let since = period_start(drift.since_ms, model.period_seconds);
-        let (before, now) = (
-            text::percent(drift.earlier_fraction),
-            text::percent(drift.latest_fraction),
-        );
-        match drift.drifted {
-            true => format!(
-                "drifted since {since} UTC: {what} '{}' went from {before} to {now}",
-                drift.most_changed
-            ),
-            false => format!("no significant drift since {since} UTC"),
-        }
-    };
     let (calibration, failed) = (&model.calibration, model.overall.failed);
     let verdict = if calibration.drifted {
         "accuracy differs significantly from confidence (or from the vendor's reference, if any)"
@@ -176,7 +163,6 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
         ))
     };
     let counted = |count: u64, what: &str| (count > 0).then(|| format!("{} {what}", text::count(count)));
-    let (predictions, inputs) = (model.prediction_drift.as_ref(), model.input_drift.as_ref());
     let findings = [
         ("warning", dropped("accuracy", model.accuracy_drop)),
         ("warning", dropped("satisfaction", model.satisfaction_drop)),
@@ -197,21 +183,46 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
                 .statistic
                 .map(|_| format!("{verdict}, expected calibration error {:.3}", calibration.error)),
         ),
-        (
-            "prediction drift",
-            Some(predictions.map_or_else(|| untested(model).to_owned(), |found| drift(found, "class"))),
-        ),
-        (
-            "input drift",
-            inputs.map(|found| drift(found, "outlier-score bin")),
-        ),
     ];
     let findings = findings
         .into_iter()
         .filter_map(|(name, finding)| Some((name, finding?)));
     let first = conclusion(model).chain(person_findings(model));
     let notes = model.conclusion.notes.iter().map(|note| ("note", note.clone()));
-    first.chain(findings).chain(notes).collect()
+    let drift = drift_findings(model);
+    first.chain(findings).chain(drift).chain(notes).collect()
+}
+
+/// A line for each column that has drifted, or else one that says why none is named.
+fn drift_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
+    let lines = |signal: AlertSignal, drift: Option<&TrafficDrift>, untested: &str| -> Vec<String> {
+        let has_daily_alert =
+            (model.alerts.iter()).any(|alert| alert.signal == signal && alert.columns.is_empty());
+        match drift {
+            Some(drift) if drift.drifted => drift
+                .columns
+                .iter()
+                .map(|column| column.message.clone())
+                .collect(),
+            _ if has_daily_alert => vec!["found in the daily totals; see the alert".to_owned()],
+            Some(_) => vec!["no significant drift".to_owned()],
+            None => vec![untested.to_owned()],
+        }
+    };
+    let untested = match model.is_free_text {
+        true => "not tested: the model responds with free text, which has no classes",
+        false => "not tested: it needs 200 stored classes or predicted values",
+    };
+    let predictions = lines(
+        AlertSignal::PredictionDrift,
+        model.prediction_drift.as_ref(),
+        untested,
+    );
+    let untested = "not tested: it needs 200 requests with stored columns or texts";
+    let inputs = lines(AlertSignal::InputDrift, model.input_drift.as_ref(), untested);
+    let predictions = predictions.into_iter().map(|line| ("prediction drift", line));
+    let inputs = inputs.into_iter().map(|line| ("input drift", line));
+    predictions.chain(inputs).collect()
 }
 
 /// The warnings, the active alerts and the findings.
@@ -221,17 +232,6 @@ fn conclusion(model: &ModelTraffic) -> impl Iterator<Item = (&'static str, Strin
     (warnings.iter().map(|warning| ("warning", warning.to_string())))
         .chain(model.alerts.iter().map(|alert| ("alert", alert.message.clone())))
         .chain(findings.map(|finding| ("finding", finding.describe("labelled traffic"))))
-}
-
-/// Why the predictions were not tested for drift.
-fn untested(model: &ModelTraffic) -> &'static str {
-    if model.is_free_text {
-        "not tested: the model responds with free text, which has no classes"
-    } else if model.periods.len() < 2 {
-        "not tested yet: all requests are in one period"
-    } else {
-        "not tested yet: it needs 100 predictions in the latest periods and 100 in earlier ones"
-    }
 }
 
 /// The page.
@@ -438,8 +438,11 @@ mod tests {
             "slices": [with_scores(json!({ "name": name }))],
             "calibration": { "records": 0, "error": 0.0, "drifted": false },
             "prediction_drift": {
-                "since_ms": 86_400_000, "records": 100, "earlier_records": 100, "drifted": true, "most_changed": name,
-                "earlier_fraction": 0.2, "latest_fraction": 0.6,
+                "records": 200, "earliest_ms": 0, "drifted": true,
+                "columns": [{
+                    "name": "predicted class", "message": format!("predicted class: the fraction equal to '{name}' rose"),
+                    "since_ms": 86_400_000, "earlier_fraction": 0.2, "latest_fraction": 0.6,
+                }],
             },
         }));
         let storage = fieldmark_api::traffic::TrafficStorage::default();
@@ -454,12 +457,10 @@ mod tests {
             let mut findings = traffic_findings(model).into_iter();
             findings.find(|(name, _)| *name == "prediction drift").unwrap().1
         };
-        assert!(line(&model).starts_with("drifted"));
+        assert!(line(&model).starts_with("predicted class"));
         model.prediction_drift = None;
-        assert!(line(&model).contains("100 predictions"));
-        model.periods.truncate(1);
+        assert!(line(&model).contains("needs 200"));
         model.calibration.statistic = Some(0.0);
-        assert!(line(&model).contains("one period"));
         model.calibration.drifted = true;
         assert!(
             traffic_findings(&model)
@@ -533,7 +534,7 @@ mod tests {
         );
         for expected in [
             "80.0% [71.1%, 86.7%]",
-            "drifted since 1970-01-02",
+            "predicted class: the fraction",
             "default-src 'none'",
         ] {
             assert!(page.contains(expected), "{expected}");

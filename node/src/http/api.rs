@@ -155,6 +155,7 @@ fn about_data() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(logging::batch).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
         .routes(routes!(logging::predictions).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
         .routes(routes!(report::traffic_report))
+        .routes(routes!(report::traffic_drift))
         .routes(routes!(report::save_labelling))
         .routes(routes!(alerts::check_traffic))
         .routes(routes!(explanations::show))

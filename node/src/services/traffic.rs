@@ -8,6 +8,7 @@ pub mod classes;
 mod codes;
 pub mod columns;
 pub mod dataset;
+pub(crate) mod drift;
 pub mod import;
 pub(crate) mod labelling;
 pub mod log;

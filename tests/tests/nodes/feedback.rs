@@ -20,6 +20,7 @@ mod chats;
 mod companies;
 mod corrections;
 mod differential;
+mod drift;
 mod errors;
 mod findings;
 mod identifiers;

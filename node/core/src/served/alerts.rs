@@ -4,6 +4,7 @@
 //! stored in `Column::Meta` under `alerts/` ‖ model id. Events are derived from them, so a restart neither loses nor repeats one.
 
 mod change;
+mod columns;
 mod history;
 mod statistics;
 
@@ -53,7 +54,8 @@ pub struct Monitor {
 pub struct Episode {
     pub alert: Alert,
     pub end: Option<End>,
-    statistic: Statistic,
+    /// `None` if it was raised for the drift of columns, and not from daily totals.
+    statistic: Option<Statistic>,
     dispersion: f64,
     /// The end of the traffic when it was raised. Only later days can show a recovery.
     traffic_until_ms: u64,
@@ -75,6 +77,7 @@ pub enum EndReason {
     Recovered,
     Expired,
     Idle,
+    Replaced,
 }
 
 impl EndReason {
@@ -83,8 +86,9 @@ impl EndReason {
     pub fn describe(self) -> &'static str {
         match self {
             Self::Recovered => "the latest requests are back at the baseline",
-            Self::Expired => "there was no recovery in 28 days, and the new level is now the baseline",
+            Self::Expired => "there was no recovery, and the new level is now the baseline",
             Self::Idle => "this version has had no requests for 7 days",
+            Self::Replaced => "another column has drifted, and a new alert names all of them",
         }
     }
 }
@@ -136,8 +140,8 @@ impl Monitor {
         for episode in self.episodes.iter_mut().filter(|episode| episode.end.is_none()) {
             let reason = if is_idle {
                 EndReason::Idle
-            } else if episode.has_recovered(&daily) {
-                EndReason::Recovered
+            } else if let Some(reason) = episode.end_reason(&daily) {
+                reason
             } else if now_ms.saturating_sub(episode.alert.raised_at_ms) > ACTIVE_MS_MAX {
                 EndReason::Expired
             } else {
@@ -152,7 +156,10 @@ impl Monitor {
         self.monitored.clear();
         self.unidentified.clone_from(&history.unidentified);
         for signal in AlertSignal::ALL.into_iter().filter(|_| !is_idle) {
-            if self.active().any(|alert| alert.signal == signal) {
+            // Only the test of columns can name an input. For predictions, daily totals have the longer baseline.
+            let names_inputs = signal == AlertSignal::InputDrift
+                && history.drift_of(signal).is_some_and(|drift| drift.drifted);
+            if names_inputs || self.active().any(|alert| alert.signal == signal) {
                 self.monitored.push(signal);
             } else if (signal != AlertSignal::Performance || history.unidentified.is_none())
                 && let Some((statistic, change)) = self.detect(&daily, signal)
@@ -160,6 +167,7 @@ impl Monitor {
                 self.episodes
                     .push(Episode::new(history, signal, statistic, &change, now_ms));
             }
+            self.follow_columns(history, signal, now_ms);
         }
         self.monitored.dedup();
         while self.episodes.len() > EPISODES_MAX
@@ -246,10 +254,8 @@ impl Episode {
             100.0 * value,
             since.date_naive()
         );
-        let id =
-            ContentHash::of(format!("fieldmark/v1/alert {} {} {now_ms}", model.id, signal.name()).as_bytes());
         let alert = Alert {
-            id,
+            id: alert_id(model, signal, now_ms),
             model: model.title(),
             signal,
             message,
@@ -257,18 +263,29 @@ impl Episode {
             value,
             since_ms,
             raised_at_ms: now_ms,
+            columns: Vec::new(),
         };
         Self {
             alert,
             end: None,
             dispersion: change.dispersion,
             traffic_until_ms: history.end_ms_of(signal),
-            statistic,
+            statistic: Some(statistic),
+        }
+    }
+
+    /// Why the traffic ends it, if it does.
+    fn end_reason(&self, daily: &Daily<'_>) -> Option<EndReason> {
+        match self.statistic {
+            Some(statistic) => self
+                .has_recovered(statistic, daily)
+                .then_some(EndReason::Recovered),
+            None => columns::end_reason(&self.alert, daily.history),
         }
     }
 
     /// Whether its statistic is back at the baseline, and the latest day would not raise the alert again.
-    fn has_recovered(&self, daily: &Daily<'_>) -> bool {
+    fn has_recovered(&self, statistic: Statistic, daily: &Daily<'_>) -> bool {
         let Alert {
             since_ms,
             baseline,
@@ -284,7 +301,7 @@ impl Episode {
                 .iter()
                 .any(|change| daily.confirms(statistic, change, &days))
         };
-        let mut days = daily.days(self.statistic);
+        let mut days = daily.days(statistic);
         days.retain(|day| day.from_ms >= since_ms);
         // A sudden change is detected before it fills a day.
         let level = Mean::of(&days).value();
@@ -298,6 +315,10 @@ impl Episode {
         is_at_baseline(&days, baseline, baseline.midpoint(level), self.dispersion).any(|is_back| is_back)
             && !daily.statistics(signal).into_iter().any(differs)
     }
+}
+
+fn alert_id(model: &ServedModel, signal: AlertSignal, now_ms: u64) -> ContentHash {
+    ContentHash::of(format!("fieldmark/v1/alert {} {} {now_ms}", model.id, signal.name()).as_bytes())
 }
 
 /// The events of a subscription to alerts; with `ended_only`, just those of episodes that are over.

@@ -1,4 +1,4 @@
-//! The local report on a model's traffic: accuracy and satisfaction over time and by slice, label coverage and drift.
+//! The local report on a model's traffic: accuracy, satisfaction and label coverage, over time and by slice. Drift is in [`super::drift`].
 //!
 //! It is computed in one pass over predictions or totals in any order, in memory that grows only with the requests that name a person.
 
@@ -7,19 +7,18 @@ use std::collections::BTreeMap;
 use fieldmark_api::alerts::Alert;
 use fieldmark_api::feedback::CalibrationDrift;
 use fieldmark_api::traffic::{
-    Labelling, ModelTraffic, TrafficComment, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficPeriod,
-    TrafficPersons, TrafficScores, TrafficSlice, Unidentified,
+    Labelling, ModelTraffic, TrafficComment, TrafficDrop, TrafficEstimate, TrafficPeriod, TrafficPersons,
+    TrafficScores, TrafficSlice, Unidentified,
 };
 use fieldmark_eval::LabelMargins;
-use fieldmark_fl::drift::comparison::{RECORDS_MIN, compare};
-use fieldmark_fl::drift::{Distribution, LEVEL};
+use fieldmark_fl::drift::comparison::RECORDS_MIN;
 use fieldmark_fl::registry::ACCURACY;
 use fieldmark_protocol::PersonId;
 use fieldmark_results::traffic::ServedModel;
 use fieldmark_results::{Evaluated, MetricValue};
 
 use super::Prediction;
-use super::totals::{self, HOUR_MS, SLICES_MAX, Totals, adjust};
+use super::totals::{self, HOUR_MS, SLICES_MAX, Totals};
 
 mod histogram;
 mod storage;
@@ -111,12 +110,6 @@ fn with_one_accuracy(mut scores: TrafficScores, is_other_metric: bool) -> Traffi
     scores
 }
 
-fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
-    for (key, count) in more {
-        *counts.entry(key).or_default() += count;
-    }
-}
-
 #[derive(Debug, Clone, Default)]
 struct Counts {
     requests: u64,
@@ -169,8 +162,6 @@ impl Counts {
 #[derive(Debug, Default)]
 struct Period {
     counts: Counts,
-    classes: BTreeMap<String, u64>,
-    bins: BTreeMap<u16, u64>,
 }
 
 /// The counts of one model's predictions.
@@ -240,8 +231,6 @@ impl Report {
         };
         let period = self.period(kept.at_ms);
         period.counts.add_totals(&counts);
-        adjust(&mut period.classes, kept.class(), 1);
-        adjust(&mut period.bins, kept.outlying.as_ref(), 1);
         self.slice(kept.slice.as_deref()).add_totals(&counts);
         self.requests_without_person += u64::from(kept.person.is_none());
         self.add_feedback(kept);
@@ -254,8 +243,6 @@ impl Report {
         }
         let period = self.period(from_ms);
         period.counts.add_totals(&totals.all);
-        merge(&mut period.classes, totals.classes.clone());
-        merge(&mut period.bins, totals.bins.clone());
         for (name, counts) in &totals.slices {
             self.slice(Some(name)).add_totals(counts);
         }
@@ -390,63 +377,7 @@ impl Report {
                 .entry(from_ms - from_ms % self.period_ms)
                 .or_default();
             long.counts.merge(short.counts);
-            merge(&mut long.classes, short.classes);
-            merge(&mut long.bins, short.bins);
         }
-    }
-
-    /// Compares the latest period with the earlier ones. A period that has just begun is joined with those before it.
-    fn drift<K: Ord + Clone + ToString>(
-        &self,
-        of: impl Fn(&Period) -> &BTreeMap<K, u64>,
-    ) -> Option<TrafficDrift> {
-        let mut counts: BTreeMap<K, (u64, u64)> = BTreeMap::new();
-        let (mut earlier_records, mut records, mut since_ms) = (0, 0, 0);
-        for (from_ms, period) in self.periods.iter().rev() {
-            let is_latest = records < RECORDS_MIN;
-            since_ms = if is_latest { *from_ms } else { since_ms };
-            for (key, count) in of(period) {
-                let (earlier, latest) = counts.entry(key.clone()).or_default();
-                let (cell, total) = if is_latest {
-                    (latest, &mut records)
-                } else {
-                    (earlier, &mut earlier_records)
-                };
-                *cell += count;
-                *total += count;
-            }
-        }
-        if earlier_records < RECORDS_MIN {
-            return None;
-        }
-        let (earlier, latest): (Vec<u64>, Vec<u64>) = counts.values().copied().unzip();
-        let reference = Distribution {
-            name: String::new(),
-            edges: Vec::new(),
-            counts: earlier,
-            not_finite: 0,
-        };
-        // Predictions and inputs share the false alarm rate.
-        let finding = compare(&reference, &latest, 0, LEVEL / 2.0);
-        let fractions = counts.iter().map(|(key, (earlier, latest))| {
-            (
-                key,
-                *earlier as f64 / earlier_records as f64,
-                *latest as f64 / records as f64,
-            )
-        });
-        let (key, earlier_fraction, latest_fraction) =
-            fractions.max_by(|one, other| (one.1 - one.2).abs().total_cmp(&(other.1 - other.2).abs()))?;
-        Some(TrafficDrift {
-            since_ms,
-            records,
-            earlier_records,
-            psi: finding.psi.filter(|psi| psi.is_finite()),
-            drifted: finding.drifted,
-            most_changed: key.to_string(),
-            earlier_fraction,
-            latest_fraction,
-        })
     }
 
     /// Compares the latest period that has scores with the earlier ones. If it has too few to show a drop, it is joined with those
@@ -483,7 +414,7 @@ impl Report {
         None
     }
 
-    /// The report.
+    /// The report, without its drift.
     #[must_use]
     pub fn finish(
         mut self,
@@ -493,8 +424,6 @@ impl Report {
         assessment: Assessment,
     ) -> ModelTraffic {
         let Assessment { result, margins, .. } = assessment;
-        let prediction_drift = self.drift(|period| &period.classes);
-        let input_drift = self.drift(|period| &period.bins);
         self.persons
             .sort_unstable_by_key(|person| u128::from_be_bytes(*person.as_bytes()));
         self.persons.dedup();
@@ -556,8 +485,8 @@ impl Report {
             other_slices: (others.requests > 0 && !slices.is_empty()).then(|| next_part(&others)),
             slices,
             calibration,
-            prediction_drift,
-            input_drift,
+            prediction_drift: None,
+            input_drift: None,
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::kernel::context::Context;
 
 mod arrival;
 pub(super) mod eviction;
+pub(super) mod latest;
 
 pub(super) use arrival::record;
 

@@ -19,6 +19,7 @@ use crate::home::now_ms;
 use crate::inference::drift;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
+use crate::services::traffic::drift::DriftReader;
 use crate::services::traffic::labelling::{self, Labels};
 use crate::services::traffic::metrics::{LabelCounts, Requests};
 use crate::services::traffic::{self, alerts};
@@ -55,6 +56,7 @@ pub(crate) async fn check_traffic(
         if !is_stale && (age_ms > IDLE_MS || !is_saved) {
             // The node does not monitor so old a log, or with these labels, so only the caller gets these alerts.
             latest.read_feedback(store, &labels.scope)?;
+            latest.drift = DriftReader::new(store, now)?.of(&latest.model)?;
             (monitor.episodes).retain(|it| age_ms <= IDLE_MS && it.alert.signal != AlertSignal::Performance);
             monitor.look(&latest, end_ms);
         }
@@ -100,7 +102,14 @@ fn without_alerts(monitor: &Monitor) -> (CheckOutcome, String) {
         .iter()
         .all(|signal| *signal == AlertSignal::Failures)
     {
-        "alerts need 8 days with predictions (for free text, with labels or ratings); log earlier ones, or use --metric".to_owned()
+        "drift alerts need 200 requests, and other alerts 8 days with labels or ratings; log earlier ones, or use --metric".to_owned()
+    } else if !monitor
+        .monitored
+        .iter()
+        .any(|signal| matches!(signal, AlertSignal::Performance | AlertSignal::Satisfaction))
+    {
+        let passed = "no significant drift; alerts for a drop need 8 days with labels or ratings";
+        return (CheckOutcome::Ok, passed.to_owned());
     } else {
         return (CheckOutcome::Ok, "no significant drop or drift".to_owned());
     };

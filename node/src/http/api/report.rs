@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::feedback::{ReleaseTally, Served, Tally};
-use fieldmark_api::traffic::{AskTraffic, SaveLabelling, TrafficReport};
+use fieldmark_api::traffic::{AskTraffic, ModelDrift, ModelTraffic, SaveLabelling, TrafficReport};
 use fieldmark_fl::drift::Calibration;
 use fieldmark_fl::registry::ECE;
 use fieldmark_node_core::io::ServedCommand;
@@ -25,6 +25,7 @@ use crate::inference::drift;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 use crate::services::traffic;
+use crate::services::traffic::drift::DriftReader;
 use crate::services::traffic::labelling::{self, Labels};
 use crate::services::traffic::metrics::{LabelCounts, Requests, Scorer};
 
@@ -94,6 +95,7 @@ pub(crate) async fn traffic_report(
         // Options that apply to only some of the models leave a note on the others.
         let applies = plans.iter().any(Result::is_ok);
         let (mut tallies, mut models) = (Vec::new(), Vec::new());
+        let reader = DriftReader::new(store, now_ms())?;
         for ((release, mut of_model), plan) in counted.into_iter().zip(plans) {
             let mut scorer = match plan {
                 Err(error) if applies => {
@@ -107,7 +109,12 @@ pub(crate) async fn traffic_report(
             let monitor = Monitor::read(store, &release)?;
             let alerts = monitor.iter().flat_map(Monitor::active).cloned().collect();
             let Counted { report, counts, .. } = of_model;
-            models.push(report.finish(&counts.model, tally.calibration.clone(), alerts, assessment));
+            let found = reader.of(&counts.model)?;
+            models.push(ModelTraffic {
+                prediction_drift: found.prediction_drift,
+                input_drift: found.input_drift,
+                ..report.finish(&counts.model, tally.calibration.clone(), alerts, assessment)
+            });
             tallies.push(tally);
         }
         models.sort_by(|one, other| one.name.cmp(&other.name));
@@ -119,6 +126,16 @@ pub(crate) async fn traffic_report(
             models,
             storage: report::storage(&Usage::read(store)?, &keeping, &hours),
         }))
+    })
+    .await
+}
+
+/// Lists the drift of each model version that had requests in the last 7 days, as the report has it.
+#[utoipa::path(get, path = "/served/drift", responses((status = OK, body = Vec<ModelDrift>), Failure))]
+pub(crate) async fn traffic_drift(handle: NodeHandle) -> JsonResult<Vec<ModelDrift>> {
+    traffic::catch_up(&handle).await?;
+    super::read(&handle, |store| {
+        Ok(Json(DriftReader::new(store, now_ms())?.in_use()?))
     })
     .await
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use fieldmark_http::metrics::Exposition;
 use fieldmark_node_core::io::{CommandError, NewsCommand};
-use fieldmark_node_core::served::alerts::{History, IDLE_MS, LOOK_MS, Monitor};
+use fieldmark_node_core::served::alerts::{Episode, History, IDLE_MS, LOOK_MS, Monitor};
 use fieldmark_node_core::served::traffic::models;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::ServedModel;
 
+use super::drift::DriftReader;
 use super::labelling::Labels;
 use super::{blocking, catch_up};
 use crate::home::now_ms;
@@ -59,6 +60,7 @@ async fn update(node: NodeHandle, model: ServedModel) -> Result<Monitor, Command
         if now.saturating_sub(history.end_ms()) <= IDLE_MS {
             let labels = Labels::saved(&store, &history.model, now)?;
             history.read_feedback(&store, &labels.scope)?;
+            history.drift = DriftReader::new(&store, now)?.of(&history.model)?;
         }
         after.look(&history, now);
         Ok::<_, StoreError>((before, after))
@@ -74,11 +76,10 @@ async fn update(node: NodeHandle, model: ServedModel) -> Result<Monitor, Command
     {
         tracing::warn!(model = after.name, reason, "performance is not monitored");
     }
-    for episode in after
-        .episodes
-        .iter()
-        .filter(|episode| !before.episodes.contains(episode))
-    {
+    let is_known = |episode: &Episode| {
+        (before.episodes.iter()).any(|known| known.alert.id == episode.alert.id && known.end == episode.end)
+    };
+    for episode in after.episodes.iter().filter(|episode| !is_known(episode)) {
         let (model, signal) = (&episode.alert.model, episode.alert.signal.name());
         match episode.end {
             None => tracing::warn!(model, signal, detail = episode.alert.message, "alert raised"),

@@ -123,7 +123,7 @@ fn a_broken_feature_raises_one_alert_at_the_webhook_the_gauge_and_the_exit_code(
     let (node, ready) = start()?;
     bank.check("fraud-model", 3)?;
     bank.log_payments("fraud-model", 6..8, false)?;
-    ensure!(bank.check("fraud-model", 9)?["outcome"] == "insufficient-data");
+    ensure!(bank.check("fraud-model", 0)?["monitored"] == json!(["prediction-drift"]));
     bank.log_payments("fraud-model", 8..20, false)?;
     ensure!(
         bank.check("fraud-model", 0)?["monitored"] == json!(["performance", "prediction-drift", "failures"])

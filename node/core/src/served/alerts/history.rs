@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::alerts::AlertSignal;
+use fieldmark_api::traffic::{ModelDrift, TrafficDrift};
 use fieldmark_fl::registry::RECALL;
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -60,6 +61,8 @@ pub struct History {
     pub labelled_until_ms: u64,
     /// Why the labels cannot raise an alert, if they are not a random sample.
     pub unidentified: Option<String>,
+    /// What [`crate::served::drift`] finds in its stored requests. The caller sets it, because that needs decoded inputs.
+    pub drift: ModelDrift,
 }
 
 impl History {
@@ -95,6 +98,7 @@ impl History {
             ratings: Vec::new(),
             labelled_until_ms: u64::MAX,
             unidentified: None,
+            drift: ModelDrift::default(),
         })
     }
 
@@ -128,6 +132,15 @@ impl History {
             self.unidentified = check.finding.clone().filter(|_| !check.identifies(&RECALL));
         }
         Ok(())
+    }
+
+    /// The drift of the columns of a signal, if they were tested.
+    pub(super) fn drift_of(&self, signal: AlertSignal) -> Option<&TrafficDrift> {
+        match signal {
+            AlertSignal::InputDrift => self.drift.input_drift.as_ref(),
+            AlertSignal::PredictionDrift => self.drift.prediction_drift.as_ref(),
+            AlertSignal::Performance | AlertSignal::Satisfaction | AlertSignal::Failures => None,
+        }
     }
 
     /// The end of the requests that a signal can be measured on.

@@ -144,30 +144,6 @@ fn slices_are_bounded_and_add_up() {
 }
 
 #[test]
-fn drift_compares_the_latest_period_with_the_earlier_ones() {
-    let day = |day: u64, refunds: u64| {
-        (0..200).map(move |at| Prediction {
-            outlying: Some(u16::from(at % 2 == 0)),
-            ..served(day * DAY_MS, if at < refunds { "refund" } else { "bug" }, None)
-        })
-    };
-    let found = report(day(0, 40).chain(day(1, 40)).chain(day(2, 120)));
-    let drift = found.prediction_drift.unwrap();
-    assert!(
-        drift.drifted && (drift.since_ms, drift.records, drift.earlier_records) == (2 * DAY_MS, 200, 400),
-        "{drift:?}"
-    );
-    assert!(!found.input_drift.unwrap().drifted);
-    assert!(
-        !report(day(0, 40).chain(day(1, 44)))
-            .prediction_drift
-            .unwrap()
-            .drifted
-    );
-    assert_eq!(report(day(0, 40)).prediction_drift, None);
-}
-
-#[test]
 fn labels_that_are_not_classes_are_counted_and_not_scored() {
     let labels = [Some("bug"), Some("refund"), Some("spam"), Some("spam"), None];
     let found = report(labels.map(|label| served(0, "bug", label)));
