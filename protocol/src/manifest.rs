@@ -116,6 +116,8 @@ pub struct Model {
     /// Whether the model was refitted on private records, without differential privacy.
     #[serde(default)]
     pub refitted: bool,
+    /// The published release that it was refitted from, in hex. Unlike `parent`, it stays the same in every derived package.
+    pub refitted_from: Option<RecordId>,
     /// Reference distribution of predictions, as weights: one per label, or one per equal bin of a regression's target range.
     /// Leaderboards measure drift against it.
     #[serde(default)]

@@ -62,7 +62,9 @@ impl Manifest {
     /// Whether the model or its head was fitted on private records without differential privacy.
     #[must_use]
     pub fn is_refitted(&self) -> bool {
-        self.model.refitted || self.head.as_ref().is_some_and(|head| head.refitted)
+        self.model.refitted
+            || self.model.refitted_from.is_some()
+            || self.head.as_ref().is_some_and(|head| head.refitted)
     }
 
     pub(super) fn check_head(&self) -> Result<(), DescriptionError> {

@@ -25,6 +25,7 @@ mod pickle;
 pub mod place;
 mod progress;
 pub mod python;
+pub mod refitted;
 mod restrict;
 mod sample;
 mod saved;

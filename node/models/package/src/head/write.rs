@@ -49,6 +49,10 @@ pub fn attach(backbone: &Path, out: &Path, new: &NewHead<'_>) -> Result<(), Pack
         model.insert("name", value(new.name));
         model.insert("version", value(new.version));
         model.remove("parent");
+        // With another head it predicts something else than that release, but its backbone stays marked.
+        if model.remove("refitted_from").is_some() {
+            model.insert("refitted", value(true));
+        }
         match new.labels {
             [] => model.remove("labels"),
             labels => model.insert(
