@@ -3,7 +3,7 @@
 //! A head computes `features = normalise(P·(x − mean))` from a backbone's vector x, and `outputs = W·features + b`. The
 //! projection is public and fixed; a campaign trains W and b ([`HeadTraining`]), and each company can adapt the result to its
 //! own records ([`refit`]). [`plan`] prepares the projection and chooses a campaign's settings. A projection with a
-//! [radius](Projection::with_radius) keeps the magnitude of its features.
+//! [radius](Projection::with_radius) keeps the magnitude of its features. [`anchored`] refits a published model.
 
 use thiserror::Error;
 
@@ -11,9 +11,11 @@ use crate::gradient::LENGTH_MAX;
 use crate::privacy::PrivacyError;
 use crate::training::narrow;
 
+pub mod anchored;
 mod fit;
 mod kernel;
 pub mod last_layer;
+mod lbfgs;
 mod model;
 pub mod plan;
 mod rounds;

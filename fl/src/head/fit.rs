@@ -3,11 +3,11 @@
 //! Every fit minimises the summed loss plus `strength`/2 × the squared distance to an anchor, by L-BFGS. Training alone and
 //! refitting differ only in the anchor.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use super::kernel::{add_scaled, dot, is_usable, norm, scale};
+use super::kernel::{add_scaled, difference, dot, is_usable, norm, scale};
 use super::model::{Model, Row, largest, unit};
-use super::{Example, Label, Linear, Objective, finite};
+use super::{Example, Label, Linear, Objective, lbfgs};
 
 const STRENGTHS: [f32; 4] = [3.0, 0.5, 0.1, 0.03];
 const FOLDS: u64 = 5;
@@ -21,12 +21,8 @@ pub(super) const HALFWAY_EVIDENCE: f64 = 1.5;
 /// Standard errors by which the joint head itself must then beat that anchor.
 const FULL_EVIDENCE: f64 = 2.0;
 
-const ITERATIONS: usize = 40;
-/// L-BFGS stops when an iteration lowers the objective by less than this fraction.
-const TOLERANCE: f64 = 3e-4;
-const HISTORY: usize = 8;
 /// Smaller errors are left out of a gradient.
-const NEGLIGIBLE: f32 = 1e-5;
+pub(super) const NEGLIGIBLE: f32 = 1e-5;
 
 /// The four heads that a company compares.
 #[derive(Clone, Debug, PartialEq)]
@@ -209,53 +205,17 @@ impl Learner {
     }
 
     fn minimise(&self, rows: &[&Row]) -> Model {
-        let mut point = self.evaluate(self.anchor.clone(), rows);
-        let mut history = VecDeque::new();
-        for _ in 0..ITERATIONS {
-            let direction = direction(&history, &point.gradient);
-            let Some(next) = self.line_search(&point, &direction, rows) else {
-                break;
-            };
-            let step = difference(&next.model.parameters, &point.model.parameters);
-            let change = difference(&next.gradient, &point.gradient);
-            let curvature = dot(&step, &change);
-            if curvature > 0.0 {
-                history.push_front(Update {
-                    step,
-                    change,
-                    curvature,
-                });
-                history.truncate(HISTORY);
-            }
-            let has_converged = point.value - next.value < TOLERANCE * point.value;
-            point = next;
-            if has_converged && history.len() > 3 {
-                break;
-            }
-        }
-        point.model
+        let mut model = self.anchor.clone();
+        let found = lbfgs::minimise(self.anchor.parameters.clone(), &mut |parameters| {
+            model.parameters.copy_from_slice(parameters);
+            self.evaluate(&model, rows)
+        });
+        model.parameters = found;
+        model
     }
 
-    /// Backtracks along `−direction` until the objective falls enough (Armijo's rule).
-    fn line_search(&self, from: &Point, direction: &[f32], rows: &[&Row]) -> Option<Point> {
-        let slope = dot(&from.gradient, direction);
-        if !slope.is_finite() || slope <= 0.0 {
-            return None;
-        }
-        let mut length = 1.0_f32;
-        for _ in 0..10 {
-            let mut model = from.model.clone();
-            add_scaled(&mut model.parameters, -length, direction);
-            let point = self.evaluate(model, rows);
-            if point.value <= from.value - 1e-4 * f64::from(length * slope) {
-                return Some(point);
-            }
-            length /= 3.0;
-        }
-        None
-    }
-
-    fn evaluate(&self, model: Model, rows: &[&Row]) -> Point {
+    /// The objective's value and gradient.
+    fn evaluate(&self, model: &Model, rows: &[&Row]) -> (f64, Vec<f32>) {
         let mut gradient = difference(&model.parameters, &self.anchor.parameters);
         let mut value = f64::from(self.strength * dot(&gradient, &gradient)) / 2.0;
         scale(&mut gradient, self.strength);
@@ -268,49 +228,6 @@ impl Learner {
                 }
             }
         }
-        Point {
-            model,
-            value,
-            gradient,
-        }
+        (value, gradient)
     }
-}
-
-/// A model with the objective's value and gradient there.
-struct Point {
-    model: Model,
-    value: f64,
-    gradient: Vec<f32>,
-}
-
-/// One iteration of L-BFGS: how the parameters and the gradient changed, and the dot product of the two.
-struct Update {
-    step: Vec<f32>,
-    change: Vec<f32>,
-    curvature: f32,
-}
-
-/// The gradient times the inverse Hessian that the updates, newest first, approximate.
-fn direction(history: &VecDeque<Update>, gradient: &[f32]) -> Vec<f32> {
-    let mut direction = gradient.to_vec();
-    let mut weights = Vec::with_capacity(history.len());
-    for update in history {
-        let weight = dot(&update.step, &direction) / update.curvature;
-        add_scaled(&mut direction, -weight, &update.change);
-        weights.push(weight);
-    }
-    let factor = match history.front() {
-        Some(newest) => newest.curvature / dot(&newest.change, &newest.change),
-        None => finite(1.0 / norm(gradient)),
-    };
-    scale(&mut direction, factor);
-    for (update, weight) in history.iter().zip(weights).rev() {
-        let correction = weight - dot(&update.change, &direction) / update.curvature;
-        add_scaled(&mut direction, correction, &update.step);
-    }
-    direction
-}
-
-fn difference(left: &[f32], right: &[f32]) -> Vec<f32> {
-    left.iter().zip(right).map(|(left, right)| left - right).collect()
 }

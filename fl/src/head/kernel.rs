@@ -32,6 +32,10 @@ pub(super) fn add_scaled(sum: &mut [f32], factor: f32, vector: &[f32]) {
     }
 }
 
+pub(super) fn difference(left: &[f32], right: &[f32]) -> Vec<f32> {
+    left.iter().zip(right).map(|(left, right)| left - right).collect()
+}
+
 pub(super) fn scale(vector: &mut [f32], factor: f32) {
     for value in vector {
         *value *= factor;
