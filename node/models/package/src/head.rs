@@ -17,9 +17,10 @@ use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
 
 pub use backbone::onnx_hidden_layer;
+pub(crate) use card::refitted as refitted_card;
 pub use file::{decode, encode, read};
-pub use write::{NewHead, attach, refitted};
-pub(crate) use write::{REFITTED, write_atomically};
+pub use write::{NewHead, attach};
+pub(crate) use write::{REFITTED, place_others, write_atomically};
 
 use crate::{Package, PackageError, Source};
 

@@ -2,9 +2,13 @@
 //!
 //! Whatever copies or derives a package keeps those keys. `docs/explanation/privacy-series.md` explains what follows from them.
 
+mod write;
+
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::{Manifest, ManifestError};
 use toml_edit::{DocumentMut, Item, value};
+
+pub use write::{Parameters, write};
 
 /// Marks the text of a refitted model's manifest, which starts as a copy of its parent's. `release` is the parent's id, if the parent is
 /// published. A manifest that already names the release it was refitted from keeps that one.

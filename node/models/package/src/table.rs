@@ -18,6 +18,7 @@ use crate::head::{REFITTED, write_atomically};
 pub use card::largest_corrections;
 pub use onnx::average::{Correspondence, Mergeable, PROBABILITY_MIN};
 pub use onnx::correction::Correctable;
+pub use onnx::correction::boosted::InputCells;
 
 /// The model file of the package.
 pub const MODEL_FILE: &str = "model.onnx";
@@ -96,6 +97,10 @@ impl NewModel<'_> {
             array(self.layout.classes().iter().map(|class| quoted(class)))
         );
         text.extend(self.parent.map(|parent| format!("parent = \"{parent}\"\n")));
+        let origin = self
+            .parent
+            .filter(|_| matches!(self.provenance, Provenance::Refitted));
+        text.extend(origin.map(|origin| format!("refitted_from = \"{origin}\"\n")));
         for input in &interface.inputs {
             text.push_str(&format!(
                 "\n[[input]]\nname = {}\ndatatype = \"{}\"\nshape = [-1, {}]\ncolumns = {}\n",

@@ -62,7 +62,7 @@ pub(super) fn with_head(backbone: &Package, new: &NewHead<'_>) -> String {
 }
 
 /// A card with the warning about a refitted head as its first paragraph, which is also its summary.
-pub(super) fn refitted(text: &str) -> String {
+pub(crate) fn refitted(text: &str) -> String {
     let body = card::body(text);
     let header = text.strip_suffix(body).unwrap_or_default().trim_end();
     let body = body.trim_start();

@@ -1,12 +1,12 @@
-//! Writes packages with a head: the base of a campaign, and a refitted copy of its result.
+//! Writes the base of a head campaign, and has what all writers of derived packages share.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use fieldmark_fl::head::Head;
+use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE, MANIFEST_FILE, Output};
-use fieldmark_protocol::{RecordId, Runtime};
 use toml_edit::{Array, DocumentMut, Value, value};
 
 use super::backbone::{self, Vector};
@@ -61,7 +61,7 @@ pub fn attach(backbone: &Path, out: &Path, new: &NewHead<'_>) -> Result<(), Pack
             ),
         };
     }
-    let manifest = with_head(manifest, &package, &vector, new.labels.len(), false);
+    let manifest = with_head(manifest, &package, &vector, new.labels.len());
     let mut written = vec![
         (MANIFEST_FILE, manifest.into_bytes()),
         (CARD_FILE, card::with_head(&package, new).into_bytes()),
@@ -82,40 +82,6 @@ pub fn attach(backbone: &Path, out: &Path, new: &NewHead<'_>) -> Result<(), Pack
             format!("{:#}\n", serde_json::json!(compressed)).into_bytes(),
         ));
     }
-    write(&package, &written, out)
-}
-
-/// Writes the package `release` with another head into `out`, which must be new or empty. Its manifest and card mark it as not
-/// private, and its version ends in `+refitted`.
-///
-/// # Errors
-/// [`PackageError::Exists`], or why `release` or the result is not a valid package with a head. Nothing is left then.
-pub fn refitted(release: &Path, out: &Path, head: &Head, parent: RecordId) -> Result<(), PackageError> {
-    let package = Package::read_without_reference(release)?;
-    let section = package.manifest.head.as_ref().ok_or_else(|| PackageError::File {
-        path: release.join(MANIFEST_FILE),
-        detail: "the model has no [head], so it cannot be refitted".to_owned(),
-    })?;
-    let version = package.manifest.model.version.trim_end_matches(REFITTED);
-    let mut manifest = editable(&package)?;
-    if let Some(model) = manifest
-        .get_mut("model")
-        .and_then(|model| model.as_table_like_mut())
-    {
-        model.insert("version", value(format!("{version}{REFITTED}")));
-        model.insert("parent", value(parent.to_string()));
-    }
-    let classes = package.manifest.model.labels.len();
-    let manifest = with_head(manifest, &package, &Vector::of(section), classes, true);
-    let card = match section.refitted {
-        true => package.card.clone(),
-        false => card::refitted(&package.card),
-    };
-    let written = [
-        (MANIFEST_FILE, manifest.into_bytes()),
-        (CARD_FILE, card.into_bytes()),
-        (HEAD_FILE, encode(head)),
-    ];
     write(&package, &written, out)
 }
 
@@ -165,13 +131,7 @@ fn editable(package: &Package) -> Result<DocumentMut, PackageError> {
 }
 
 /// The text of an [`editable`] manifest, followed by the output of a head and its section.
-fn with_head(
-    manifest: DocumentMut,
-    package: &Package,
-    vector: &Vector,
-    classes: usize,
-    is_refitted: bool,
-) -> String {
+fn with_head(manifest: DocumentMut, package: &Package, vector: &Vector, classes: usize) -> String {
     let mut text = format!("{}\n", manifest.to_string().trim_end());
     text.push_str(&table("output", &Output::of_head(classes)));
     text.push_str(&format!(
@@ -184,9 +144,6 @@ fn with_head(
             .as_deref()
             .map(|layer| format!("layer = {}\n", Value::from(layer))),
     );
-    if is_refitted {
-        text.push_str("# Fitted on private records without differential privacy.\nrefitted = true\n");
-    }
     let outputs = package.manifest.runtime_outputs().iter();
     text.extend(outputs.map(|output| table("head.backbone_output", output)));
     text
@@ -205,10 +162,12 @@ fn table(key: &str, output: &Output) -> String {
 
 /// Writes the files of `package`, with those in `written` added or replaced, to `out`.
 fn write(package: &Package, written: &[(&str, Vec<u8>)], out: &Path) -> Result<(), PackageError> {
-    write_atomically(out, written, |draft| place_others(package, written, draft))
+    let replaced = Vec::from_iter(written.iter().map(|(name, _)| *name));
+    write_atomically(out, written, |draft| place_others(package, &replaced, draft))
 }
 
-fn place_others(package: &Package, written: &[(&str, Vec<u8>)], draft: &Path) -> Result<(), PackageError> {
+/// Links or copies the files of `package` into `draft`, except the `replaced` ones and its reference distributions.
+pub(crate) fn place_others(package: &Package, replaced: &[&str], draft: &Path) -> Result<(), PackageError> {
     let (model, drift) = (&package.manifest.model, package.manifest.drift.as_ref());
     // Through a link into the blob store, an edit of the new package would change a published release.
     let is_stored = package
@@ -216,9 +175,7 @@ fn place_others(package: &Package, written: &[(&str, Vec<u8>)], draft: &Path) ->
         .parent()
         .is_some_and(|parent| parent.ends_with(place::SERVING));
     for file in &package.files {
-        if written.iter().any(|(name, _)| *name == file.as_str())
-            || drift.is_some_and(|drift| drift.file == *file)
-        {
+        if replaced.contains(&file.as_str()) || drift.is_some_and(|drift| drift.file == *file) {
             continue;
         }
         let (from, to) = (package.folder.join(file), draft.join(file));

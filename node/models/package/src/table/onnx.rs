@@ -110,15 +110,7 @@ impl Graph {
     /// The cell of each value.
     fn cell(&mut self, column: &Column, values: &str) -> String {
         match &column.cells {
-            Cells::Edges(edges) => {
-                let edges = self.floats(&[edges.len()], edges);
-                let (axis, missing) = (self.index(1), self.index(column.missing().into()));
-                let reached = self.node("GreaterOrEqual", &[values, &edges], &[]);
-                let reached = self.node("Cast", &[&reached], &[int_attribute("to", INT64)]);
-                let cell = self.node("ReduceSum", &[&reached, &axis], &[]);
-                let is_missing = self.node("IsNaN", &[values], &[]);
-                self.node("Where", &[&is_missing, &missing, &cell], &[])
-            }
+            Cells::Edges(edges) => self.range(values, edges, column.missing().into()),
             Cells::Categories(categories) => {
                 let keys = categories.iter().map(String::as_str).chain([""]);
                 let cells = keys.clone().map(|key| usize::from(column.of_category(key)));
@@ -126,6 +118,17 @@ impl Graph {
                 self.look_up(values, keys, cells, categories.len())
             }
         }
+    }
+
+    /// The number of edges that each value reaches, or `missing` for NaN.
+    fn range(&mut self, values: &str, edges: &[f32], missing: usize) -> String {
+        let edges = self.floats(&[edges.len()], edges);
+        let (axis, missing) = (self.index(1), self.index(missing));
+        let reached = self.node("GreaterOrEqual", &[values, &edges], &[]);
+        let reached = self.node("Cast", &[&reached], &[int_attribute("to", INT64)]);
+        let cell = self.node("ReduceSum", &[&reached, &axis], &[]);
+        let is_missing = self.node("IsNaN", &[values], &[]);
+        self.node("Where", &[&is_missing, &missing, &cell], &[])
     }
 
     /// The cell of each value that the attribute `keys` lists, or else `other`.

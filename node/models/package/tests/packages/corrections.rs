@@ -10,9 +10,11 @@
 use std::fs;
 use std::path::Path;
 
+use fieldmark_fl::head::anchored::{Node, Row, Test, Tree, Truth, table};
 use fieldmark_fl::table::{Correction, Layout, Model};
+use fieldmark_package::refitted::{self, Parameters};
 use fieldmark_package::starter::{Start, start};
-use fieldmark_package::table::Correctable;
+use fieldmark_package::table::{Correctable, InputCells};
 use fieldmark_package::{Package, RunnerBuilder, Source, inspect};
 use fieldmark_prediction::conditions::input_of;
 use fieldmark_prediction::{Classifier, Signature};
@@ -201,6 +203,97 @@ async fn a_model_that_is_corrected_twice_keeps_its_interface_and_predicts_as_the
         let release = package.hash().unwrap();
         let found = release.entry_artifact().unwrap().sha256.to_string();
         assert!(found.starts_with(hash), "{fixture}: {found}");
+    }
+}
+
+/// A refit on the fixture's rows, with a further tree that has both kinds of split.
+fn boosted(cells: &InputCells, features: &[Vec<f32>], classes: usize) -> table::Boosted {
+    let truth = |row: usize| match classes {
+        0 => Truth::Value(100.0 * (row % 5) as f64 + 70.0 * (row % 3) as f64),
+        _ => Truth::Classes(vec![(row % 5 + row % 3) % classes]),
+    };
+    let truths = Vec::from_iter((0..ROWS).map(truth));
+    let row = |at: usize| Row {
+        features: &features[at % ROWS],
+        truth: &truths[at % ROWS],
+        unit: at as u64,
+    };
+    let rows = Vec::from_iter((0..5 * ROWS).map(row));
+    let mut model = table::refit(&cells.are_categories(), &rows).unwrap().model;
+    let split = |column, test, first| Node::Split { column, test, first };
+    let nodes = vec![
+        split(0, Test::Equal(0), 1),
+        Node::Leaf(0.5),
+        split(model.bins.len() - 1, Test::AtMost(1), 3),
+        Node::Leaf(-0.25),
+        Node::Leaf(1.0),
+    ];
+    model.trees.push(Tree { output: 0, nodes });
+    model
+}
+
+#[tokio::test]
+async fn a_refitted_graph_keeps_its_interface_and_predicts_as_the_fit() {
+    for (fixture, _) in FIXTURES {
+        let home = tempfile::tempdir().unwrap();
+        let (package, signature) = imported(fixture, home.path()).await;
+        let (before, classes) = (run(&package, &signature).await, signature.labels.len());
+        let inputs = Vec::from_iter(signature.inputs.iter().map(|input| tensor(input, ROWS)));
+        let scores = |outputs: &[Tensor]| {
+            let numbers = Vec::from_iter(
+                outputs
+                    .last()
+                    .unwrap()
+                    .numbers()
+                    .iter()
+                    .map(|value| *value as f32),
+            );
+            Vec::from_iter(numbers.chunks(numbers.len() / ROWS).map(<[f32]>::to_vec))
+        };
+        let mut cells = InputCells::new(&signature).unwrap();
+        let features = Vec::from_iter(scores(&before).into_iter().enumerate().map(|(row, parent)| {
+            let offsets = if classes == 0 {
+                parent
+            } else {
+                table::offsets(&parent)
+            };
+            [cells.read(&inputs, row).unwrap(), offsets].concat()
+        }));
+        let model = boosted(&cells, &features, classes);
+        let file = fs::read(package.folder().join(&package.manifest().model.artifact)).unwrap();
+        let graph = Correctable::new(&file, &signature)
+            .unwrap()
+            .encode_boosted(&cells, &model)
+            .unwrap();
+        let out = home.path().join("refitted");
+        refitted::write(package.folder(), None, Parameters::Graph(&graph), &out).unwrap();
+        let written = Package::read(&out).unwrap();
+        assert!(written.private_data_refusal().is_some());
+        assert_eq!(written.manifest().inputs, package.manifest().inputs);
+
+        let after = run(&written, &signature).await;
+        for (old, new) in before.iter().zip(&after) {
+            assert_eq!(
+                (&old.name, old.datatype, &old.shape),
+                (&new.name, new.datatype, &new.shape)
+            );
+        }
+        assert_label_follows(&signature, &after);
+        for (features, found) in features.iter().zip(scores(&after)) {
+            let mut expected = model.scores(features).unwrap();
+            if classes > 0 {
+                expected.splice(0..0, (classes == 2).then_some(0.0));
+                let total: f32 = expected.iter().map(|logit| logit.exp()).sum();
+                expected = expected.iter().map(|logit| logit.exp() / total).collect();
+            }
+            assert_eq!(found.len(), expected.len());
+            for (found, expected) in found.iter().zip(expected) {
+                assert!(
+                    (found - expected).abs() <= 1e-4 * expected.abs().max(1.0),
+                    "{fixture}: {found} {expected}"
+                );
+            }
+        }
     }
 }
 

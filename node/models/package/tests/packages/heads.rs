@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fieldmark_fl::head::{Head, Linear, Projection};
 use fieldmark_package::head::{self, NewHead};
+use fieldmark_package::refitted::{self, Parameters};
 use fieldmark_package::{Package, PackageError, RunnerBuilder, Source, VectorModel, pack};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
@@ -147,7 +148,8 @@ async fn a_refitted_package_is_marked_and_keeps_the_backbone() {
     attach(&backbone, &base, &head(MLP_WIDTH, 1.0)).unwrap();
     assert_eq!(Package::read(&base).unwrap().private_data_refusal(), None);
     let parent = RecordId::new([7; 32]);
-    head::refitted(&base, &own, &head(MLP_WIDTH, 2.0), parent).unwrap();
+    let fitted = head(MLP_WIDTH, 2.0);
+    refitted::write(&base, Some(parent), Parameters::Head(&fitted), &own).unwrap();
     assert_eq!(head::read(&own.join(HEAD_FILE)).unwrap(), head(MLP_WIDTH, 2.0));
     let weights = |folder: &Path| fs::read(folder.join("model.onnx")).unwrap();
     assert!(weights(&own) == weights(&backbone));

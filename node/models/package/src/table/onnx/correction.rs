@@ -2,6 +2,8 @@
 //!
 //! It computes [`Correction::predict`]. `campaign verify` recomputes the file, so its bytes must never change.
 
+pub(in crate::table) mod boosted;
+
 use std::collections::BTreeMap;
 
 use fieldmark_fl::table::{Column, Correction, Layout, PROBABILITY_MIN};
@@ -79,12 +81,7 @@ impl<'a> Correctable<'a> {
         if layout.classes() != self.outputs.classes {
             return Err("its classes differ from those of the campaign".to_owned());
         }
-        // The tensors of an earlier correction have lower numbers.
-        let graph = &mut Graph {
-            tensors: self.file.len(),
-            prefix: Some(inspect::CORRECTION_PREFIX),
-            ..Graph::default()
-        };
+        let graph = &mut self.graph();
         let mut sum = graph.floats(&[layout.outputs()], &correction.model.intercept);
         for ((levels, column), effects) in levels.iter().zip(layout.columns()).zip(&correction.model.effects)
         {
@@ -95,9 +92,7 @@ impl<'a> Correctable<'a> {
             sum = graph.node("Add", &[&sum, &effect], &[]);
         }
         let sum = graph.node("Flatten", &[&sum], &[]);
-        let shape = graph.integers(&[-1, i64::try_from(self.outputs.width).unwrap_or(1)]);
-        let parent = inspect::parent_output(self.file, &self.outputs.scores.name);
-        let parent = graph.node("Reshape", &[&parent, &shape], &[]);
+        let parent = self.parent_scores(graph);
         let narrowed = graph.cast(&parent, FLOAT);
         let offset = match layout.value_bounds() {
             Some(range) => graph.clip(&narrowed, range),
@@ -109,12 +104,39 @@ impl<'a> Correctable<'a> {
             // Adding only the change keeps the parent's precision, and its predictions beyond the range.
             let score = graph.clip(&score, range);
             let change = graph.node("Sub", &[&score, &offset], &[]);
-            let change = graph.cast(&change, inspect::datatype_number(&self.outputs.scores.datatype));
-            let value = graph.node("Add", &[&parent, &change], &[]);
-            self.replace(graph, self.outputs.scores, &value);
+            self.add_value(graph, &parent, &change);
         } else {
             self.add_classes(graph, score);
         }
+        self.finish(graph)
+    }
+
+    /// The graph of a correction, still empty.
+    fn graph(&self) -> Graph {
+        // The tensors of an earlier correction have lower numbers.
+        Graph {
+            tensors: self.file.len(),
+            prefix: Some(inspect::CORRECTION_PREFIX),
+            ..Graph::default()
+        }
+    }
+
+    /// The parent's probabilities, logits or value, with a row for each record.
+    fn parent_scores(&self, graph: &mut Graph) -> String {
+        let shape = graph.integers(&[-1, i64::try_from(self.outputs.width).unwrap_or(1)]);
+        let parent = inspect::parent_output(self.file, &self.outputs.scores.name);
+        graph.node("Reshape", &[&parent, &shape], &[])
+    }
+
+    /// Defines a regressor's output.
+    fn add_value(&self, graph: &mut Graph, parent: &str, change: &str) {
+        let change = graph.cast(change, inspect::datatype_number(&self.outputs.scores.datatype));
+        let value = graph.node("Add", &[parent, &change], &[]);
+        self.replace(graph, self.outputs.scores, &value);
+    }
+
+    /// The model file with a graph that has defined the outputs.
+    fn finish(&self, graph: &Graph) -> Result<Vec<u8>, String> {
         let replaced = [self.outputs.scores].into_iter().chain(self.outputs.label);
         let replaced = Vec::from_iter(replaced.map(|output| output.name.as_str()));
         let fields = [graph.nodes.as_slice(), &graph.initializers].concat();
