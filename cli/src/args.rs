@@ -18,6 +18,7 @@ pub(crate) mod leaderboard;
 pub(crate) mod metrics;
 pub(crate) mod models;
 pub(crate) mod network;
+pub(crate) mod refit;
 pub(crate) mod scopes;
 pub(crate) mod series;
 pub(crate) mod serve;
@@ -173,6 +174,14 @@ pub(crate) enum Command {
         after_help = "Examples:\n  fieldmark evaluate qwen3:8b gemma3:12b --dataset tickets.csv\n  fieldmark evaluate ./risk.onnx ./risk-forest --dataset loans.csv\n  fieldmark evaluate digits-cnn digits-mlp --dataset ward-7"
     )]
     Evaluate(Box<Evaluate>),
+    /// Adapt a table model or a classifier to your own data
+    ///
+    /// A table model gets an additive correction and small boosted trees, and a network a new last layer. The result is compared with
+    /// the original on held-out records, and written as a package. Refitting needs no node and spends no privacy budget.
+    #[command(
+        after_help = "Examples:\n  fieldmark refit churn --dataset customers.csv\n  fieldmark refit churn --dataset feedback:churn --against ./own.joblib"
+    )]
+    Refit(Box<refit::Refit>),
     /// Explain a model: feature importance, error analysis and Shapley values
     ///
     /// Computes feature importance and error analysis for a dataset, or Shapley values for a single prediction (--record).

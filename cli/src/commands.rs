@@ -48,6 +48,7 @@ pub(crate) mod pull;
 pub(crate) mod reach;
 mod reading;
 pub(crate) mod reference;
+pub(crate) mod refit;
 mod releases;
 pub(crate) mod search;
 pub(crate) mod series;

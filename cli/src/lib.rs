@@ -142,6 +142,7 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Access(args) => commands::access::access(global, args, out),
         Command::Dataset(args) => commands::datasets::dataset(global, args, out),
         Command::Evaluate(args) => commands::evaluate::evaluate(global, args, out),
+        Command::Refit(args) => commands::refit::refit(global, args, out),
         Command::Explain(args) => commands::explain::explain(global, args, out),
         Command::Budget(args) => commands::budgets::budget(global, args, out),
         Command::Feedback(args) => commands::feedback::feedback(global, args, joining::feedback, out),

@@ -10,6 +10,7 @@ digits-mlp@1.0.0  0.9...   0.8...  0.9...  accuracy  ...      0.9...  0.9...
 from fieldmark.evaluation import Evaluation
 from fieldmark.node import Node
 from fieldmark.program import FieldmarkError
+from fieldmark.refitting import Refit
 from fieldmark.simulation import Study, simulate
 from fieldmark.table import Table
 
@@ -17,6 +18,7 @@ __all__ = [
     "Evaluation",
     "FieldmarkError",
     "Node",
+    "Refit",
     "Study",
     "Table",
     "add_dataset",
@@ -63,6 +65,7 @@ __all__ = [
     "publisher",
     "pull",
     "rank",
+    "refit",
     "remove_dataset",
     "report_series",
     "request_access",
@@ -134,6 +137,7 @@ publish = _here.publish
 publisher = _here.publisher
 pull = _here.pull
 rank = _here.rank
+refit = _here.refit
 remove_dataset = _here.remove_dataset
 report_series = _here.report_series
 request_access = _here.request_access

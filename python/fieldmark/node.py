@@ -17,6 +17,7 @@ from fieldmark.evaluation import Evaluation
 from fieldmark.joining import Joining
 from fieldmark.networks import Networks
 from fieldmark.program import FieldmarkError, Isolation, ask, report, sandboxed, several
+from fieldmark.refitting import Refitting
 from fieldmark.results import Results, condition_table, finding_table, verdict_table
 from fieldmark.series import Series
 from fieldmark.table import Row, Scores, Table
@@ -25,7 +26,7 @@ from fieldmark.table import Row, Scores, Table
 _ANSWERING = ("answers_per_second", "half_within", "unread", "truncated", "reused", "engine", "quantization")
 
 
-class Node(Access, Challenges, Datasets, Joining, Networks, Results, Series):
+class Node(Access, Challenges, Datasets, Joining, Networks, Refitting, Results, Series):
     """The node of a data directory.
 
     Methods use the node that is running in the directory. If there is none, they start one, which exits when no Python

@@ -15,7 +15,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Find and run models",
         &[
-            "search", "evaluate", "serve", "pull", "explain", "import", "label", "model",
+            "search", "evaluate", "refit", "serve", "pull", "explain", "import", "label", "model",
         ],
     ),
     (
@@ -67,8 +67,8 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
 
 /// The commands whose summaries `fieldmark -h` has room for.
 pub(super) const COMMON: &[&str] = &[
-    "demo", "join", "publish", "feedback", "show", "campaign", "search", "evaluate", "serve", "pull",
-    "import",
+    "demo", "join", "publish", "feedback", "show", "campaign", "search", "evaluate", "refit", "serve",
+    "pull", "import",
 ];
 
 /// Whether a group lists this command.

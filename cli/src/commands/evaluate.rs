@@ -4,7 +4,7 @@
 mod node;
 pub(super) mod outcome;
 pub(super) mod report;
-mod traffic;
+pub(super) mod traffic;
 
 use std::path::Path;
 
@@ -87,7 +87,18 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     let disagreements_file = outcome::write(&found, &samples, options, out)?;
     // The command ends here; to free millions of texts one by one would take a while.
     std::mem::forget(samples);
-    report::print(&found, disagreements_file.as_deref(), args.verbose, out)?;
+    let model = match args.references.as_slice() {
+        [only] => only.as_str(),
+        _ => "MODEL",
+    };
+    let refit = super::refit::hint(&found, model, args.data(), &args.reading).filter(|_| is_packaged);
+    report::print(
+        &found,
+        disagreements_file.as_deref(),
+        args.verbose,
+        refit.as_deref(),
+        out,
+    )?;
     failed.map_or(Ok(()), Err)
 }
 

@@ -11,6 +11,7 @@ mod estimate;
 mod invocation;
 mod outcome;
 mod preparation;
+mod refitting;
 mod request;
 mod scoring;
 mod terms;

@@ -41,7 +41,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    /// What the user means. A bare name is always a release, even beside a folder of that name; a path where there is
+    /// What the user means. A bare name is a release, even beside a folder of that name, unless `refit` wrote that; a path where there is
     /// nothing is refused, a running node downloads a missing release, and one that was withdrawn is said to be.
     pub(crate) fn of(
         global: &Global,

@@ -39,7 +39,7 @@ fn every_warning_reaches_every_output() {
             Output::new(false, false),
             Output::new(true, false).with_progress(true),
         ] {
-            evaluate::report::print(&evaluated(Warning::fixtures()), None, false, &out).unwrap();
+            evaluate::report::print(&evaluated(Warning::fixtures()), None, false, None, &out).unwrap();
         }
         return;
     }

@@ -266,12 +266,12 @@ impl CampaignSummary {
     #[must_use]
     pub fn can_be_refitted(&self) -> bool {
         match self.method() {
-            CampaignKind::Head | CampaignKind::Additive => true,
-            CampaignKind::Part
-            | CampaignKind::Statistics
+            CampaignKind::Head
+            | CampaignKind::Additive
             | CampaignKind::HeadImprovement
             | CampaignKind::Correction
-            | CampaignKind::LastLayer => false,
+            | CampaignKind::LastLayer => true,
+            CampaignKind::Part | CampaignKind::Statistics => false,
         }
     }
 

@@ -221,7 +221,7 @@ fn standing(campaign: &CampaignSummary) -> Markup {
                 (crate::findings::statements(conclusion.statements.clone()))
                 (leaderboard::banners(conclusion.warnings.clone()))
             }
-            @if campaign.can_be_refitted() && campaign.stage == "finished" {
+            @if campaign.can_be_refitted() && campaign.stage == "finished" && !campaign.kept_nothing() {
                 p {
                     "Adapt it to your own data, at no privacy cost, with "
                     code { "fieldmark campaign refit " (campaign.name) " --dataset NAME" } "."

@@ -7,7 +7,7 @@ use fieldmark_node_data::{Source, View};
 use fieldmark_protocol::PersonId;
 
 /// One of so many records never trains.
-const PARTS: u64 = 5;
+pub(crate) const PARTS: u64 = 5;
 /// What they are chosen by. It never changes, so that copies of a record and later campaigns agree.
 pub(super) const CHOICE: &str = "fieldmark/v1/records that never train";
 /// The slice that a record is known by, where it has one: the others are made of it.

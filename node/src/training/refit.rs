@@ -1,7 +1,10 @@
 //! Adapts a campaign's result to one company's records, without noise, and compares it with the alternatives.
+//!
+//! This file is for head and additive campaigns, which have no parent model to anchor on. [`published`] refits every other model.
 
 mod head;
 mod own;
+pub mod published;
 mod scores;
 
 use std::collections::BTreeMap;

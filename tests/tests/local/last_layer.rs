@@ -3,6 +3,8 @@
 #![expect(clippy::indexing_slicing, reason = "the sizes follow from the files")]
 #![expect(clippy::print_stdout, reason = "the table is in docs/reference/benchmarks.md")]
 
+mod refit;
+
 use std::f64::consts::TAU;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -21,6 +21,7 @@ mod input_drift;
 mod language_models;
 mod last_layer;
 mod many_cpus;
+mod refit;
 mod resume;
 #[expect(
     clippy::unwrap_used,

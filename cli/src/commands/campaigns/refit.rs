@@ -1,8 +1,8 @@
 //! `campaign refit`: adapts a campaign's result to one company's records, without noise, and writes it as a local package.
+//!
+//! The result of an improvement is a published model like any other, so it goes to `refit`.
 
-mod scores;
-
-use std::path::{Component, Path};
+use std::path::PathBuf;
 
 use fieldmark_api::campaigns::{AdditiveModel, CampaignSummary};
 use fieldmark_api::releases::ReleaseDetail;
@@ -15,9 +15,9 @@ use super::{find, invalid, refused, registered, show, signed};
 use crate::args::Global;
 use crate::args::campaigns::Refit;
 use crate::client::Client;
-use crate::commands::invite::quoted;
+use crate::commands::refit::{Destination, Job, next_step, scores};
 use crate::commands::{absolute, host, pull, releases};
-use crate::output::Output;
+use crate::output::{Output, add_field};
 use crate::text;
 
 /// `campaign refit`
@@ -25,6 +25,9 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
     let client = Client::connect(global)?;
     let detail = find(&client, &args.campaign.reference)?;
     let (campaign, summary) = (signed(&detail)?, &detail.summary);
+    if summary.method().is_improvement() {
+        return improvement(global, args, summary, out);
+    }
     let (base, result) = base_and_result(summary)?;
     if args.average && summary.method().trains_head() {
         return Err(refit::cannot_average(
@@ -75,6 +78,38 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
         request.additive(&release.row, &joint_model(&client, summary, out)?)?
     };
     print(&request, summary, &outcome, written, out)
+}
+
+/// Refits the version that an improvement made, or its parent if it ended without one.
+fn improvement(global: &Global, args: &Refit, summary: &CampaignSummary, out: &Output) -> anyhow::Result<()> {
+    if args.average {
+        return Err(refit::cannot_average(
+            "the campaign improves a published model, and only an additive model can be merged",
+        ));
+    }
+    let release = match &summary.base {
+        Some(base) if summary.result.is_none() && summary.has_ended() => {
+            out.note("the campaign ended without a version, so its parent is refitted");
+            base.release
+        }
+        _ => base_and_result(summary)?.1,
+    };
+    let job = Job {
+        runner: &args.runner,
+        model: &release.to_string(),
+        against: args.against.as_deref(),
+        data: fieldmark_pipeline::Request {
+            dataset: Some(args.dataset.clone()),
+            ..fieldmark_pipeline::Request::default()
+        },
+        score_on: args.score_on.as_deref(),
+    };
+    let default = PathBuf::from(format!("{}-refitted", summary.name));
+    let directory = args.out.as_ref().unwrap_or(&default);
+    let (mut value, text) = job.run(global, Destination::Directory(directory), out)?;
+    add_field(&mut value, "campaign", summary.id);
+    add_field(&mut value, "name", &summary.name);
+    out.result(&value, || text)
 }
 
 fn print(
@@ -146,15 +181,9 @@ fn base_and_result(campaign: &CampaignSummary) -> anyhow::Result<(RecordId, Reco
              `fieldmark campaign show {name} --dataset NAME`"
         )));
     }
-    if campaign.method().is_improvement() {
-        return Err(refused(format!(
-            "campaign '{name}' makes the next version of a published model, which is used as it is and cannot be refitted; \
-             `fieldmark campaign show {name}` prints its gain on your own held-out records"
-        )));
-    }
     if !campaign.can_be_refitted() {
         return Err(refused(format!(
-            "campaign '{name}' trains parameters inside a TorchScript model; only a head or an additive model can be refitted"
+            "campaign '{name}' trains parameters inside a TorchScript model, whose result cannot be refitted"
         )));
     }
     if let (Some(base), Some(result)) = (&campaign.base, &campaign.result) {
@@ -170,30 +199,4 @@ fn base_and_result(campaign: &CampaignSummary) -> anyhow::Result<(RecordId, Reco
          --wait`",
         campaign.released, campaign.rounds
     )))
-}
-
-fn next_step(directory: &Path) -> String {
-    // A bare name would be taken for a release.
-    let path = match directory.components().next() {
-        Some(Component::Normal(_)) => Path::new(".").join(directory),
-        _ => directory.to_owned(),
-    };
-    format!(
-        "wrote {}. Nothing left this machine, and no privacy budget was spent. The model is not private: it can \
-         reveal your records, so keep it here. Serve it with `fieldmark serve {}`",
-        path.display(),
-        quoted(&path.to_string_lossy())
-    )
-}
-
-#[cfg(test)]
-mod tests {
-
-    use super::*;
-
-    #[test]
-    fn the_package_is_served_by_its_path() {
-        assert!(next_step(Path::new("tickets-refitted")).contains("serve ./tickets-refitted"));
-        assert!(next_step(Path::new("/models/my tickets")).contains("serve '/models/my tickets'"));
-    }
 }

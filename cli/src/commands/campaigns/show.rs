@@ -214,8 +214,10 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
         ("stopped", _) => return None,
         _ if campaign.kept_nothing() => return None,
         ("finished", _) if campaign.method().is_improvement() => format!(
-            "See the new version's findings with `fieldmark show {}`, and recompute it with `fieldmark campaign verify {name}`.",
-            campaign.result.as_ref()?.name.as_ref()?
+            "See the new version's findings with `fieldmark show {}`, and recompute it with `fieldmark campaign verify {name}`. \
+             Adapt it to your own data with `fieldmark campaign refit {name} --dataset {}`.",
+            campaign.result.as_ref()?.name.as_ref()?,
+            dataset.unwrap_or("NAME")
         ),
         ("gathering", None) if campaign.method().is_improvement() => {
             format!("Join with `{}`.", improve::join_command(name, found))

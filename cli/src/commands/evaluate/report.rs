@@ -19,16 +19,18 @@ const TYPES_MAX: usize = 10;
 /// The heading of the mean score over classes.
 const BALANCED: &str = "balanced accuracy";
 
-/// Prints the notes and warnings to standard error, and then the result.
+/// Prints the notes and warnings to standard error, and then the result. `refit` is the command that refits a model on this data.
 pub(in crate::commands) fn print(
     found: &Evaluated,
     disagreements_file: Option<&Path>,
     is_verbose: bool,
+    refit: Option<&str>,
     out: &Output,
 ) -> anyhow::Result<()> {
     out.caveats(&found.conclusion);
     out.result(&json(found, disagreements_file), || {
-        text(found, disagreements_file, is_verbose)
+        let hint = refit.map(|command| format!("\nAdapt a model to this data with `{command}`."));
+        text(found, disagreements_file, is_verbose) + hint.as_deref().unwrap_or_default()
     })
 }
 

@@ -13,7 +13,7 @@ use crate::commands::{feedback, releases};
 use crate::output::Output;
 
 /// If the request names recorded traffic, makes it read the store.
-pub(super) fn prepare(
+pub(in crate::commands) fn prepare(
     global: &Global,
     host: &Context,
     request: Request,

@@ -194,9 +194,14 @@ impl Session<'_> {
         let refused = refused.map(|refusal| advised(&refusal.message, refusal.remedy.as_deref()));
         found.warnings.extend_from_slice(&plan.warnings);
         let preview = Some(&plan.preview).filter(|_| !plan.clauses.is_empty());
+        let is_admitted = refused.is_none();
+        let (refit, refit_text) = is_admitted
+            .then(|| self.refit_alone(named, &found))
+            .flatten()
+            .unzip();
         let value = json!({
             "mode": self.mode(), "refused": refused, "mismatches": found, "preview": preview,
-            "binding": found.binding.to_json(), "clauses": plan.clauses,
+            "binding": found.binding.to_json(), "clauses": plan.clauses, "refit": refit,
         });
         let mut verdict = self.verdict(refused.as_deref(), plan.label_warning.as_ref());
         if named.is_some_and(|named| named.takes_bounds(&self.data(&[]))) {
@@ -205,6 +210,7 @@ impl Session<'_> {
         let mut parts = vec![verdict];
         parts.extend(preview.map(|_| terms::in_full(&plan.clauses)));
         parts.push(found.lines().join("\n"));
+        parts.extend(refit_text);
         self.out.result(&value, || parts.join("\n\n"))
     }
 

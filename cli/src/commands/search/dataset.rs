@@ -126,7 +126,10 @@ pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output
         )?;
     }
     evaluated.iter().for_each(|found| out.caveats(&found.conclusion));
-    out.result(&found, || describe(&found, evaluated.as_ref()))?;
+    let best_scored = found.best.as_deref().zip(evaluated.as_ref());
+    let refit = best_scored
+        .and_then(|(best, scores)| crate::commands::refit::hint(scores, best, dataset, &args.reading));
+    out.result(&found, || describe(&found, evaluated.as_ref(), refit.as_deref()))?;
     match !best.is_empty()
         && best
             .iter()
@@ -323,7 +326,7 @@ fn beats_constant(model: &LocalScores, evaluated: &Evaluated) -> bool {
     verdicts.contains(&Some(true)) || !verdicts.contains(&Some(false))
 }
 
-fn describe(found: &Found, evaluated: Option<&Evaluated>) -> String {
+fn describe(found: &Found, evaluated: Option<&Evaluated>, refit: Option<&str>) -> String {
     let mut parts = Vec::from_iter(evaluated.map(|evaluated| report::text(evaluated, None, false)));
     parts.extend(
         found
@@ -356,6 +359,7 @@ fn describe(found: &Found, evaluated: Option<&Evaluated>) -> String {
     });
     let lines = left_out.chain(near).chain(found.notes.iter().cloned());
     parts.push(Vec::from_iter(lines.map(|line| text::plain(&line))).join("\n"));
+    parts.extend(refit.map(|command| format!("Adapt the first to your data with:\n  {command}")));
     parts.extend(
         found
             .best

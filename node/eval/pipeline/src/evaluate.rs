@@ -191,7 +191,7 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
 }
 
 /// Finds packaged models, and opens the data for them.
-fn open(
+pub(crate) fn open(
     host: &Context,
     request: &Request,
     (names, reading): (&[String], &ReadOptions),

@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use fieldmark_node_data::{DataError, DatasetFile, RawTable, ReadOptions, TableFile};
 use fieldmark_package::{Original, Package, RunnerBuilder};
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Release;
 use fieldmark_results::{CommandError, Sample};
 use indicatif::ProgressBar;
@@ -146,15 +147,21 @@ pub(crate) fn invalid(error: impl std::fmt::Display) -> CommandError {
 }
 
 /// Whether a path is meant and no release: `.`, `..`, or what has a separator, unless it reads as `AUTHOR/NAME` and
-/// there is nothing of that path.
+/// there is nothing of that path. The only other bare name is that of a package that `refit` wrote here.
 #[must_use]
 pub fn is_path(named: &str) -> bool {
     let parts: Vec<&str> = named.split(std::path::is_separator).collect();
     match parts.as_slice() {
-        [one] => [".", ".."].contains(one),
+        [one] => [".", ".."].contains(one) || is_refitted_directory(one),
         [author, name] if !["", ".", ".."].contains(author) && !name.is_empty() => Path::new(named).exists(),
         _ => true,
     }
+}
+
+/// Whether this is a package with a name that `refit` gives: `churn-refitted` or `churn-refitted-2`.
+fn is_refitted_directory(name: &str) -> bool {
+    let stem = name.trim_end_matches(|last: char| last.is_ascii_digit() || last == '-');
+    stem.ends_with("-refitted") && Path::new(name).join(MANIFEST_FILE).is_file()
 }
 
 /// Whether a path has the extension of an image.

@@ -7,6 +7,7 @@
 //! | `host` | what the pipeline needs from its caller: releases, registered datasets, progress |
 //! | [`models`], [`data`], [`unlabelled`] | finds the models and the data that the user names |
 //! | [`binding`] | binds a file to its models, for every command: columns, labels and warnings |
+//! | `bound` | bound models and data, for `refit`, which needs each record's prediction or features |
 //! | `reading` | reads a dataset in chunks while models work |
 //! | `blocks` | the same for tables of numbers, as matrices and class codes |
 //! | `runner`, `checkpoints`, `packaged`, `scoring` | models in sandboxed runners: predicting, resuming, scoring |
@@ -27,6 +28,7 @@
 
 pub mod binding;
 mod blocks;
+mod bound;
 pub mod candidates;
 mod categories;
 mod checkpoints;
@@ -60,6 +62,7 @@ pub mod unlabelled;
 mod versions;
 pub mod weights;
 
+pub use bound::{BoundModels, RecordOutput, Wanted};
 pub use categories::{Unknown, inferred_roles, input_warnings, signature, string_inputs, unknown_categories};
 pub use corpus::Indexed;
 pub use evaluate::{Outcome, Prompting, Request, clear_caches, evaluate, is_packaged};

@@ -231,7 +231,13 @@ impl Models {
     /// The first one: its Release record if it was named by that, its folder, and what it makes.
     #[must_use]
     pub fn first(&self) -> Option<(Option<RecordId>, &Path, &Release)> {
-        let found = self.found.first()?;
+        self.package(0)
+    }
+
+    /// The same for the one at this index.
+    #[must_use]
+    pub fn package(&self, at: usize) -> Option<(Option<RecordId>, &Path, &Release)> {
+        let found = self.found.get(at)?;
         Some((found.id, &found.folder, &found.release))
     }
 
@@ -246,6 +252,21 @@ impl Models {
             for entrant in &entrants {
                 entrant.model.close().await;
             }
+            Ok(answered?)
+        }))?
+    }
+
+    /// Runs `ask` with only the model at this index. If `is_vector`, its output is its backbone's vector.
+    pub(crate) fn ask_one<T>(
+        &self,
+        at: usize,
+        is_vector: bool,
+        ask: impl AsyncFnOnce(&Entrant) -> Result<T, CommandError>,
+    ) -> anyhow::Result<T> {
+        block_on(Box::pin(async {
+            let entrant = self.entrant(at, is_vector).await?;
+            let answered = ask(&entrant).await;
+            entrant.model.close().await;
             Ok(answered?)
         }))?
     }
@@ -277,22 +298,28 @@ impl Models {
         ))
     }
 
+    /// Starts the one at this index.
+    async fn entrant(&self, at: usize, is_vector: bool) -> anyhow::Result<Entrant> {
+        let found = self.found.get(at).context("there is no such model")?;
+        let (servable, signature) = if is_vector {
+            self.vector_model(found).await?
+        } else {
+            (self.servable(at).await?, Arc::clone(&found.signature))
+        };
+        Ok(Entrant {
+            release: found.id,
+            signature,
+            model: self.start(servable).await?,
+            reference: found.reference.clone(),
+            digest: Some(digest(&found.release)),
+        })
+    }
+
     /// Starts them all.
     async fn load(&self) -> anyhow::Result<Vec<Entrant>> {
         let mut entrants = Vec::with_capacity(self.found.len());
-        for (at, found) in self.found.iter().enumerate() {
-            let (servable, signature) = if self.has_vector_outputs {
-                self.vector_model(found).await?
-            } else {
-                (self.servable(at).await?, Arc::clone(&found.signature))
-            };
-            entrants.push(Entrant {
-                release: found.id,
-                signature,
-                model: self.start(servable).await?,
-                reference: found.reference.clone(),
-                digest: Some(digest(&found.release)),
-            });
+        for at in 0..self.found.len() {
+            entrants.push(self.entrant(at, self.has_vector_outputs).await?);
         }
         for server in &self.servers {
             entrants.insert(server.at, server.load().await?);

@@ -181,7 +181,8 @@ impl Classifier {
     }
 
     /// The answer for scores of the model's own classes, with groups and thresholds applied.
-    pub(crate) fn finish(&self, mut answer: Classification) -> Classification {
+    #[must_use]
+    pub fn finish(&self, mut answer: Classification) -> Classification {
         if let Some(grouping) = &self.grouping {
             answer = grouping.merger.merge(&grouping.ungrouped.finish(answer));
         }

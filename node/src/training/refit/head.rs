@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
 use fieldmark_fl::head::{self, Head, Objective};
 use fieldmark_package::Package;
+use fieldmark_package::refitted::Parameters;
 use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE, MANIFEST_FILE, Manifest};
 
 use super::{Case, Outcome, Request};
@@ -80,12 +81,8 @@ impl Request<'_> {
             projection: result.head.projection.clone(),
             linear: heads.refitted,
         };
-        fieldmark_package::head::refitted(
-            &result.directory,
-            self.directory,
-            &refitted,
-            result.detail.row.id,
-        )?;
+        let (id, parameters) = (result.detail.row.id, Parameters::Head(&refitted));
+        fieldmark_package::refitted::write(&result.directory, Some(id), parameters, self.directory)?;
         Ok(outcome)
     }
 }

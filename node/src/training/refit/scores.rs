@@ -3,7 +3,7 @@
 use fieldmark_fl::head::Scoring;
 use fieldmark_fl::normal::upper_quantile;
 use fieldmark_fl::paired::Estimate;
-use fieldmark_fl::registry::{ACCURACY, AUROC, BALANCED_ACCURACY, Kind, MAE, Setting, Tally};
+use fieldmark_fl::registry::{ACCURACY, AUROC, BALANCED_ACCURACY, Comparison, Kind, MAE, Setting, Tally};
 use fieldmark_protocol::task::Extra;
 use fieldmark_results::IMBALANCED_MAJORITY;
 
@@ -24,7 +24,7 @@ pub const MODELS: [(&str, &str); 6] = [
 /// The compared models, by index.
 const PAIRS: [(usize, usize); 7] = [(3, 1), (2, 1), (2, 0), (2, 4), (3, 4), (5, 4), (5, 2)];
 /// With fewer positive or negative records, the intervals' normal approximation is too narrow.
-const EVENTS_MIN: usize = 10;
+pub(super) const EVENTS_MIN: usize = 10;
 
 /// The models on the scored records.
 #[derive(Debug, Default)]
@@ -33,9 +33,13 @@ pub struct Scores {
     pub metric: Metric,
     /// Its name, with its positive class.
     pub label: String,
-    /// In the order of [`MODELS`].
+    /// The name and the description of each model.
+    pub models: Vec<(&'static str, String)>,
+    /// In the order of `models`.
     pub scores: Vec<Estimate>,
-    /// The first is refitted minus alone.
+    /// Further metrics, with the score of each model for which it is defined.
+    pub others: Vec<(Metric, Vec<Option<Estimate>>)>,
+    /// Among [`MODELS`], the first is refitted minus alone.
     pub differences: Vec<Compared>,
     /// Whether too few records are positive, or negative, to call any difference significant.
     pub has_few_events: bool,
@@ -50,6 +54,23 @@ pub struct Compared {
     pub gain: Estimate,
     /// Whether the gain or loss is significant, after correction for the number of comparisons.
     pub is_significant: bool,
+}
+
+impl Scores {
+    /// Sets the scores of its models, and the differences of these pairs; `None` if a score is undefined.
+    pub(super) fn fill(&mut self, compared: &Comparison, pairs: &[(usize, usize)]) -> Option<()> {
+        let scores = (0..self.models.len()).map(|model| compared.estimate(model));
+        self.scores = scores.collect::<Option<_>>()?;
+        self.differences = Vec::from_iter(pairs.iter().filter_map(|&(first, second)| {
+            let widened = compared.difference_at(first, second, deviations(pairs.len()))?;
+            Some(Compared {
+                models: [self.models.get(first)?.0, self.models.get(second)?.0],
+                gain: compared.difference(first, second)?.estimate,
+                is_significant: !widened.is_open() && !self.has_few_events,
+            })
+        }));
+        Some(())
+    }
 }
 
 impl Outcome {
@@ -135,21 +156,18 @@ impl Outcome {
             (count.min(self.held_out - count) < EVENTS_MIN).then_some(text)
         });
         let (compared, fix) = (tally.compare(metric), "add more records, or use --score-on");
-        let scores: Option<Vec<Estimate>> = (0..models).map(|model| compared.estimate(model)).collect();
-        self.scores.scores = scores.ok_or_else(|| {
+        let described = MODELS.iter().take(models);
+        self.scores.models = described
+            .map(|(name, about)| (*name, (*about).to_owned()))
+            .collect();
+        self.scores.has_few_events = few.is_some();
+        let pairs = Vec::from_iter(PAIRS.into_iter().filter(|pair| pair.0.max(pair.1) < models));
+        self.scores.fill(&compared, &pairs).ok_or_else(|| {
             let cause = few
                 .as_deref()
                 .unwrap_or("the scored labels or a model's predictions are all alike");
             invalid(format!("{} is undefined: {cause}; {fix}", metric.title))
         })?;
-        self.scores.differences = Vec::from_iter(PAIRS.into_iter().filter_map(|(first, second)| {
-            let widened = compared.difference_at(first, second, deviations(models))?;
-            Some(Compared {
-                models: [MODELS.get(first)?.0, MODELS.get(second)?.0],
-                gain: compared.difference(first, second)?.estimate,
-                is_significant: !widened.is_open() && few.is_none(),
-            })
-        }));
         self.scores.label = match positive
             .and_then(|class| classes.get(class))
             .filter(|_| metric.uses_positive())
@@ -157,7 +175,6 @@ impl Outcome {
             Some(class) => format!("{} ({class})", metric.title),
             None => self.scores.metric.name().to_owned(),
         };
-        self.scores.has_few_events = few.is_some();
         self.notes.extend(few.map(|few| {
             format!(
                 "{few}, but a significant difference needs {EVENTS_MIN} with and without that label; {fix}"
@@ -168,9 +185,8 @@ impl Outcome {
 }
 
 /// The standard deviations with which the intervals of all compared pairs have simultaneous 95% confidence (Bonferroni).
-fn deviations(models: usize) -> f64 {
-    let pairs = PAIRS.iter().filter(|pair| pair.0.max(pair.1) < models);
-    upper_quantile(0.025 / pairs.count() as f64)
+fn deviations(pairs: usize) -> f64 {
+    upper_quantile(0.025 / pairs as f64)
 }
 
 #[cfg(test)]
@@ -204,7 +220,7 @@ mod tests {
 
     #[test]
     fn significance_allows_for_three_to_seven_comparisons() {
-        assert!((deviations(4) - 2.394).abs() < 1e-3 && (deviations(6) - 2.690).abs() < 1e-3);
+        assert!((deviations(3) - 2.394).abs() < 1e-3 && (deviations(7) - 2.690).abs() < 1e-3);
     }
 
     #[test]

@@ -58,6 +58,20 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     let verdict = terminals.enter(OPERATOR, &format!("show {model}"))?;
     eprintln!("{verdict}\nThe accuracy on other rows is {accuracy}.");
     ensure!(accuracy >= least, "the new version's accuracy is {accuracy}");
+
+    let own = if case == "office" {
+        "acme-images"
+    } else {
+        "acme.csv"
+    };
+    let refit = network.ask("acme", &format!("refit {model} --dataset {own} --out own"))?;
+    let loss = |name: &str| number(&refit, &format!("/scores/{name}/value"));
+    ensure!(
+        loss("version")? < loss("parent")? && loss("refitted")? < loss("parent")?,
+        "{refit}"
+    );
+    let accuracy: f64 = shifts(&network, &["score", case, "own"])?.trim().parse()?;
+    ensure!(accuracy >= least, "the refitted model's accuracy is {accuracy}");
     Ok(())
 }
 

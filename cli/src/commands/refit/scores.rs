@@ -2,20 +2,32 @@
 
 use fieldmark_fl::paired::Estimate;
 use fieldmark_node::training::metric::Metric;
-use fieldmark_node::training::refit::{Compared, MODELS, Outcome, Scores};
+use fieldmark_node::training::refit::{Compared, Outcome, Scores};
 use serde_json::{Value, json};
 
 use crate::text;
 
-pub(super) fn scores_json(models: &Scores) -> Value {
-    let entry = |((name, _), score): (&(&str, &str), &Estimate)| {
-        let score = json!({ "value": score.value, "low": score.low, "high": score.high });
-        ((*name).to_owned(), score)
-    };
-    Value::Object(MODELS.iter().zip(&models.scores).map(entry).collect())
+pub(in crate::commands) fn scores_json(models: &Scores) -> Value {
+    by_model(models, models.scores.iter().copied().map(Some))
 }
 
-pub(super) fn differences_json(models: &Scores) -> Vec<Value> {
+/// The further metrics, by their names.
+pub(super) fn others_json(models: &Scores) -> Value {
+    let others = models.others.iter();
+    let entries =
+        others.map(|(metric, scores)| (metric.key().to_owned(), by_model(models, scores.iter().copied())));
+    Value::Object(entries.collect())
+}
+
+fn by_model(models: &Scores, scores: impl Iterator<Item = Option<Estimate>>) -> Value {
+    let names = models.models.iter().map(|(name, _)| (*name).to_owned());
+    let estimate =
+        |Estimate { value, low, high }: Estimate| json!({ "value": value, "low": low, "high": high });
+    let scores = scores.map(|score| score.map_or(Value::Null, estimate));
+    Value::Object(names.zip(scores).collect())
+}
+
+pub(in crate::commands) fn differences_json(models: &Scores) -> Vec<Value> {
     let entry = |pair: &Compared| {
         let Estimate { value, low, high } = difference(models, pair);
         json!({
@@ -26,14 +38,26 @@ pub(super) fn differences_json(models: &Scores) -> Vec<Value> {
     models.differences.iter().map(entry).collect()
 }
 
-pub(super) fn tables(models: &Scores) -> String {
+pub(in crate::commands) fn tables(models: &Scores) -> String {
     let metric = models.metric;
-    let score = |((name, about), score): (&(&str, &str), &Estimate)| {
+    let mut scores = Vec::new();
+    for (at, ((name, about), score)) in models.models.iter().zip(&models.scores).enumerate() {
         let (low, high) = (metric.number(score.low), metric.number(score.high));
-        let score = format!("{} [{low}, {high}]", metric.text(score.value));
-        vec![(*name).to_owned(), score, (*about).to_owned()]
-    };
-    let scores: Vec<Vec<String>> = MODELS.iter().zip(&models.scores).map(score).collect();
+        let mut row = vec![
+            (*name).to_owned(),
+            format!("{} [{low}, {high}]", metric.text(score.value)),
+        ];
+        row.extend(models.others.iter().map(|(metric, scores)| {
+            let score = scores.get(at).copied().flatten();
+            score.map_or_else(|| "-".to_owned(), |score| metric.text(score.value))
+        }));
+        row.push(text::plain(about));
+        scores.push(row);
+    }
+    let label = text::plain(&models.label);
+    let mut header = vec!["model", label.as_str()];
+    header.extend(models.others.iter().map(|(metric, _)| metric.name()));
+    header.push("description");
     let difference = |pair: &Compared| {
         let verdict = match pair.gain.value > 0.0 {
             _ if models.has_few_events => "too few records of a class",
@@ -50,13 +74,13 @@ pub(super) fn tables(models: &Scores) -> String {
     let differences: Vec<Vec<String>> = models.differences.iter().map(difference).collect();
     format!(
         "{}\n\n{}\n\nBrackets are 95% confidence intervals. Significance is corrected for the number of comparisons.",
-        text::table(&["model", &text::plain(&models.label), "description"], &scores),
+        text::table(&header, &scores),
         text::table(&["comparison", "paired difference", "result"], &differences)
     )
 }
 
 /// Whether the company gained from the campaign.
-pub(super) fn conclusion(outcome: &Outcome) -> &'static str {
+pub(in crate::commands) fn conclusion(outcome: &Outcome) -> &'static str {
     match outcome
         .scores
         .differences
@@ -79,7 +103,7 @@ pub(super) fn conclusion(outcome: &Outcome) -> &'static str {
 }
 
 /// The model to use, and why: the best of those that are significantly better than the company's own, or else its own.
-pub(super) fn recommendation(models: &Scores) -> Option<(&'static str, String)> {
+pub(in crate::commands) fn recommendation(models: &Scores) -> Option<(&'static str, String)> {
     let rank = |pair: &Compared| pair.is_significant && pair.gain.value > 0.0;
     let rivals = models.differences.iter().filter(|pair| pair.models[1] == "own");
     let best = rivals.max_by(|a, b| rank(a).cmp(&rank(b)).then(a.gain.value.total_cmp(&b.gain.value)))?;

@@ -1,0 +1,238 @@
+//! `refit`: adapts a table model or a classifier to the user's records. `campaign refit` and a campaign's dry run use it too.
+
+pub(super) mod scores;
+
+use std::path::{Component, Path, PathBuf};
+
+use fieldmark_ledger::catalogue;
+use fieldmark_node::training::refit::published::{Refit, Report};
+use fieldmark_pipeline::{Context, Request, is_path};
+use fieldmark_results::Evaluated;
+use serde_json::{Value, json};
+
+use super::evaluate::traffic;
+use super::invite::quoted;
+use super::piped::Piped;
+use super::{absolute, feedback, host, reading, releases};
+use crate::args::datasets::Reading;
+use crate::args::models::RunnerArgs;
+use crate::args::{self, Global};
+use crate::output::{Output, add_field};
+use crate::text;
+
+/// What a command wants refitted.
+pub(super) struct Job<'a> {
+    pub(super) runner: &'a RunnerArgs,
+    pub(super) model: &'a str,
+    pub(super) against: Option<&'a str>,
+    /// The dataset and how it is read, without models.
+    pub(super) data: Request,
+    pub(super) score_on: Option<&'a str>,
+}
+
+/// Where the package goes.
+#[derive(Clone, Copy)]
+pub(super) enum Destination<'a> {
+    Directory(&'a Path),
+    /// The first free one of `NAME-refitted`, `NAME-refitted-2`, …
+    Default,
+    /// It is not written, and the model is not compared with its parent.
+    Preview,
+}
+
+/// `refit`
+pub(crate) fn refit(global: &Global, args: &args::refit::Refit, out: &Output) -> anyhow::Result<()> {
+    let mut data = Request {
+        dataset: Some(args.dataset.clone()),
+        reading: reading::options(&args.reading)?,
+        ..Request::default()
+    };
+    let piped = Piped::replace(&mut data.dataset)?;
+    data.name = piped.as_ref().map(|_| "stdin".to_owned());
+    let job = Job {
+        runner: &args.runner,
+        model: &args.model,
+        against: args.against.as_deref(),
+        data,
+        score_on: args.score_on.as_deref(),
+    };
+    let destination = args
+        .out
+        .as_deref()
+        .map_or(Destination::Default, Destination::Directory);
+    let (value, text) = job.run(global, destination, out)?;
+    out.result(&value, || text)
+}
+
+impl Job<'_> {
+    /// Refits the model, and prints the notes and warnings. Returns the result as JSON and as text.
+    pub(super) fn run(
+        &self,
+        global: &Global,
+        destination: Destination<'_>,
+        out: &Output,
+    ) -> anyhow::Result<(Value, String)> {
+        if let Destination::Directory(directory) = destination {
+            releases::check_free(directory)?;
+        }
+        let host = &host::exporting(global, self.runner, true, out);
+        let parent = match destination {
+            Destination::Preview => None,
+            Destination::Directory(_) | Destination::Default => {
+                campaign_parent(global, host, self.model, out)?
+            }
+        };
+        let models = [Some(self.model), parent.as_deref(), self.against];
+        let data = Request {
+            models: models.into_iter().flatten().map(str::to_owned).collect(),
+            ..self.data.clone()
+        };
+        let other = self.score_on.map(|name| Request {
+            dataset: Some(name.to_owned()),
+            name: None,
+            ..data.clone()
+        });
+        let prepare = |request| traffic::prepare(global, host, request, out);
+        let (data, other) = (prepare(data)?, other.map(prepare).transpose()?);
+        let refit = Refit {
+            host,
+            data: &data,
+            has_parent: parent.is_some(),
+            score_on: other.as_ref(),
+        };
+        let prepared = refit.prepare()?;
+        let directory = match destination {
+            Destination::Directory(directory) => Some(directory.to_owned()),
+            Destination::Default => Some(free_directory(prepared.name())),
+            Destination::Preview => None,
+        };
+        let report = prepared.run(directory.as_deref())?;
+        report.notes.iter().for_each(|note| out.note(note));
+        report.warnings.iter().for_each(|warning| out.warning(warning));
+        let (mut value, mut text) = self.describe(&report);
+        if let Some(directory) = &directory {
+            add_field(&mut value, "package", absolute(directory)?.to_string_lossy());
+            text += &format!("\n{}\n\n{}", report.reason, next_step(directory));
+        }
+        Ok((value, text))
+    }
+
+    fn describe(&self, report: &Report) -> (Value, String) {
+        let dataset = self
+            .data
+            .name
+            .as_deref()
+            .or(self.data.dataset.as_deref())
+            .unwrap_or_default();
+        let models = &report.scores;
+        let value = json!({
+            "model": report.model, "dataset": dataset, "scored_on": self.score_on, "part": report.part,
+            "records": report.records, "held_out": report.held_out, "metric": models.metric.key(),
+            "scores": scores::scores_json(models), "metrics": scores::others_json(models),
+            "differences": scores::differences_json(models), "evidence": report.evidence,
+            "recommended": report.recommended, "conclusion": report.reason, "notes": report.notes, "warnings": report.warnings,
+        });
+        let scored = match self.score_on {
+            Some(other) => format!("scored on {} records of '{other}'", report.held_out),
+            None => format!(
+                "the scores are of {} of them, held out from a first fit",
+                report.held_out
+            ),
+        };
+        let heading = format!(
+            "refitted {} on {} records of '{dataset}'; {scored}",
+            report.model, report.records
+        );
+        (
+            value,
+            format!("{}\n\n{}\n", text::plain(&heading), scores::tables(models)),
+        )
+    }
+}
+
+/// The id of a release's parent, if a campaign made the release and the parent's files are available.
+fn campaign_parent(
+    global: &Global,
+    host: &Context,
+    model: &str,
+    out: &Output,
+) -> anyhow::Result<Option<String>> {
+    if is_path(model) || !host.is_release(model) {
+        return Ok(None);
+    }
+    let (id, _) = host.release(model)?;
+    let view = catalogue::release(&feedback::stored(global)?.1, &id)?;
+    let Some(parent) = view.and_then(|view| view.release.trained.and(view.release.parent)) else {
+        return Ok(None);
+    };
+    let parent = parent.to_string();
+    if let Err(error) = host.release(&parent) {
+        out.note(&format!(
+            "the version before the campaign is not compared: {error:#}"
+        ));
+        return Ok(None);
+    }
+    Ok(Some(parent))
+}
+
+/// An earlier refit may be in use, so it is never replaced.
+fn free_directory(name: &str) -> PathBuf {
+    let mut directory = PathBuf::from(format!("{name}-refitted"));
+    for number in 2..u32::MAX {
+        if directory.symlink_metadata().is_err() {
+            break;
+        }
+        directory = format!("{name}-refitted-{number}").into();
+    }
+    directory
+}
+
+/// What was written, and how to serve it.
+pub(super) fn next_step(directory: &Path) -> String {
+    // A bare name would be taken for a release.
+    let path = match directory.components().next() {
+        Some(Component::Normal(_)) => Path::new(".").join(directory),
+        _ => directory.to_owned(),
+    };
+    format!(
+        "wrote {}. Nothing left this machine, and no privacy budget was spent. The model is not private: it can \
+         reveal your records, so keep it here. Serve it with `fieldmark serve {} --feedback`",
+        path.display(),
+        quoted(&path.to_string_lossy())
+    )
+}
+
+/// The command that refits a model on the data of an evaluation; `None` unless that was of classifiers or regressors.
+pub(super) fn hint(found: &Evaluated, model: &str, dataset: &str, reading: &Reading) -> Option<String> {
+    let mut metrics = found.models.iter().flat_map(|model| model.metrics.keys());
+    let applies = found.task.is_none() && metrics.any(|name| name == "log-loss" || name == "rmse");
+    if !applies || model.contains("-refitted") {
+        return None;
+    }
+    let mut command = format!("fieldmark refit {} --dataset {}", quoted(model), quoted(dataset));
+    let mut add = |option: &str, values: &[String]| {
+        command.extend(values.iter().map(|value| format!(" {option} {}", quoted(value))));
+    };
+    add("--label", reading.label.as_slice());
+    add("--label-map", &reading.mapping.label_map);
+    add("--column", &reading.mapping.column);
+    add("--person", reading.person.as_slice());
+    add("--text", reading.text.as_slice());
+    add("--sheet", reading.sheet.as_slice());
+    add("--encoding", reading.encoding.as_slice());
+    add("--decimal", reading.decimal.as_slice());
+    add("--range", reading.range.as_slice());
+    add("--fill", reading.fill.map(|fill| fill.to_string()).as_slice());
+    Some(text::plain(&command))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_package_is_served_by_its_path() {
+        assert!(next_step(Path::new("tickets-refitted")).contains("serve ./tickets-refitted"));
+        assert!(next_step(Path::new("/models/my tickets")).contains("serve '/models/my tickets'"));
+    }
+}

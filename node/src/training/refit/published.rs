@@ -1,0 +1,217 @@
+//! `refit`: adapts any table model or classifier to one company's records, and compares the result with the alternatives.
+//!
+//! The model runs once. A first fit leaves out the held-out records, and is scored on them. The package that is written gets a second
+//! fit, on all records.
+
+mod comparison;
+mod part;
+mod records;
+
+use std::path::Path;
+
+use fieldmark_pipeline::{BoundModels, Context, Request, Selection};
+
+use self::part::Part;
+use self::records::Record;
+use super::{RECORDS_MIN, Scores, check_records, too_few};
+use crate::training::invalid;
+
+/// Most records of a preview: of a table, and of texts or images.
+const PREVIEW_RECORDS: (u32, u32) = (20_000, 2_000);
+
+/// What to refit, and what to compare it with.
+#[derive(Debug)]
+pub struct Refit<'a> {
+    /// Finds and runs models, and shows the progress.
+    pub host: &'a Context,
+    /// The dataset, and the models: the one to refit, then its parent if `has_parent`, and then any that the company already has.
+    pub data: &'a Request,
+    /// Whether the model is the result of a campaign, and is compared with its parent.
+    pub has_parent: bool,
+    /// The same for a dataset whose records are all scored, in place of the held-out ones.
+    pub score_on: Option<&'a Request>,
+}
+
+/// The result of refitting.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// The model that was refitted, as `name@version`.
+    pub model: String,
+    /// `correction and trees`, `last layer` or `head`.
+    pub part: &'static str,
+    /// The usable records, on which the written model is fitted.
+    pub records: usize,
+    /// The records that were scored.
+    pub held_out: usize,
+    /// Of `parent`, `version`, `refitted` and `own`, as far as they exist.
+    pub scores: Scores,
+    /// The z statistic of the refit's cross-validated gain over the model.
+    pub evidence: f64,
+    /// The name of the model to use, among those of `scores`.
+    pub recommended: &'static str,
+    /// Why, as a sentence.
+    pub reason: String,
+    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// Models and data that can be refitted. Nothing has run yet.
+#[derive(Debug)]
+pub struct Prepared<'a> {
+    refit: &'a Refit<'a>,
+    bound: BoundModels,
+    other: Option<BoundModels>,
+    part: Part,
+}
+
+impl Refit<'_> {
+    /// Finds the models and opens the data.
+    ///
+    /// # Errors
+    /// The model cannot be refitted, or the data does not fit it or is too small.
+    pub fn prepare(&self) -> anyhow::Result<Prepared<'_>> {
+        let bound = BoundModels::open(self.host, self.data)?;
+        let part = Part::of(&bound, self.has_parent)?;
+        check_records(&bound.name, bound.file.summary().records)?;
+        let other = self
+            .score_on
+            .map(|other| BoundModels::open(self.host, other))
+            .transpose()?;
+        let version = &bound.file.summary().version;
+        if other
+            .as_ref()
+            .is_some_and(|other| other.file.summary().version == *version)
+        {
+            return Err(invalid(
+                "--score-on has the same records as --dataset; pass records that no model was trained on",
+            ));
+        }
+        Ok(Prepared {
+            refit: self,
+            bound,
+            other,
+            part,
+        })
+    }
+}
+
+impl Prepared<'_> {
+    /// The model's name, without its version.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.bound
+            .models
+            .first()
+            .map_or("", |(_, _, release)| release.name.as_str())
+    }
+
+    /// Refits the model, and writes its package into `directory`. Without one it is a preview, which samples a large dataset.
+    ///
+    /// # Errors
+    /// Too few records are usable, a model fails, or the package cannot be written.
+    pub fn run(mut self, directory: Option<&Path>) -> anyhow::Result<Report> {
+        let mut report = Report {
+            model: self
+                .bound
+                .fits
+                .first()
+                .map(|fit| fit.name.clone())
+                .unwrap_or_default(),
+            part: self.part.name(),
+            notes: self.bound.notes.clone(),
+            warnings: self.bound.warnings.clone(),
+            ..Report::default()
+        };
+        let most = if self.part.is_table() {
+            PREVIEW_RECORDS.0
+        } else {
+            PREVIEW_RECORDS.1
+        };
+        let limit = directory.is_none().then_some(most);
+        let selection = Selection::limited(limit, usize::try_from(self.bound.file.summary().records)?);
+        let (host, part) = (self.refit.host, &mut self.part);
+        let records = records::read(host, &self.bound, part, &selection, &mut report)?;
+        let others = match &self.other {
+            Some(other) => Some(records::read(host, other, part, &Selection::All, &mut report)?),
+            None => None,
+        };
+        let (scored, fitted): (Vec<&Record>, Vec<&Record>) = match &others {
+            Some(others) => (others.iter().collect(), records.iter().collect()),
+            None => records.iter().partition(|record| record.held_out),
+        };
+        (report.records, report.held_out) = (records.len(), scored.len());
+        self.check(&fitted, scored.len())?;
+
+        let spinner = host.spinner("refitting the model");
+        let compared = self.part.fit(&fitted);
+        let is_whole = others.is_some() || directory.is_none();
+        let whole = (!is_whole).then(|| self.part.fit(&Vec::from_iter(&records)));
+        spinner.finish_and_clear();
+        let (compared, whole) = (compared?, whole.transpose()?);
+        let written = whole.as_ref().unwrap_or(&compared);
+        let scored_on = self.other.as_ref().unwrap_or(&self.bound);
+        let candidates = comparison::Candidates {
+            bound: scored_on,
+            has_parent: self.refit.has_parent,
+            part: &self.part,
+            refitted: &compared.model,
+        };
+        candidates.compare(&scored, &mut report)?;
+        report.evidence = written.evidence;
+        (report.recommended, report.reason) = comparison::recommend(&report.scores, written.is_better());
+        self.add_caveats(&mut report);
+        if let Some(directory) = directory {
+            self.part
+                .check_written(host, &self.bound, &written.model, &records)?;
+            self.part.write(&self.bound, &written.model, directory)?;
+        }
+        Ok(report)
+    }
+
+    fn check(&self, fitted: &[&Record], scored: usize) -> anyhow::Result<()> {
+        let name = &self.bound.name;
+        if fitted.len() < RECORDS_MIN.0 || scored < RECORDS_MIN.1 {
+            let found = format!(
+                "{} usable training records and {scored} held-out records",
+                fitted.len()
+            );
+            return Err(too_few(name, &found));
+        }
+        if fitted
+            .iter()
+            .zip(fitted.iter().skip(1))
+            .all(|(one, next)| one.truth == next.truth)
+        {
+            return Err(invalid(format!(
+                "all training records of dataset '{name}' have the same label, so a refitted model would always predict it; add \
+                 records with other labels"
+            )));
+        }
+        Ok(())
+    }
+
+    fn add_caveats(&self, report: &mut Report) {
+        let name = &self.bound.name;
+        if self.bound.is_partly_labelled {
+            report.notes.push(
+                "only records with a label were used; unless they are a random sample, the scores and the refitted probabilities do \
+                 not hold for the others"
+                    .to_owned(),
+            );
+        }
+        if self.other.is_some() {
+            return;
+        }
+        let has_own = self.bound.fits.len() > 1 + usize::from(self.refit.has_parent);
+        let seen = [
+            (has_own, "your own model"),
+            (self.part.was_refitted, report.model.as_str()),
+        ];
+        for (_, model) in seen.into_iter().filter(|(applies, _)| *applies) {
+            report.warnings.push(format!(
+                "if {model} was trained on '{name}', it has seen the held-out records, and looks better than it is; pass newer \
+                 records with --score-on"
+            ));
+        }
+    }
+}
