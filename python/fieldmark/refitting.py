@@ -13,7 +13,7 @@ from fieldmark.table import Row, Table
 class Refit(Table):
     """A table with one row per compared model: `parent`, a campaign's `version`, `refitted` and your `own`.
 
-    `score`, `lo` and `hi` are the held-out value of `metric` and its 95% confidence interval; further metrics have their own columns.
+    `score`, `lo` and `hi` are the held-out value of `metric` and its 95% confidence interval; other metrics follow.
     `package` is the directory of the refitted model, `recommended` names the row to use, and `conclusion` says why.
     `differences` has the paired comparisons.
     """

@@ -11,6 +11,7 @@ use std::path::Path;
 use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_node_data::TargetKind;
 use fieldmark_pipeline::{Host, Outcome, Prompting, Request};
+use fieldmark_results::Evaluated;
 
 use super::host;
 use super::piped::Piped;
@@ -87,19 +88,24 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     let disagreements_file = outcome::write(&found, &samples, options, out)?;
     // The command ends here; to free millions of texts one by one would take a while.
     std::mem::forget(samples);
+    print(&found, disagreements_file.as_deref(), args, is_packaged, out)?;
+    failed.map_or(Ok(()), Err)
+}
+
+/// Prints the result. Packaged models can be refitted.
+fn print(
+    found: &Evaluated,
+    disagreements_file: Option<&Path>,
+    args: &Evaluate,
+    is_packaged: bool,
+    out: &Output,
+) -> anyhow::Result<()> {
     let model = match args.references.as_slice() {
         [only] => only.as_str(),
         _ => "MODEL",
     };
-    let refit = super::refit::hint(&found, model, args.data(), &args.reading).filter(|_| is_packaged);
-    report::print(
-        &found,
-        disagreements_file.as_deref(),
-        args.verbose,
-        refit.as_deref(),
-        out,
-    )?;
-    failed.map_or(Ok(()), Err)
+    let refit = super::refit::hint(found, model, args.data(), &args.reading).filter(|_| is_packaged);
+    report::print(found, disagreements_file, args.verbose, refit.as_deref(), out)
 }
 
 /// Whether the request needs single records, which a node does not return.
