@@ -3,6 +3,8 @@
 //! Whatever copies or derives a package keeps those keys. An export has no manifest, so it gets a [`NOTICE_FILE`], and an import takes
 //! the mark from either. `docs/explanation/privacy-series.md` explains what follows from them.
 
+mod write;
+
 use std::path::Path;
 
 use fieldmark_protocol::RecordId;
@@ -11,6 +13,8 @@ use toml_edit::{DocumentMut, Item, value};
 
 use crate::head::NOT_PRIVATE;
 use crate::{Package, files};
+
+pub use write::{Parameters, write};
 
 /// The file that marks the export of a refitted model. It holds [`Package::refitted_notice`].
 pub const NOTICE_FILE: &str = "REFITTED.txt";
