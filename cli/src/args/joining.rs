@@ -3,6 +3,7 @@
 use clap::Args;
 use fieldmark_api::joins::{JoinOptions, JoinRequest};
 use fieldmark_api::series::JoinKind;
+use fieldmark_api::traffic_rate::TrafficRate;
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinArgs {
@@ -26,6 +27,12 @@ pub(crate) struct JoinArgs {
     /// A dataset and the traffic of the same model then keep separate privacy budgets. A row that is in both would lose their sum.
     #[arg(long, hide_short_help = true)]
     pub(crate) distinct_traffic: bool,
+    /// Use this fraction of the stored requests: 1 (the default), 0.5, 0.25, …
+    ///
+    /// Applies to `--dataset feedback:MODEL`, and to the requests from before `feedback join`, where 0 uses none. Other values are
+    /// rounded down. Heavy traffic needs a lower rate, because the node keeps only a sample of it.
+    #[arg(long, value_name = "RATE", hide_short_help = true)]
+    pub(crate) traffic_rate: Option<TrafficRate>,
 }
 
 impl JoinArgs {
@@ -35,6 +42,7 @@ impl JoinArgs {
             options: JoinOptions {
                 open: self.open,
                 distinct_traffic: self.distinct_traffic,
+                traffic_rate: self.traffic_rate,
                 dry_run: self.dry_run,
                 ..JoinOptions::default()
             },

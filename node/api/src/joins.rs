@@ -16,6 +16,7 @@ use crate::datasets::{AddDataset, Dataset};
 use crate::feedback::EnrolledRelease;
 use crate::persons::Period;
 use crate::series::JoinKind;
+use crate::traffic_rate::TrafficRate;
 
 /// Request to join a series, or to plan that join.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
@@ -89,6 +90,10 @@ pub struct JoinOptions {
     pub distinct_records: bool,
     /// States that none of the dataset's records is among the served or logged requests, so that the two keep separate budgets.
     pub distinct_traffic: bool,
+    /// The fraction of the stored requests that a join of traffic reads, rounded down to 1, 0.5, 0.25, … Default: 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<f64>)]
+    pub traffic_rate: Option<TrafficRate>,
     /// How many version windows a dataset enters in all. Default: the earlier choice, or else 1.
     pub version_windows: Option<u32>,
     /// Join even if no window can be expected to show a score.

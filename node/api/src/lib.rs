@@ -38,3 +38,4 @@ pub mod runs;
 pub mod series;
 pub mod subscriptions;
 pub mod traffic;
+pub mod traffic_rate;
