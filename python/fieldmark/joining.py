@@ -51,6 +51,7 @@ class Joining(Connection):
         `data` is a DataFrame, an Arrow table, a file or the name of a registered dataset. A file is registered as a dataset
         under its own name, and a table as `frame-HASH`, with a lifetime privacy budget of `epsilon` (default 4) and `delta`
         (default 1e-6).
+        "feedback:MODEL" is a snapshot of the labelled requests to that model, with a default budget of 6.
         Records that the node already knows keep their existing budget; omit both arguments in that case.
 
         `person` is the file's column that identifies persons, by default one named like `patient_id`, or "none". The budget is
@@ -86,7 +87,7 @@ class Joining(Connection):
         persons += ["--no-population"] if no_population else []
         persons += ["--distinct-persons"] if distinct_persons else []
         budget = option("budget", epsilon) + option("delta", delta)
-        if not isinstance(data, str | os.PathLike):
+        if not isinstance(data, str | os.PathLike) or isinstance(data, str) and data.startswith("feedback:"):
             mode += budget + persons
         elif persons and not Path(data).exists():
             raise FieldmarkError("person, weight and population apply to a file; a registered dataset keeps its own", "usage")
@@ -173,7 +174,7 @@ class Joining(Connection):
         distinct_traffic: bool = False,
         dry_run: bool = False,
     ) -> Row:
-        """Contributes a table, a file or a registered dataset to every round, at a total of at most `epsilon` for each record.
+        """Contributes a table, a file, a registered dataset or "feedback:MODEL" to every round, at most at `epsilon` for each record.
 
         `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
         `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,

@@ -173,7 +173,7 @@ pub(crate) struct Improve {
 pub(crate) struct Join {
     #[command(flatten)]
     pub(crate) campaign: Reference,
-    /// Registered dataset to contribute, or a file to register
+    /// Registered dataset to contribute, a file to register, or feedback:MODEL for its labelled requests
     #[arg(long, value_name = "NAME|PATH")]
     pub(crate) dataset: String,
     /// Limit on the ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison

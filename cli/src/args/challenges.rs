@@ -195,7 +195,7 @@ impl Assumptions {
 pub(crate) struct Join {
     #[command(flatten)]
     pub(crate) challenge: Reference,
-    /// Registered dataset to contribute, or a file to register
+    /// Registered dataset to contribute, a file to register, or feedback:MODEL for its labelled requests
     ///
     /// A file is registered under its own name, with the data options. Options that contradict a registered dataset are refused.
     #[arg(long, value_name = "NAME|PATH", required_unless_present = "follow")]

@@ -6,6 +6,7 @@ mod contradictions;
 pub(super) mod joining;
 mod report;
 mod roles;
+pub(super) mod traffic;
 pub(super) mod waiting;
 
 use std::collections::BTreeMap;
@@ -128,6 +129,7 @@ fn check_for(
         may_remap: false,
         models,
         refresh: None,
+        traffic: None,
     };
     let found = review.bind(&joining::Named::File(path.to_owned(), args.name.clone()), &choice)?;
     check::confirm(&found, true, review.out)?;
@@ -210,6 +212,7 @@ fn remove(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
     let copies = piped_copies(&client, &kept)?;
     let removed = client.delete::<Row>(&format!("datasets/{}", encoded(name)))?;
     remove_unused(&client, &kept, &copies, out)?;
+    fieldmark_node::services::traffic::dataset::remove_stale(client.home());
     out.result(&removed, || {
         text::plain(&format!(
             "removed dataset '{name}'; what it spent stays in the budget of '{}'",

@@ -24,7 +24,6 @@ use fieldmark_node::home::now_ms;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::api::scope::Scope;
 use fieldmark_node::services::disclosure::overlap_warnings;
-use fieldmark_node::services::traffic::dataset;
 use fieldmark_node::services::traffic::log::RequestIds;
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_pipeline::is_image;
@@ -33,6 +32,7 @@ use fieldmark_results::traffic::satisfaction;
 use serde_json::json;
 
 use super::JoinCommand;
+use super::datasets::traffic::remove_snapshots;
 use super::series::{SeriesKind, leave, list, stop};
 use crate::args::feedback::{Forget, Give, JoinWindows, Prune};
 use crate::args::{Feedback, FeedbackAction, Global, Label};
@@ -247,8 +247,9 @@ fn only_prediction(global: &Global, item: &fieldmark_api::feedback::Feedback) ->
 fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
     let mut ids = ids.to_vec();
     resolve_images(global, Path::new(""), &mut ids);
-    let erased = Client::connect(global)?.post::<ErasedRequests>("served/erase", &EraseRequests { ids })?;
-    dataset::remove_stale(&data_dir(global)?);
+    let client = Client::connect(global)?;
+    let erased = client.post::<ErasedRequests>("served/erase", &EraseRequests { ids })?;
+    remove_snapshots(&client, out)?;
     out.result(&erased, || {
         let count = usize::try_from(erased.forgotten).unwrap_or(usize::MAX);
         let mut lines = vec![format!("erased {}", text::plural(count, "prediction"))];
@@ -263,9 +264,9 @@ fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
 /// `feedback prune`
 fn prune(global: &Global, days: u32, out: &Output) -> anyhow::Result<()> {
     let before_ms = now_ms().saturating_sub(u64::from(days) * 86_400_000);
-    let answer =
-        Client::connect(global)?.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
-    dataset::remove_stale(&data_dir(global)?);
+    let client = Client::connect(global)?;
+    let answer = client.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
+    remove_snapshots(&client, out)?;
     out.result(&answer, || format!("deleted {} predictions\n", answer.forgotten))
 }
 

@@ -22,6 +22,7 @@ use fieldmark_api::campaigns::CampaignDetail;
 use fieldmark_api::challenges::{ChallengeDetail, Mode};
 use fieldmark_api::joins::{JoinResponse, JoinStage, PlannedJoin};
 use fieldmark_api::series::JoinKind;
+use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_pipeline::binding::describe_map;
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::Task;
@@ -31,6 +32,7 @@ use self::preparation::{Prepared, Reading};
 use self::scoring::Scored;
 use super::datasets::check::Check;
 use super::datasets::joining::{self as dataset, DataChoice, Named};
+use super::datasets::traffic::{self, NewSnapshot};
 use super::invite::received::when_ready;
 use super::{approvers, campaigns, series};
 use crate::answer::Answer;
@@ -127,6 +129,8 @@ struct Session<'a> {
     map_accepted: Cell<bool>,
     /// A challenge's models, if they decide how a file is read.
     table_models: OnceCell<Vec<Signature>>,
+    /// The snapshot that `--dataset feedback:MODEL` has written.
+    snapshot: OnceCell<NewSnapshot>,
 }
 
 impl<'a> Session<'a> {
@@ -150,6 +154,7 @@ impl<'a> Session<'a> {
             reading: Cell::new(None),
             map_accepted: Cell::new(false),
             table_models: OnceCell::new(),
+            snapshot: OnceCell::new(),
         };
         session.admit(&session.offer, None)?;
         session.check_options()?;
@@ -199,6 +204,7 @@ impl<'a> Session<'a> {
             may_remap: self.offer.is_new,
             models,
             refresh: Some(&self.invocation.request.options).filter(|options| options.states_new_records()),
+            traffic: self.snapshot.get(),
         }
     }
 
@@ -209,6 +215,18 @@ impl<'a> Session<'a> {
             note.iter().for_each(|note| self.out.note(&text::plain(note)));
             return Ok(None);
         };
+        let rate = self.invocation.shared.traffic_rate;
+        if let Some(model) = name.strip_prefix(PREFIX) {
+            let wanted = (model, rate.unwrap_or_default());
+            let (named, snapshot) = traffic::find(self.global, &self.client, wanted, &self.data(&[]), self.out)?;
+            if let Some(snapshot) = snapshot {
+                self.snapshot.get_or_init(|| snapshot);
+            }
+            return Ok(Some(named));
+        } else if rate.is_some() {
+            let message = "--traffic-rate applies only to stored requests, as with --dataset feedback:MODEL; omit it";
+            return Err(Failure::usage(message).into());
+        }
         match dataset::find(&self.client, &self.data(&[]), self.out)? {
             Named::Unknown(_) if self.kind() == JoinKind::Feedback => {
                 let message = format!(

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::text;
 use fieldmark_results::Profile;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -13,6 +15,27 @@ use crate::persons::{DatasetPersons, Period};
 mod declaration;
 
 pub use declaration::{Declaration, default_bound};
+
+const TRAFFIC_PREFIX: &str = "traffic.";
+
+/// The name of the dataset that holds the snapshots of a model's traffic. It has a hash of a model name that is not valid in it.
+#[must_use]
+pub fn traffic_dataset(model: &str) -> String {
+    let name = format!("{TRAFFIC_PREFIX}{model}");
+    match text::name("the dataset name", &name) {
+        Ok(()) => name,
+        Err(_) => {
+            let hash = ContentHash::of(model.as_bytes()).to_string();
+            format!("{TRAFFIC_PREFIX}{hash:.20}")
+        }
+    }
+}
+
+/// Whether a dataset has such a name.
+#[must_use]
+pub fn is_traffic_dataset(name: &str) -> bool {
+    name.starts_with(TRAFFIC_PREFIX)
+}
 
 /// Registered datasets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -13,6 +13,7 @@ pub mod monitor;
 pub mod restore;
 pub mod scheduler;
 pub mod sharing;
+pub mod snapshots;
 pub(crate) mod witness;
 
 use fieldmark_protocol::aggregation::BatchId;

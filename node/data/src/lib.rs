@@ -133,7 +133,7 @@ pub use npy::holds_pickle;
 pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, SliceRule};
 pub use path_table::{BatchRow, PathOptions, RowKind, Skipped};
 pub use persons::{
-    NO_COLUMN, PERSON_RECORDS_MAX, Person, PersonKey, Quota, RecordKey, RecordSet, Roster,
+    HASHED_PREFIX, NO_COLUMN, PERSON_RECORDS_MAX, Person, PersonKey, Quota, RecordKey, RecordSet, Roster,
     identifying_categories, named_person, names_ordinary_category, names_person, words,
 };
 pub use profile::{ColumnProfile, Profile, Spread};

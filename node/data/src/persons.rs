@@ -28,6 +28,9 @@ pub(crate) use values::Values;
 /// Most records of one person that a task uses, unless it has a [`Quota`].
 pub const PERSON_RECORDS_MAX: usize = 8;
 
+/// Precedes the 32 hex digits of a person who is already hashed. Hashing them again would give that person a second budget.
+pub const HASHED_PREFIX: &str = "fieldmark-person-";
+
 /// Person (16 bytes) ‖ rank of the record (8) ‖ its class in a [`Quota`] (1) ‖ its [`RecordKey`] (16).
 const ENTRY: usize = 41;
 /// The class of a record that is neither negative (0) nor positive (1).
@@ -80,10 +83,14 @@ impl PersonKey {
     /// The person with this identifier; `None` for an empty one, and for a word such as `NA`, `\N`, `unknown` or `-`.
     ///
     /// Spellings that tools change are ignored, because one person under two hashes would get two budgets: case, surrounding
-    /// spaces, Unicode composition, and the leading zeros and trailing `.0` of a whole number.
+    /// spaces, Unicode composition, and the leading zeros and trailing `.0` of a whole number. [`HASHED_PREFIX`] and a hash
+    /// name that person.
     #[must_use]
     pub fn person(&self, identifier: &str) -> Option<PersonId> {
         let text = identifier.trim();
+        if let Some(person) = text.strip_prefix(HASHED_PREFIX).and_then(|hash| hash.parse().ok()) {
+            return Some(person);
+        }
         let is_nobody = ["unknown", "anonymous"]
             .iter()
             .any(|word| word.eq_ignore_ascii_case(text));

@@ -8,6 +8,8 @@ use fieldmark_node_core::io::Dataset;
 use fieldmark_results::{Sample, SampleWarning};
 use serde_json::json;
 
+use crate::services::traffic::dataset::pooled::is_snapshot;
+
 /// What a local result states about a dataset's snapshot in the data directory `home`: its age, and whether it is outdated.
 #[must_use]
 pub fn describe(home: &Path, data: &Dataset) -> Sample {
@@ -41,7 +43,8 @@ pub fn warning(data: &Dataset) -> Option<String> {
 /// Whether a dataset's files are known to differ from those at its registration.
 #[must_use]
 pub fn has_changed(data: &Dataset) -> bool {
-    !data.fingerprint.is_empty() && data.fingerprint != of(&data.path).to_string()
+    // A snapshot of traffic has a file only during its join.
+    !is_snapshot(data) && !data.fingerprint.is_empty() && data.fingerprint != of(&data.path).to_string()
 }
 
 /// Whether a refresh would read other files than those that were registered. A removed file, such as that of a DataFrame, has none.

@@ -9,7 +9,7 @@ use fieldmark_node_core::io::DatasetSketch;
 use fieldmark_node_core::privacy::datasets::NarrowSketcher;
 use fieldmark_node_core::privacy::identities::Identities;
 use fieldmark_node_data::{
-    DataError, DatasetFile, PersonKey, Picture, Query, Range, Source, Target, View, alike, cell_number,
+    DataError, DatasetFile, HASHED_PREFIX, PersonKey, Picture, Query, Range, Source, Target, View, alike, cell_number,
     in_utc, whole_number,
 };
 use fieldmark_protocol::PersonId;
@@ -207,7 +207,7 @@ fn unseparated(source: &Source, column: &str, key: &PersonKey) -> Option<PersonI
     };
     let text = source.attributes.get(column).or_else(similar)?.trim();
     let text = whole_number(text).unwrap_or(text);
-    text.contains(is_separator)
+    (text.contains(is_separator) && !text.starts_with(HASHED_PREFIX))
         .then(|| key.person(&text.replace(is_separator, "")))?
 }
 

@@ -1,6 +1,7 @@
 //! Compares the options of a join with those that its dataset was registered with.
 
 use fieldmark_api::datasets::Dataset;
+use fieldmark_node::services::traffic::dataset::pooled::is_snapshot;
 use fieldmark_node_data::ReadOptions;
 use serde_json::Value;
 
@@ -78,14 +79,22 @@ pub(super) fn refuse_contradictions(
     if flags.is_empty() {
         return Ok(());
     }
-    let message = format!(
-        "dataset '{0}' was registered with other options: {1}; omit them, or change the dataset by passing them to \
-         `{2}`, and then repeat this command. What it has spent stays spent",
+    Err(refusal(dataset, &flags).into())
+}
+
+fn refusal(dataset: &Dataset, flags: &[String]) -> Failure {
+    let change = match is_snapshot(dataset) {
+        true => "join with --dataset feedback:MODEL when no task uses the dataset".to_owned(),
+        false => format!(
+            "change the dataset by passing them to `{}`, and then repeat this command",
+            add_command(dataset)
+        ),
+    };
+    Failure::usage(format!(
+        "dataset '{}' was registered with other options: {}; omit them, or {change}. What it has spent stays spent",
         dataset.name,
-        flags.join(", "),
-        add_command(dataset)
-    );
-    Err(Failure::usage(message).into())
+        flags.join(", ")
+    ))
 }
 
 /// The options that set one of the reader's fields.

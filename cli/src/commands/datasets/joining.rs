@@ -11,12 +11,14 @@ use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::{bound_refusal, fingerprint, has_media, model_inputs, reading};
 use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::{self, Findings};
+use fieldmark_node::services::traffic::dataset::pooled::is_snapshot;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::check::{self, Check};
 use super::contradictions::{add_command, refuse_contradictions};
+use super::traffic::NewSnapshot;
 use super::{roles, waiting};
 use crate::args::datasets::Registration;
 use crate::args::scopes::Fact;
@@ -45,6 +47,8 @@ pub(in crate::commands) struct DataChoice<'a> {
     pub(in crate::commands) models: &'a [Signature],
     /// The options of a join that reads a registered file again if it has changed; `None` if it does not.
     pub(in crate::commands) refresh: Option<&'a JoinOptions>,
+    /// The snapshot of traffic that the file holds, if it is one.
+    pub(in crate::commands) traffic: Option<&'a NewSnapshot>,
 }
 
 /// For a join that would spend, or has exhausted, the budget of earlier records.
@@ -84,6 +88,9 @@ impl DataChoice<'_> {
         let mut options = self.registration.options()?;
         if self.has_scores {
             (options.id, options.label) = (None, None);
+        }
+        if let Some(snapshot) = self.traffic {
+            snapshot.layout.state_roles(&mut options);
         }
         let map = if self.is_join {
             take_join_map(self.task, &mut options)
@@ -340,13 +347,6 @@ pub(in crate::commands) fn find(
         return reuse(dataset, args, may_change && is_by_path, takes_bounds);
     }
     let Some(path) = path else {
-        if args
-            .dataset
-            .starts_with(fieldmark_node::services::traffic::dataset::PREFIX)
-        {
-            let message = "recorded traffic is a dataset for `evaluate` only; to report it, join a series with `fieldmark feedback join`";
-            return Err(Failure::usage(message).into());
-        }
         return Ok(Named::Unknown(args.dataset.to_owned()));
     };
     let name = free_name(&path, &known);
@@ -601,6 +601,7 @@ pub(in crate::commands) fn label_advice(
     let warning = found.unlabelled.as_ref()?;
     let leave = format!("fieldmark {} leave {}", kind.name(), quoted(reference));
     let repair = match !found.binding.left_out.is_empty() {
+        _ if is_snapshot(dataset) => "correct the labels or pass --label-map VALUE=CLASS,..., and join again".to_owned(),
         true => format!(
             "join again with `--dataset {} --label-map VALUE=CLASS,...`",
             quoted(&dataset.path)
@@ -634,9 +635,13 @@ fn read_for<T>(
     mut stated: ReadOptions,
     read: impl Fn(&ReadOptions) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
+    let models = match args.traffic {
+        Some(snapshot) if args.models.is_empty() => snapshot.models.as_slice(),
+        _ => args.models,
+    };
     let read = |options: &ReadOptions| {
         read(&model_inputs::with_missing(
-            args.models,
+            models,
             options.clone().inferring(),
         ))
         .map_err(|error| match export_advice(path, options) {
@@ -652,8 +657,8 @@ fn read_for<T>(
         TaskKind::Feedback(_) => true,
         TaskKind::Campaign(_) => !args.models.is_empty(),
     };
-    if reads_model_inputs {
-        return read(&model_inputs::reading(args.models, path, options));
+    if reads_model_inputs || args.traffic.is_some() {
+        return read(&model_inputs::reading(models, path, options));
     }
     let needs_labels = args.task.statistics.extra.contract.is_some() || !args.has_scores;
     // Scores need nothing but the ids. Labels are kept only if all rows have one, so that both readings have the same records.
@@ -676,7 +681,7 @@ fn new_file(
     args: &DataChoice<'_>,
 ) -> anyhow::Result<AddDataset> {
     // The node finds the person again, and knows whether that would affect earlier data. A stated source has no persons.
-    let is_inferred = args.registration.reading.person.is_none() && args.registration.source.is_none();
+    let is_inferred = args.registration.reading.person.is_none() && args.registration.source.is_none() && args.traffic.is_none();
     let options = ReadOptions {
         person: options.person.clone().filter(|_| !is_inferred),
         ..options.clone()
@@ -702,7 +707,7 @@ fn add_file(
     };
     match post(client, &with_budget, out) {
         // An existing source or population keeps its budget, and --budget only limits this join.
-        Err(error) if args.budget.is_some() && classify(&error).1 == "conflict" => post(client, &body, out),
+        Err(error) if (args.budget.is_some() || args.traffic.is_some()) && classify(&error).1 == "conflict" => post(client, &body, out),
         added => added,
     }
 }

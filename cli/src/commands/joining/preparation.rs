@@ -201,7 +201,7 @@ impl Session<'_> {
     pub(super) fn check_with_models(&self) -> anyhow::Result<Check<'_>> {
         let check = self.check()?;
         if self.kind() == JoinKind::Challenge {
-            if self.dataset().is_some_and(|name| Path::new(name).exists()) {
+            if self.snapshot.get().is_some() || self.dataset().is_some_and(|name| Path::new(name).exists()) {
                 self.table_models
                     .get_or_init(|| check::table_models(self.global, &self.task, self.out));
             }

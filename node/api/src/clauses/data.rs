@@ -2,6 +2,7 @@
 
 use super::{ChosenData, Clause, ClauseCode, ClauseSeverity, Terms, cost, plural};
 use crate::challenges::{JoinPreview, ReportPart};
+use crate::datasets::is_traffic_dataset;
 use crate::series::JoinKind;
 
 /// What sampling costs, and who is in the report, as sentences.
@@ -13,6 +14,7 @@ pub fn sample(preview: &JoinPreview) -> Vec<String> {
 pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
     let Terms { preview, chosen, .. } = *terms;
     let is_file = matches!(chosen.data, ChosenData::UnreadFile | ChosenData::CountedFile);
+    let is_snapshot = chosen.choice.dataset.as_deref().is_some_and(is_traffic_dataset);
     let conditions = preview.leaves.conditions.as_ref();
     vec![
         Some(data(terms)),
@@ -29,7 +31,7 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
         }),
         Some(report(terms)),
         // A consent also covers a model that is refitted later.
-        (chosen.data == ChosenData::Traffic).then(refitted_model),
+        (chosen.data == ChosenData::Traffic || is_snapshot).then(refitted_model),
         (!chosen.send_data_to.is_empty()).then(|| {
             let summary = format!(
                 "the records themselves are sent to {}",
@@ -84,6 +86,8 @@ fn extent(terms: &Terms<'_>) -> String {
             names => names.join(", "),
         };
         format!("{most}requests to {models} for each window")
+    } else if !preview.per_person && chosen.choice.dataset.as_deref().is_some_and(is_traffic_dataset) {
+        format!("{most}labelled requests of {dataset}, a snapshot of your traffic")
     } else if !preview.per_person {
         format!("{most}records of {dataset}; if a person has several, pass --person COLUMN")
     } else if facts.reads_all_rows || most.is_empty() {

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::budgets::format_epsilon;
+use fieldmark_api::datasets::is_traffic_dataset;
 use fieldmark_fl::budget::{ChargeId, Filter};
 use fieldmark_fl::privacy::Rho;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
@@ -69,7 +70,12 @@ impl Pair {
             format_epsilon(needed)
         );
         let epsilon = is_new.then(|| needed.ceil().to_string());
-        CommandError::new("budget", message).with(Remedy::SeparateTraffic { epsilon })
+        let remedy = match (is_traffic_dataset(&self.dataset), is_new) {
+            (false, _) => Remedy::SeparateTraffic { epsilon },
+            (true, true) => Remedy::RaiseBudget { epsilon },
+            (true, false) => Remedy::SeeBudgets,
+        };
+        CommandError::new("budget", message).with(remedy)
     }
 }
 

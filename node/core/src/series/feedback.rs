@@ -31,7 +31,7 @@ use crate::privacy::persons::Population;
 use crate::privacy::populations::Entering;
 pub use crate::series::consent::skipped;
 use crate::series::consent::{self, CONSENTS, Choice, Consent, Scope};
-use crate::series::contributor;
+use crate::series::{contributor, snapshots};
 use crate::series::join::{Join, Joined};
 use crate::served::entry;
 use crate::served::{self, view};
@@ -180,6 +180,7 @@ pub(super) fn enrol(
         ..stand_in(&view, &enrolment.dataset, population)
     };
     let stand_in = or_refuse!(source::chosen(&ctx.view, stand_in, joining.source.as_deref())?);
+    or_refuse!(snapshots::check_series(&ctx.view, &view.task, &enrolment, &stand_in.declaration())?);
     let sketch = DatasetSketch::default();
     let entering = Entering {
         dataset: &stand_in,

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::consent::{self, Consents, Scope};
 use super::contributor::{Contribution, Contributor, Price};
 use super::sharing::Sharing;
-use super::{campaigns, feedback};
+use super::{campaigns, feedback, snapshots};
 use crate::kernel::audit::{Action, Entry};
 use crate::kernel::company_policy::REFUSED;
 use crate::kernel::context::{Checked, Context, invalid, or_refuse, refuse};
@@ -363,12 +363,14 @@ fn share(
     join: &Join,
     sharing: Option<Sharing<'_>>,
 ) -> Checked<Joined> {
-    let Some(sharing) = sharing else {
-        return dispatch(ctx, machines, join);
-    };
-    if join.options.distinct_traffic {
-        return separate(ctx, machines, join, sharing);
+    match sharing {
+        None => dispatch(ctx, machines, join),
+        Some(sharing) if join.options.distinct_traffic => separate(ctx, machines, join, sharing),
+        Some(sharing) => link(ctx, machines, join, &sharing),
     }
+}
+
+fn link(ctx: &mut Context<'_>, machines: &mut Machines<'_>, join: &Join, sharing: &Sharing<'_>) -> Checked<Joined> {
     let planned = or_refuse!(dispatch(ctx, machines, &join.clone().dry_run())?);
     let links = or_refuse!(sharing.checked(&ctx.view, &planned)?);
     if join.is_dry_run {
@@ -379,13 +381,15 @@ fn share(
     Ok(Ok(joined))
 }
 
-/// Joins with the owner's statement that the pairs have no record in common. It is stored only if the join is accepted.
+/// Joins with the owner's statement that the pairs have no record in common. It is stored only if the join is accepted, and never
+/// covers a snapshot of the traffic.
 fn separate(
     ctx: &mut Context<'_>,
     machines: &mut Machines<'_>,
     join: &Join,
     mut sharing: Sharing<'_>,
 ) -> Checked<Joined> {
+    let required = sharing.split_required();
     sharing.pairs.retain(|_, link| *link != Some(Link::Distinct));
     let mut stated = Batch::new();
     let mut undone = Batch::new();
@@ -394,7 +398,10 @@ fn separate(
         pair.set(&mut undone, *link);
     }
     ctx.view.apply(&stated);
-    let joined = dispatch(ctx, machines, join);
+    let joined = match &required {
+        Some(required) => link(ctx, machines, join, required),
+        None => dispatch(ctx, machines, join),
+    };
     ctx.view.apply(&undone);
     let joined = or_refuse!(joined?);
     // Repeating the join of one window files no request for approval.
@@ -418,6 +425,10 @@ fn separate(
 }
 
 fn dispatch(ctx: &mut Context<'_>, machines: &mut Machines<'_>, join: &Join) -> Checked<Joined> {
+    let earlier = match join.target {
+        Target::Feedback(_) if !join.is_dry_run => Some(snapshots::reported(&ctx.view)?),
+        _ => None,
+    };
     let joined = match (join.target, &join.source) {
         (Target::Feedback(task), Source::Traffic(traffic)) => feedback::enrol(ctx, task, join, traffic)?,
         (_, Source::Traffic(_)) => return refuse("invalid", "only a feedback series takes served requests"),
@@ -428,6 +439,9 @@ fn dispatch(ctx: &mut Context<'_>, machines: &mut Machines<'_>, join: &Join) -> 
     };
     if joined.is_ok() && !join.is_dry_run {
         machines.consents.changed();
+        if let Some(earlier) = &earlier {
+            snapshots::remember(ctx, earlier)?;
+        }
     }
     Ok(joined)
 }

@@ -18,7 +18,7 @@ use fieldmark_results::Remedy;
 use super::consent::{self, CONSENTS, Consent};
 use super::contributor::{self, Payer, State};
 use super::join::{Join, Joined, Source, Target};
-use super::{campaigns, feedback};
+use super::{campaigns, feedback, snapshots};
 use crate::kernel::context::{Checked, or_refuse, refuse_with};
 use crate::privacy::datasets::{self, Declaration};
 use crate::privacy::sharing::{self, Link, Pair};
@@ -47,6 +47,7 @@ pub fn shared_budgets(
 }
 
 /// The pairs of sources that a join concerns. It is planned before the join replaces the consent to its series.
+#[derive(Clone)]
 pub(super) struct Sharing<'a> {
     join: &'a Join,
     /// The window, or the template of a campaign's rounds.
@@ -57,6 +58,8 @@ pub(super) struct Sharing<'a> {
     new_filter: Option<Filter>,
     /// Each with its stored link.
     pub(super) pairs: BTreeMap<Pair, Option<Link>>,
+    /// The pairs with a snapshot of their traffic, which no statement separates.
+    required: BTreeSet<Pair>,
     /// In the join of a dataset, the traffic of its models that is charged to persons.
     with_persons: BTreeSet<String>,
 }
@@ -90,6 +93,9 @@ impl<'a> Sharing<'a> {
                 Some(feedback::stand_in(&view, &feedback::stand_in_name(&view.task), None).declaration())
             }
         };
+        if let Some(data) = &data {
+            or_refuse!(snapshots::check_dataset(store, data, join.options.distinct_traffic)?);
+        }
         let Some(data) = data.filter(|data| !data.has_persons) else {
             return Ok(Ok(None));
         };
@@ -99,6 +105,7 @@ impl<'a> Sharing<'a> {
             data,
             new_filter: None,
             pairs: BTreeMap::new(),
+            required: BTreeSet::new(),
             with_persons: BTreeSet::new(),
         };
         if let Source::Assumed(assumed) = &join.source
@@ -108,6 +115,14 @@ impl<'a> Sharing<'a> {
         }
         or_refuse!(sharing.find_pairs(store)?);
         Ok(Ok((!sharing.pairs.is_empty()).then_some(sharing)))
+    }
+
+    /// Moves the pairs that no statement separates to a copy, if there are any.
+    pub(super) fn split_required(&mut self) -> Option<Self> {
+        let mut copy = self.clone();
+        copy.pairs.retain(|pair, _| self.required.contains(pair));
+        self.pairs.retain(|pair, _| !copy.pairs.contains_key(pair));
+        (!copy.pairs.is_empty()).then_some(copy)
     }
 
     /// The new links, unless a shared budget cannot pay for the join whose dry run gave `joined`.
@@ -170,8 +185,12 @@ impl<'a> Sharing<'a> {
             self.with_persons = traffic_with_persons(store, &models)?;
             partners.extend(self.with_persons.iter().cloned());
         }
+        self.required = match is_traffic {
+            true => snapshots::links_of_series(store, &self.data, &models)?,
+            false => snapshots::links_of_dataset(store, &self.data)?,
+        };
         let links = sharing::links(store)?;
-        if partners.is_empty() && links.is_empty() {
+        if partners.is_empty() && links.is_empty() && self.required.is_empty() {
             return Ok(Ok(()));
         }
         let own = BTreeSet::from([self.data.source.clone()]);
@@ -192,6 +211,10 @@ impl<'a> Sharing<'a> {
             if is_own {
                 self.pairs.insert(pair, Some(link));
             }
+        }
+        for pair in &self.required {
+            let link = self.pairs.entry(pair.clone()).or_default();
+            link.take_if(|link| *link == Link::Distinct);
         }
         Ok(Ok(()))
     }

@@ -14,7 +14,7 @@ use super::Prediction;
 use super::labels::Classes;
 
 /// What a refit adds to the name of its parent, for the package's directory.
-const NAME_SUFFIX: &str = "-refitted";
+pub(crate) const NAME_SUFFIX: &str = "-refitted";
 /// What it adds to the version.
 const VERSION_SUFFIX: &str = "+refitted";
 

@@ -132,3 +132,13 @@ fn the_same_row_stands_for_each_person_as_in_earlier_releases() {
     let of = |person| chosen[&PersonKey::new(&SECRET).person(person).unwrap()];
     assert_eq!(["0", "1", "2", "3"].map(of), [152.0, 1.0, 134.0, 131.0]);
 }
+
+#[test]
+fn a_hashed_cell_is_the_same_person_as_its_identifier() {
+    let person = PersonKey::new(&SECRET).person("ann-1").unwrap();
+    let table = |cell: &str| format!("Patient ID,x,label\n{cell},1,a\nbob,2,b\n");
+    let hashed = chosen(&table(&format!("{HASHED_PREFIX}{person}")));
+    assert!(hashed.contains_key(&person));
+    assert_eq!(hashed, chosen(&table("ann-1")));
+    assert!(!chosen(&table(&format!("{HASHED_PREFIX}{person}0"))).contains_key(&person));
+}

@@ -27,7 +27,7 @@ use crate::private_eval::availability;
 use crate::services::disclosure;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
-use crate::services::traffic::dataset::export;
+use crate::services::traffic::dataset::{export, pooled};
 use crate::services::turns::Work;
 
 /// Lists the private datasets registered on this node.
@@ -105,6 +105,7 @@ pub(super) async fn reading(
     let (in_place, request) = (add.in_place, add.clone());
     stated.key_by_person();
     super::read(handle, move |store| {
+        pooled::check_name(store, &path, &name)??;
         export::refuse_registration(&path)?;
         let known = datasets::datasets(store)?;
         let same = known.iter().find(|dataset| dataset.name == name);

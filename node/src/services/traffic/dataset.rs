@@ -1,11 +1,12 @@
 //! The labelled requests to a model as a dataset, for `--dataset feedback:NAME` in local commands.
 //!
 //! The pipeline reads each row from the store when it needs it, so no copy outlives an erasure. The dataset is never registered, so it
-//! has no privacy budget and cannot enter a challenge.
+//! has no privacy budget. Joins read the request pool instead ([`pooled`]).
 
 mod cells;
 pub mod export;
 mod outline;
+pub mod pooled;
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -110,7 +111,7 @@ fn versions(store: &dyn Read, name: &str) -> anyhow::Result<Vec<ServedModel>> {
     Ok(named)
 }
 
-/// Removes the copies of traffic that killed evaluations of versions up to 0.4.0 left. Those in use are locked.
+/// Removes the copies of traffic that killed joins, or evaluations of versions up to 0.4.0, left. Those in use are locked.
 pub fn remove_stale(data_dir: &Path) {
     for entry in std::fs::read_dir(data_dir).into_iter().flatten().flatten() {
         let is_ours = entry.file_name().to_string_lossy().starts_with(FILE_PREFIX);

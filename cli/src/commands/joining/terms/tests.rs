@@ -244,6 +244,9 @@ fn traffic_has_the_clause_on_refitted_models_before_any_is_served() {
     assert!(!has(&preview(), &chosen, ClauseCode::RefittedModel));
     chosen.data = ChosenData::Traffic;
     assert!(has(&preview(), &chosen, ClauseCode::RefittedModel));
+    let mut snapshot = with_dataset(JoinKind::Campaign);
+    snapshot.choice.dataset = Some("traffic.churn".to_owned());
+    assert!(has(&preview(), &snapshot, ClauseCode::RefittedModel));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::consents::{JoinChoice, TrustBasis};
+use fieldmark_api::datasets::is_traffic_dataset;
 use fieldmark_api::joins::{JoinRequest, JoinSource, JoinStage, TrafficSource};
 use fieldmark_api::series::JoinKind;
 use fieldmark_protocol::RecordId;
@@ -15,9 +16,10 @@ use fieldmark_protocol::task::Task;
 use super::{Join, Source, Target, TrafficChoice};
 use crate::kernel::context::Checked;
 use crate::kernel::output::CommandError;
-use crate::privacy::budgets::{EPSILON_DEFAULT, SourceBudget};
+use crate::privacy::budgets::{self, EPSILON_DEFAULT, SourceBudget};
 use crate::series::consent::{EarlierChoice, earlier_choice};
 use crate::series::feedback::{IMPROVEMENT_EPSILON, VERSION_WINDOWS_DEFAULT};
+use crate::series::snapshots::TRAFFIC_EPSILON_DEFAULT;
 
 /// A join's limit as a multiple of the campaign's ε. It leaves room for a few repeated rounds.
 pub const MARGIN: f64 = 1.125;
@@ -54,7 +56,7 @@ pub fn resolve(store: &dyn Read, request: &JoinRequest, offered: &Offered<'_>) -
 }
 
 /// ε of the budget that a file gets when it is registered: the stated limit, or else, for a new budget without persons, the limit of
-/// the earlier join with a dataset. `None` stands for the default.
+/// the earlier join with a dataset. `None` stands for the default. A first snapshot of traffic gets enough for a series too.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -64,6 +66,15 @@ pub fn data_budget(
     record: &RecordId,
     has_persons: bool,
 ) -> Result<Option<f64>, StoreError> {
+    if let JoinSource::File(file) = &request.source
+        && is_traffic_dataset(&file.registration.name)
+        && request.limit.is_none()
+        && !has_persons
+    {
+        let source = file.registration.source.as_ref().unwrap_or(&file.registration.name);
+        let is_new = matches!(budgets::closed(budgets::filter(store, source))?, Ok(None));
+        return Ok(is_new.then_some(TRAFFIC_EPSILON_DEFAULT));
+    }
     if request.limit.is_some() || has_persons || !request.options.new_budget {
         return Ok(request.limit);
     }

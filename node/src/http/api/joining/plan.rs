@@ -5,6 +5,7 @@
 //!
 //! The order matters, because the operator's web server sees the fetch of its domain proof: a file's header is read before it, the
 //! models are downloaded next, and the rest is read in time that [`Reading`] measures. No record of a dataset is read before [`JoinStage::Sample`].
+//! A snapshot of traffic is written before all of that, because its time depends on requests that no declared size counts.
 
 use std::sync::Arc;
 
