@@ -38,6 +38,7 @@ class Joining(Connection):
         accept_license: bool = False,
         open: bool = False,
         distinct_traffic: bool = False,
+        traffic_rate: float | None = None,
         name: str | None = None,
         yes: bool = False,
         start: bool = False,
@@ -64,7 +65,7 @@ class Joining(Connection):
         `label_map` and `columns` map your labels and column names to the challenge's, as in `evaluate`. A join is refused if
         its labels are unusable or look inverted; any `label_map`, even the identity, skips the second test.
         `accept_license` accepts the licences of the challenge's restricted models. `open` is as in `join_series`; one
-        window of a challenge does not need it. `distinct_traffic` is also as in `join_series`.
+        window of a challenge does not need it. `distinct_traffic` and `traffic_rate` are also as in `join_series`.
 
         If the node's policy requires approval, returns the console address at which the request waits, and otherwise None.
 
@@ -99,6 +100,7 @@ class Joining(Connection):
             # Only a map that the join itself states skips the test against chance.
             mapped = mappings(label_map, None)
         words = [*options(accept_license=accept_license, open=open, distinct_traffic=distinct_traffic), *mode, *mapped]
+        words += options(traffic_rate=traffic_rate)
         url: str | None = self._join("challenge", what, data, words).get("approval_url")
         return url
 
@@ -125,11 +127,12 @@ class Joining(Connection):
         model: Names = (),
         open: bool = False,
         distinct_traffic: bool = False,
+        traffic_rate: float | None = None,
         dry_run: bool = False,
         force: bool = False,
         isolation: Isolation | None = None,
     ) -> Row:
-        """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict` from now on.
+        """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict`, including stored ones.
 
         `label`, `label_map`, `columns`, `person` and `weight` are as in `join`.
         `dataset` is a table, a file or a registered dataset. It enters one result for each
@@ -144,6 +147,8 @@ class Joining(Connection):
         `model` names your traffic, if it is not logged under the series' models. `force` joins even if no score is expected.
         `open` is required if anyone may report to the series, because one party could then read your totals.
         A dataset and the traffic of the same model share a budget, unless `distinct_traffic` states that no record is in both.
+        `traffic_rate` (1, 0.5, 0.25, …) is the fraction of the stored requests that is used, here or in the dataset `feedback:MODEL`.
+        Heavy traffic needs a rate below 1. With 0, a series takes only new requests.
 
         The result's `preview` states what is sent and to whom, and `dry_run` returns it without joining. If the node's policy
         requires approval, the result has the `approval_url` instead. `isolation` is as in `evaluate`.
@@ -152,7 +157,7 @@ class Joining(Connection):
         words += options(label=label, person=person, weight=weight, new_records=new_records, source=source)
         words += options(version_windows=version_windows, new_budget=new_budget, distinct_records=distinct_records)
         words += options(trust_models=trust_models, model=model, open=open, dry_run=dry_run, force=force)
-        words += options(distinct_traffic=distinct_traffic)
+        words += options(distinct_traffic=distinct_traffic, traffic_rate=traffic_rate)
         with sandboxed(isolation):
             return warned(self._join("feedback", series, dataset, words + mappings(label_map, columns)))
 
@@ -171,16 +176,18 @@ class Joining(Connection):
         columns: Mapping[str, str] | None = None,
         open: bool = False,
         distinct_traffic: bool = False,
+        traffic_rate: float | None = None,
         dry_run: bool = False,
     ) -> Row:
         """Contributes a table, a file or a registered dataset to every round, at a total of at most `epsilon` for each record.
 
         `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
         `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,
-        `person`, `weight` and `population` are as in `join`, and `open` and `distinct_traffic` as in `join_series`.
+        `person`, `weight` and `population` are as in `join`, and `open`, `distinct_traffic` and `traffic_rate` as in
+        `join_series`.
         """
         words = options(budget=epsilon, trust_models=trust_models, open=open, dry_run=dry_run)
-        words += options(distinct_traffic=distinct_traffic)
+        words += options(distinct_traffic=distinct_traffic, traffic_rate=traffic_rate)
         words += options(label=label, person=person, weight=weight, population=population)
         return warned(self._join("campaign", campaign, dataset, words + mappings(label_map, columns)))
 

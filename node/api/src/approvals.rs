@@ -123,6 +123,10 @@ pub struct ApprovalTerms {
     /// Whether the owner states that none of the dataset's records is among the served or logged requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub distinct_traffic: bool,
+    /// The fraction of the stored requests that is used, if the owner states one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<f64>)]
+    pub traffic_rate: Option<crate::traffic_rate::TrafficRate>,
 }
 
 impl ApprovalTerms {

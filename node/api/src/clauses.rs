@@ -288,6 +288,7 @@ impl From<&ApprovalTerms> for Chosen {
                 new_records: terms.new_records,
                 new_budget: terms.new_budget,
                 distinct_traffic: terms.distinct_traffic,
+                traffic_rate: terms.traffic_rate,
                 version_windows: terms.version_windows,
                 ..JoinOptions::default()
             },

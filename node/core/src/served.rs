@@ -4,7 +4,8 @@
 //! ([`entry`]) never depend on the response. Labels given in least-confident-first order are marked and never reported.
 //!
 //! This file stores the requests of `fieldmark infer` ([`keep`] limits them), [`traffic`] those of servers and logs, and [`labels`] the
-//! feedback. [`view`] reads them, and [`crate::series::feedback`] turns them into reports.
+//! feedback. [`view`] reads them, and [`crate::series::feedback`] turns them into reports. Private tasks read only the copies in windows
+//! and in the [`request_pool`].
 //!
 //! Layout of `Column::Served`: `p` ‖ time in ms (8 bytes, big endian) ‖ id → prediction of `infer`, `i` ‖ id → its time,
 //! `m` ‖ id → served model, `c` → counts, `k` → key of the draw, `e` ‖ id → the window that
@@ -22,6 +23,7 @@ mod packed;
 pub mod prediction;
 pub mod refitted;
 pub mod report;
+pub mod request_pool;
 pub mod selection;
 pub mod sources;
 pub mod text;
@@ -166,8 +168,8 @@ pub(crate) fn serve(
         counts.all += 1;
         counts.with_input += u64::from(kept.input.is_some());
         let mut writes = Batch::new();
-        let drawn = (draw::of(&secret, &id), request.exact.as_slice());
-        windows.offer(ctx, (&mut kept, &model), drawn, &mut classes)?;
+        let arrival = entry::Arrival::new(draw::of(&secret, &id), &request.exact);
+        windows.offer(ctx, (&mut kept, &model), arrival, &mut classes)?;
         write(&mut writes, place(ctx.now, &id), &kept);
         write(&mut writes, key(PLACE, &[id.as_bytes()]), &ctx.now);
         ctx.persist(writes);
@@ -204,6 +206,8 @@ pub enum ServedCommand {
     Expire,
     /// Convert some of the traffic that an earlier release stored.
     Migrate,
+    /// Offer some of the stored requests to a series that has just been joined.
+    OfferStored,
     /// Store labels and ratings.
     Feedback(labels::Given),
     /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.
@@ -221,7 +225,11 @@ pub enum ServedCommand {
 }
 
 impl ServedCommand {
-    pub(crate) fn run(self, ctx: &mut Context<'_>, windows: Windows<'_>) -> CommandResult {
+    pub(crate) fn run(self, ctx: &mut Context<'_>, mut windows: Windows<'_>) -> CommandResult {
+        // Otherwise the size of a pool would decide which stored requests a command precedes.
+        if !matches!(self, Self::OfferStored | Self::Migrate) {
+            entry::stored::finish(ctx, &mut windows)?;
+        }
         if matches!(self, Self::Erase(_) | Self::Forget { .. }) {
             own_sums::erase_traffic(ctx)?;
         }
@@ -233,6 +241,7 @@ impl ServedCommand {
             }
             Self::Expire => traffic::eviction::expire(ctx),
             Self::Migrate => migration::step(ctx, &windows),
+            Self::OfferStored => entry::stored::step(ctx, &mut windows),
             Self::Feedback(given) => labels::give(ctx, given, &windows),
             Self::Label(served, label, local) => labels::label(ctx, served, label, local),
             Self::SaveLabelling(name, stated) => labelling::save(ctx, &name, stated.as_ref()),

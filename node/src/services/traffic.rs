@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use fieldmark_api::feedback::ErasedRequests;
 use fieldmark_node_core::io::{Command, CommandError, Reply, SeriesCommand, ServedCommand};
 use fieldmark_node_core::served::labels::Given;
-use fieldmark_node_core::served::migration;
+use fieldmark_node_core::served::{entry, migration};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, RecordOutcome, Recorded};
 use fieldmark_spool::{Content, Keys, Spool};
 
@@ -89,6 +89,9 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
     let mut turn = node.spooling.lock().await;
     if migration::is_due(&node.store).map_err(storage)? {
         delete(node, || Command::Served(ServedCommand::Migrate)).await?;
+    }
+    if entry::stored::is_due(&node.store).map_err(storage)? {
+        delete(node, || Command::Served(ServedCommand::OfferStored)).await?;
     }
     // Labels come after the requests that they are for.
     let files = blocking(move || spool.claim()).await?;
@@ -197,7 +200,7 @@ pub(crate) async fn prune(node: &NodeHandle, before_ms: u64) -> Result<u64, Comm
     purge(node).await.map(|()| count)
 }
 
-/// Repeats a command until it has nothing more to delete.
+/// Repeats a command until it has nothing more to do.
 async fn delete(node: &NodeHandle, command: impl Fn() -> Command) -> Result<u64, CommandError> {
     let mut total = 0;
     loop {

@@ -1,8 +1,8 @@
 //! Feedback series: the operator's node opens their windows, and companies' nodes fill them with served requests.
 //!
 //! The operator's node signs the task of each window when it is time. It differs from the last one only in its number, its times
-//! and, if the series follows releases, its releases. A company joins once. From then on its sampled requests are assigned to
-//! windows as they are stored ([`crate::served::entry`]). When the labels have had their time, a window's members become final in
+//! and, if the series follows releases, its releases. A company joins once. Its sampled requests are assigned to
+//! windows at the join, and then as they are stored ([`crate::served::entry`]). When the labels have had their time, a window's members become final in
 //! one durable write, before anything is measured. A window without requests is reported like any other, or a report would reveal
 //! that there were some. A company that reports a dataset instead joins through [`crate::series::consent`].
 //!
@@ -12,6 +12,7 @@
 use fieldmark_api::challenges::Mode;
 pub use fieldmark_api::feedback::Enrolment;
 use fieldmark_api::persons::{DatasetPersons, Period};
+use fieldmark_api::traffic_rate::TrafficRate;
 use fieldmark_fl::budget::Filter;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -158,13 +159,9 @@ pub(super) fn enrol(
     let name = &view.task.name;
     let enrolment = new_enrolment(ctx, &view, join.mode, joining)?;
     let Some(series) = Series::of(&view.task, &enrolment, None) else {
-        return refuse_with(
-            "invalid",
-            format!("'{name}' is not a feedback series"),
-            Remedy::Join {
-                series: "challenge".into(),
-            },
-        );
+        let series = "challenge".into();
+        let message = format!("'{name}' is not a feedback series");
+        return refuse_with("invalid", message, Remedy::Join { series });
     };
     let Some((_, opens_at_ms)) = series.next(ctx.now) else {
         return refuse(
@@ -198,11 +195,13 @@ pub(super) fn enrol(
     or_refuse!(joinable(ctx, &view, &consent, &filter)?);
     or_refuse!(join.check_open(&view.task));
     or_refuse!(source::affordable(ctx, &view, &stand_in, join)?);
+    let stored_rate = or_refuse!(stored_rate(ctx, &view, &series, join)?);
     if !join.is_dry_run {
         or_refuse!(population::assign(ctx, &entering)?);
         or_refuse!(source::assign(ctx, &stand_in)?);
         or_refuse!(datasets::add(ctx, &stand_in, &sketch, &joining.budget)?);
         consent.give(ctx, &view.task);
+        stored_rate.map_or(Ok(()), |rate| entry::stored::begin(ctx, &series, rate))?;
     }
     let period = Population::read(&ctx.view, &stand_in.source, ctx.confirmed_now())?
         .ok()
@@ -218,6 +217,21 @@ pub(super) fn enrol(
         opens_at_ms,
         price: Box::new(price),
     }))
+}
+
+/// The rate at which a join offers the stored requests; `None` for a repeated join. Request pools hold no ratings, so a series of
+/// ratings gets none.
+fn stored_rate(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    series: &Series,
+    join: &Join,
+) -> Checked<Option<TrafficRate>> {
+    if view.task.reports_ratings() || enrolment(&ctx.view, view)?.is_some() {
+        return Ok(Ok(None));
+    }
+    let rate = join.options.traffic_rate.unwrap_or_default();
+    Ok(entry::stored::check_rate(&ctx.view, series, rate)?.map(|()| Some(rate)))
 }
 
 /// The enrolment that a join asks for. A repeated join keeps its start and, where it can, stays out of populations.

@@ -237,6 +237,7 @@ impl Join {
             new_records: has_versions && self.options.new_records,
             new_budget: has_versions && self.options.new_budget,
             distinct_traffic: self.options.distinct_traffic,
+            traffic_rate: self.options.traffic_rate,
             version_windows: (self.options.version_windows).filter(|count| has_versions && *count != 0),
         }
     }
@@ -262,6 +263,7 @@ impl Join {
                 new_records: terms.new_records,
                 new_budget: terms.new_budget,
                 distinct_traffic: terms.distinct_traffic,
+                traffic_rate: terms.traffic_rate,
                 version_windows: terms.version_windows,
                 dry_run: false,
                 ..stated

@@ -136,6 +136,7 @@ pub fn mark(store: &dyn Read, from_ms: u64, until_ms: u64) -> Result<Batch, Stor
         own.schedule.held_back = false;
         own.put(&mut writes);
     }
+    crate::served::entry::stored::note_restore(&mut writes, gap.until_ms);
     GAP.put(&mut writes, &[], &gap);
     Ok(writes)
 }

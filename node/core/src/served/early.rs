@@ -19,15 +19,16 @@ const BYTES_MAX: u64 = 256 << 20;
 /// How long after its feedback a prediction may have been made, unless the feedback states its time. A later one has only the same id.
 const LEAD_MS_MAX: u64 = 24 * 3_600_000;
 
-/// Who waits. Windows have their own copy, without a size limit: whether the store knows a request depends on other requests.
+/// Who waits. Windows and request pools have their own copies, without a size limit: whether the store knows a request depends on other requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Early {
     ForStore = b'l',
     ForWindows = b'o',
+    ForPool = b'E',
 }
 
-const BOTH: [Early; 2] = [Early::ForStore, Early::ForWindows];
+const ALL: [Early; 3] = [Early::ForStore, Early::ForWindows, Early::ForPool];
 
 /// The feedback on one row.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -126,7 +127,7 @@ pub(super) fn claim(
 /// Deletes the feedback on a request, and returns whether there was any.
 pub(super) fn erase(ctx: &mut Context<'_>, prefix: &[u8]) -> Result<bool, StoreError> {
     let mut is_found = false;
-    for table in BOTH {
+    for table in ALL {
         for (at, _) in ctx
             .view
             .scan_all(Column::Served, &key(table as u8, &[b"r", prefix]))?
@@ -142,7 +143,7 @@ pub(super) fn erase(ctx: &mut Context<'_>, prefix: &[u8]) -> Result<bool, StoreE
 /// Deletes some of the feedback that arrived before a time or exceeds the size limit, and returns for how many rows.
 pub(super) fn expire(ctx: &mut Context<'_>, before_ms: u64) -> Result<usize, StoreError> {
     let mut count = 0;
-    for table in BOTH {
+    for table in ALL {
         for (at, _) in ctx
             .view
             .scan(Column::Served, &[table as u8, b't'], &[], AT_ONCE)?

@@ -2,6 +2,7 @@
 //!
 //! Windows keep their own copies and never read the traffic store, so eviction changes no report. A request id is offered to one
 //! window, ever ([`series`]), where it competes for a [`place`] in the [`pool`]. The report takes the labelled ones ([`members`]).
+//! [`Windows::offer`] is also the only way into a [`request_pool`], whose requests a new series gets as [`stored`] ones.
 //!
 //! Layout in `Column::Served`: `v` ‖ request ‖ row → [`Mark`]; `v` ‖ person → a key of the window to which their request was offered
 //! outside a population; `x` ‖ id → input; `t` ‖ … → the entries of a [`Window`].
@@ -20,8 +21,7 @@ use self::pool::{Claim, Pools, Window};
 use super::draw::Rate;
 use super::early::{self, Early};
 use super::labels::Classes;
-use super::prediction::LOG_SKEW_MS;
-use super::{Prediction, Truth, key, read, refitted};
+use super::{Prediction, Truth, draw_key, key, read, refitted, request_pool};
 use crate::kernel::context::Context;
 
 mod members;
@@ -29,6 +29,7 @@ mod persons;
 mod place;
 mod pool;
 mod series;
+pub mod stored;
 
 pub use members::{Members, input, member};
 pub(crate) use members::{drop_closed, finalise, has_new_request};
@@ -118,6 +119,29 @@ pub(super) enum LeftOut {
     Refitted,
 }
 
+/// What comes with a request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Arrival<'a> {
+    /// The draw that samples it.
+    pub(super) draw: u64,
+    pub(super) input: &'a [u8],
+    /// For a logged row: when the upload of its log began.
+    pub(super) upload_ms: Option<u64>,
+    /// Whether that log corrects an earlier one.
+    pub(super) replaces: bool,
+}
+
+impl<'a> Arrival<'a> {
+    pub(super) const fn new(draw: u64, input: &'a [u8]) -> Self {
+        Self {
+            draw,
+            input,
+            upload_ms: None,
+            replaces: false,
+        }
+    }
+}
+
 /// The windows that requests can enter now.
 #[derive(Debug)]
 pub(crate) struct Windows<'a> {
@@ -131,6 +155,10 @@ pub(crate) struct Windows<'a> {
     arrived: BTreeSet<&'a str>,
     pools: Pools,
     gates: Gates,
+    /// Whether the requests come from the request pools, and were stored before their series was joined.
+    takes_stored: bool,
+    /// The key of the request pools' draw, once it is read.
+    secret: Option<[u8; 32]>,
 }
 
 impl<'a> Windows<'a> {
@@ -143,33 +171,64 @@ impl<'a> Windows<'a> {
             arrived: BTreeSet::new(),
             pools: Pools::default(),
             gates: Gates::default(),
+            takes_stored: false,
+            secret: None,
         }
     }
 
-    /// Offers a request to its window. Of one to a [`refitted`] model, it passes on only what was known before the model ran.
+    /// Offers a request to its model's request pool and to its window. Of one to a [`refitted`] model, it passes on only what was
+    /// known before the model ran.
     pub(super) fn offer(
         &mut self,
         ctx: &mut Context<'_>,
         (kept, model): (&mut Prediction, &ServedModel),
-        (draw, input): (u64, &[u8]),
+        arrival: Arrival<'_>,
         classes: &mut Classes,
     ) -> Result<Option<LeftOut>, StoreError> {
-        let Some(names) = classes.refitted(&ctx.view, model.id)? else {
-            return self.admit(ctx, (kept, model), (draw, input), classes);
-        };
-        let renamed = self.renamed(model, names);
+        let names = classes.refitted(&ctx.view, model.id)?.map(<[String]>::to_vec);
+        let name = refitted::parent_name(model, names.as_deref());
+        let renamed = names.as_deref().and_then(|names| self.renamed(model, names));
         let model = renamed.as_ref().unwrap_or(model);
-        let Some(mut copy) = refitted::pool_copy(kept) else {
-            kept.counted = is_sampled(draw, kept.rate.ppm());
-            self.note_other_model(ctx, kept, model)?;
-            let is_wanted = self.series.iter().any(|series| series.takes(model));
-            return Ok(is_wanted.then_some(LeftOut::Refitted));
-        };
-        let left_out = self.admit(ctx, (&mut copy, model), (draw, input), classes)?;
-        kept.counted = copy.counted;
-        kept.rate = copy.rate;
-        kept.enters = copy.enters;
+        let mut concealed = None;
+        if names.is_some() {
+            concealed = refitted::pool_copy(kept);
+            if concealed.is_none() {
+                return self.leave_out(ctx, (kept, model), arrival);
+            }
+        }
+        let copy = concealed.as_mut().unwrap_or(&mut *kept);
+        // The request pool comes first, because a series lowers the request's rate.
+        if !self.takes_stored {
+            let secret = self.secret.map_or_else(|| draw_key(ctx), Ok)?;
+            self.secret = Some(secret);
+            request_pool::offer(ctx, (name, &secret), copy, arrival, classes)?;
+        }
+        let left_out = self.admit(ctx, (copy, model), (arrival.draw, arrival.input), classes)?;
+        if let Some(copy) = concealed {
+            kept.counted = copy.counted;
+            kept.rate = copy.rate;
+            kept.enters = copy.enters;
+        }
         Ok(left_out)
+    }
+
+    /// Handles a logged row of a refitted model, which no pool takes. If it corrects an earlier row, that one was the model's too.
+    fn leave_out(
+        &mut self,
+        ctx: &mut Context<'_>,
+        (kept, model): (&mut Prediction, &ServedModel),
+        arrival: Arrival<'_>,
+    ) -> Result<Option<LeftOut>, StoreError> {
+        if arrival.replaces {
+            let id = kept.request_id;
+            request_pool::erase(ctx, &request_row(&id), |copy| {
+                copy.request_id == id && copy.is_logged()
+            })?;
+        }
+        kept.counted = is_sampled(arrival.draw, kept.rate.ppm());
+        self.note_other_model(ctx, kept, model)?;
+        let is_wanted = self.series.iter().any(|series| series.takes(model));
+        Ok(is_wanted.then_some(LeftOut::Refitted))
     }
 
     /// A model under the first of its other `names` that a series takes; `None` if one takes its own name, or none takes any.
@@ -232,7 +291,9 @@ impl<'a> Windows<'a> {
         };
         match place {
             Some(mut place) => {
-                early::claim(ctx, Early::ForWindows, &mut new.first, classes)?;
+                if !self.takes_stored {
+                    early::claim(ctx, Early::ForWindows, &mut new.first, classes)?;
+                }
                 kept.enters = place.add(ctx, new, input).and_then(|copy| copy.enters.clone());
             }
             None => ctx.write(|writes| Mark::Used.put(writes, &id)),
@@ -277,13 +338,8 @@ impl<'a> Windows<'a> {
             {
                 return Ok(false);
             }
-            let is_current = own.reused_at_ms.is_none_or(|reused| item.at_ms < reused);
-            let is_only = own.reused_at_ms.is_none();
-            let is_meant = |kept: &Prediction| {
-                item.predicted_at_ms.map_or(is_current, |at_ms| {
-                    at_ms == kept.at_ms || is_only && kept.was_served_near(at_ms, LOG_SKEW_MS)
-                })
-            };
+            let reused_at_ms = own.reused_at_ms;
+            let is_meant = |kept: &Prediction| kept.is_meant_by(item, reused_at_ms);
             is_taken = is_meant(&own.first) && classes.attach(&ctx.view, &mut own.first, item)?;
             for other in own.others.iter().filter(|other| is_meant(other)) {
                 // The label of a request is the same for all its models.
@@ -352,7 +408,12 @@ impl<'a> Windows<'a> {
         model: &ServedModel,
         draw: u64,
     ) -> Result<Option<(&'a Series, Entry)>, StoreError> {
-        let next = |series: &'a Series| Some((series, series.window_of(model, kept)?));
+        let window_of = if self.takes_stored {
+            Series::window_for
+        } else {
+            Series::window_of
+        };
+        let next = |series: &'a Series| Some((series, window_of(series, model, kept)?));
         let mut candidates: Vec<(&Series, Entry)> = self.series.iter().filter_map(next).collect();
         // A window that has ended takes no share from those that are open.
         for at in (0..candidates.len()).rev() {

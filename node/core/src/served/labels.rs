@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_api::feedback::ErasedRequests;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::{RecordId, ServedId};
-use fieldmark_results::traffic::{Feedback, FeedbackOutcome, PREFIX_BYTES, ServedOutput, request_row};
+use fieldmark_results::traffic::{
+    Feedback, FeedbackOutcome, PREFIX_BYTES, ServedModel, ServedOutput, request_row,
+};
 
 use super::early::{self, Early};
 use super::entry::{self, Windows};
@@ -13,7 +15,7 @@ use super::keep::Counts;
 use super::prediction::{LOG_SHIFT_MS, LOG_SKEW_MS};
 use super::sources::{self, Unmatched};
 use super::traffic::{self, Traffic};
-use super::{Prediction, Truth, model, place, prediction, refitted, report, text, view};
+use super::{Prediction, Truth, model, place, prediction, refitted, report, request_pool, text, view};
 use crate::kernel::context::{CommandResult, Context, or_refuse, refuse};
 use crate::kernel::output::Reply;
 
@@ -67,7 +69,7 @@ pub(crate) fn give(ctx: &mut Context<'_>, given: Given, windows: &Windows<'_>) -
             outcome.add_rejected(&item.id, reason);
             continue;
         }
-        // Windows get every item, whatever the store makes of it. The id of a prediction of `infer` is its own key.
+        // Windows and request pools get every item, whatever the store makes of it. The id of a prediction of `infer` is its own key.
         let row = row_of(prefix, item);
         let is_in_window = match item.id.parse::<ServedId>() {
             Ok(id) if entry::is_placed(&ctx.view, &id)? => {
@@ -75,11 +77,16 @@ pub(crate) fn give(ctx: &mut Context<'_>, given: Given, windows: &Windows<'_>) -
             }
             _ => windows.give(ctx, &row, item, &mut classes)?,
         };
+        let pooled_row = match item.id.parse::<ServedId>() {
+            Ok(id) if request_pool::get(ctx, &id)?.is_some() => request_row(&id).to_vec(),
+            _ => row.clone(),
+        };
+        let is_pooled = request_pool::give(ctx, &pooled_row, item, &mut classes)?;
         let unknown_before = outcome.unknown;
         let mut is_first_label = false;
         match addressed(&ctx.view, (prefix, item), &mut classes)? {
             Err(reason) => outcome.add_rejected(&item.id, reason),
-            Ok(found) if found.is_empty() && is_in_window => outcome.accepted += 1,
+            Ok(found) if found.is_empty() && (is_in_window || is_pooled) => outcome.accepted += 1,
             Ok(found) if found.is_empty() => {
                 // The label of a logged row does not wait: its prediction has come and gone.
                 if item.predicted_at_ms != Some(item.at_ms) {
@@ -161,7 +168,12 @@ pub fn preview<'a>(
     for (prefix, item) in items {
         match addressed(store, (&prefix, item), &mut classes)? {
             Err(reason) => preview.outcome.add_rejected(&item.id, reason),
-            Ok(found) if found.is_empty() => preview.outcome.add_unknown(&item.id),
+            Ok(found) if found.is_empty() => {
+                match item.label.is_some() && request_pool::has(store, &row_of(&prefix, item), 0)? {
+                    true => preview.outcome.accepted += 1,
+                    false => preview.outcome.add_unknown(&item.id),
+                }
+            }
             Ok(found) => {
                 if item.label.is_some()
                     && found
@@ -370,10 +382,8 @@ fn apply(
 pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local: bool) -> CommandResult {
     let label = matched.class;
     let stored = prediction(&ctx.view, &id)?;
-    let Some(mut kept) = stored
-        .clone()
-        .or(entry::member(&ctx.view, &id)?.into_iter().next())
-    else {
+    let member = entry::member(&ctx.view, &id)?.into_iter().next();
+    let Some(mut kept) = stored.clone().or(member).or(request_pool::get(ctx, &id)?) else {
         let message = format!("served prediction {id} not found on this node; it may have been pruned");
         return refuse("not-found", message);
     };
@@ -427,13 +437,19 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
         traffic.update(ctx, &old, &kept)?;
         traffic.save(ctx)?;
     }
+    relabel_copies(ctx, &kept, &model)?;
+    Ok(Ok(Reply::of(kept)))
+}
+
+/// Passes the label of a prediction to its copies in a window and in a request pool.
+fn relabel_copies(ctx: &mut Context<'_>, kept: &Prediction, model: &ServedModel) -> Result<(), StoreError> {
+    request_pool::relabel(ctx, kept)?;
     let mut copy = kept.clone();
-    if refitted::is_refitted(&model) {
+    if refitted::is_refitted(model) {
         refitted::conceal(&mut copy);
     }
-    let in_window = entry::copy_of(ctx, &kept)?;
-    entry::relabel(ctx, &in_window, copy.truth)?;
-    Ok(Ok(Reply::of(kept)))
+    let in_window = entry::copy_of(ctx, kept)?;
+    entry::relabel(ctx, &in_window, copy.truth)
 }
 
 /// Deletes everything that is stored of these requests.
@@ -442,8 +458,10 @@ pub(crate) fn erase(ctx: &mut Context<'_>, requests: Vec<(Prefix, String)>) -> C
     let mut erased = ErasedRequests::default();
     for (prefix, id) in requests {
         let (found, mut copies) = (of_request(&ctx.view, &prefix, &id)?, entry::erase(ctx, &prefix)?);
+        let mut pooled = request_pool::erase(ctx, &prefix, |_| true)?;
         if let Ok(id) = id.parse::<ServedId>() {
             copies += entry::erase(ctx, &request_row(&id))?;
+            pooled += request_pool::erase(ctx, &request_row(&id), |_| true)?;
         }
         for kept in &found {
             match kept.origin {
@@ -451,7 +469,7 @@ pub(crate) fn erase(ctx: &mut Context<'_>, requests: Vec<(Prefix, String)>) -> C
                 None => ctx.write(|writes| counts.remove(writes, place(kept.at_ms, &kept.request_id), kept)),
             }
         }
-        let (count, had_feedback) = (found.len().max(copies), early::erase(ctx, &prefix)?);
+        let (count, had_feedback) = (found.len().max(copies).max(pooled), early::erase(ctx, &prefix)?);
         erased.forgotten += count as u64;
         erased
             .unknown_ids

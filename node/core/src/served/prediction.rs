@@ -271,6 +271,30 @@ impl Prediction {
         self.is_logged() && self.release == served.release && served.was_served_near(self.at_ms, within_ms)
     }
 
+    /// Whether feedback is for this copy of a request, and not for a prediction that reused its id at `reused_at_ms`.
+    pub(super) fn is_meant_by(&self, item: &Feedback, reused_at_ms: Option<u64>) -> bool {
+        match item.predicted_at_ms {
+            Some(at_ms) => {
+                at_ms == self.at_ms || reused_at_ms.is_none() && self.was_served_near(at_ms, LOG_SKEW_MS)
+            }
+            None => reused_at_ms.is_none_or(|reused| item.at_ms < reused),
+        }
+    }
+
+    /// A copy for a pool, without what a served model responded, which must not decide anything.
+    pub(super) fn without_served_response(&self) -> Self {
+        let mut copy = Self {
+            input: None,
+            ..self.clone()
+        };
+        if !self.is_logged() {
+            copy.answer.clear();
+            copy.probabilities.clear();
+            copy.is_unanswered = true;
+        }
+        copy
+    }
+
     /// The time from which its retention counts.
     pub(super) fn stored_at_ms(&self) -> u64 {
         (self.origin.as_ref().and_then(|origin| origin.logged_at_ms)).unwrap_or(self.at_ms)

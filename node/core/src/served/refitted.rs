@@ -57,6 +57,15 @@ pub(super) fn other_names(store: &dyn Read, model: &ServedModel) -> Result<Optio
     Ok(Some(names))
 }
 
+/// The name under which a model's requests are pooled, given its [`other_names`].
+pub(super) fn parent_name<'a>(model: &'a ServedModel, names: Option<&'a [String]>) -> &'a str {
+    match names {
+        None => &model.name,
+        Some([release, _alias]) => release,
+        Some(_) => model.name.strip_suffix(NAME_SUFFIX).unwrap_or(&model.name),
+    }
+}
+
 /// What a pool may take of a request to a refitted model. Nothing of a logged one: a log is written after the model has run, so its
 /// failures decide which rows there are.
 pub(super) fn pool_copy(kept: &Prediction) -> Option<Prediction> {

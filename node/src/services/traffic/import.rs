@@ -423,7 +423,7 @@ pub fn prepare(
     Ok(preview)
 }
 
-/// Replaces an id such as `4725.0` by `4725`, unless it is known as written. On a node with a series, only the series' marks count:
+/// Replaces an id such as `4725.0` by `4725`, unless it is known as written. On a node with a series, only marks and request pools count:
 /// other requests decide what the traffic store has evicted, and must not decide which request of a window gets a label.
 fn resolve_ids(
     home: &Home,
@@ -432,8 +432,11 @@ fn resolve_ids(
     has_series: bool,
 ) -> Result<(), StoreError> {
     let keys = Keys::new(&home.dataset_secret);
+    let after_ms = crate::home::now_ms().saturating_sub(home.config.serving.keeping().age_ms_max);
     let is_known = |item: &Feedback| -> Result<bool, StoreError> {
-        Ok(served::entry::has_seen(store, &keys.prefix(&item.id))?
+        let prefix = keys.prefix(&item.id);
+        Ok(served::entry::has_seen(store, &prefix)?
+            || served::request_pool::has(store, &prefix, after_ms)?
             || !has_series && find(home, store, item)? != Ok(Vec::new()))
     };
     for item in items {

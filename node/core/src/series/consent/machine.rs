@@ -24,6 +24,11 @@ use crate::{kernel::own_log, registry::lifecycle};
 /// How often a dataset's report checks whether an earlier window has ended.
 const EARLIER_RETRY_MS: u64 = 5_000;
 
+/// Whether the shell has yet to offer stored requests to a series.
+fn is_offering(ctx: &Context<'_>) -> Result<bool, StoreError> {
+    Ok(ctx.shared.policy.keeping.has_spool && entry::stored::is_due(&ctx.view)?)
+}
+
 /// The state machine. Its decisions are stored in the table, so a restart repeats none.
 #[derive(Debug, Default)]
 pub(crate) struct Consents {
@@ -156,8 +161,9 @@ impl Consents {
             check_population(ctx, &mut consent)?;
         }
         // A node that is recovering its own log cannot report yet.
-        let waits =
-            is_behind && consent.enrolment().is_some() || ctx.is_paused() || own_log::silence(ctx)?.is_some();
+        let waits = consent.enrolment().is_some() && (is_behind || is_offering(ctx)?)
+            || ctx.is_paused()
+            || own_log::silence(ctx)?.is_some();
         let is_restored = restore::reconciled(&ctx.view)?.is_err();
         let due = consent
             .windows

@@ -66,15 +66,8 @@ struct StoredCandidate {
 }
 
 impl Candidate {
-    /// A copy of a request without what a served model responded, which must not decide anything.
     pub(super) fn of(kept: &Prediction, draw: u64, input: &[u8]) -> Self {
-        let mut first = Prediction {
-            input: None,
-            ..kept.clone()
-        };
-        if !kept.is_logged() {
-            (first.answer, first.probabilities, first.is_unanswered) = (String::new(), Vec::new(), true);
-        }
+        let first = kept.without_served_response();
         let bytes = REQUEST_BYTES + (input.len() + first.answer.len() + 4 * first.probabilities.len()) as u64;
         Self {
             first,

@@ -85,18 +85,20 @@ impl Series {
         Ok(self.is_history_reported || batch::batch(store, first)?.phase != Phase::Open)
     }
 
-    /// The window that a request is for, if the series takes it. A log can reach into the past, but not into the future.
+    /// The window that a request is for, if the series takes it and was joined before it was stored.
     pub(crate) fn window_of(&self, model: &ServedModel, request: &Prediction) -> Option<Entry> {
-        let has_slice = self.takes_slice(request);
+        self.window_for(model, request)
+            .filter(|_| request.stored_at_ms() >= self.since_ms)
+    }
+
+    /// The same whenever it was stored. A log can reach into the past, but not into the future.
+    pub(super) fn window_for(&self, model: &ServedModel, request: &Prediction) -> Option<Entry> {
         let (window, opens_at_ms) = self.next(request.at_ms.min(request.stored_at_ms()))?;
-        let has_unit = self.takes_unit(request);
-        (self.takes(model) && has_slice && has_unit && request.stored_at_ms() >= self.since_ms).then(|| {
-            Entry {
-                dataset: self.dataset.clone(),
-                window,
-                closes_at_ms: opens_at_ms.saturating_add(self.length_ms),
-                too_large: false,
-            }
+        (self.takes(model) && self.takes_slice(request) && self.takes_unit(request)).then(|| Entry {
+            dataset: self.dataset.clone(),
+            window,
+            closes_at_ms: opens_at_ms.saturating_add(self.length_ms),
+            too_large: false,
         })
     }
 

@@ -16,12 +16,12 @@ use crate::kernel::output::Reply;
 use crate::kernel::table::Table;
 use crate::served::draw::Rate;
 use crate::served::early::{self, Early};
-use crate::served::entry::{self, LeftOut, Windows};
+use crate::served::entry::{self, Arrival, LeftOut, Windows};
 use crate::served::labels::{Classes, Matcher, RECURRENCES_MAX};
 use crate::served::prediction::LOG_SHIFT_MS;
 use crate::served::sources::{self, SEQUENCE, SUPERSEDED, Unmatched};
 use crate::served::totals::HOUR_MS;
-use crate::served::{MODELS, Origin, Prediction, Provenance, prediction};
+use crate::served::{MODELS, Origin, Prediction, Provenance, prediction, request_pool};
 
 /// The models whose traffic has come only from logs, so that their rows need no search for a served request.
 const ONLY_LOGGED: Table<RecordId> = Table::new(Column::Served, b"L");
@@ -68,13 +68,17 @@ pub(crate) fn record(
         if replaces {
             entry::correct(ctx, &kept, &mut classes)?;
         }
-        let left_out = windows.offer(ctx, (&mut kept, model), (draw, &input), &mut classes)?;
+        let arrival = Arrival {
+            draw,
+            input: &input,
+            upload_ms,
+            replaces,
+        };
+        let left_out = windows.offer(ctx, (&mut kept, model), arrival, &mut classes)?;
         if let Some(item) = label {
             windows.give(ctx, &request_row(&kept.request_id), item, &mut classes)?;
         }
-        outcome.in_windows += u64::from(kept.enters.is_some());
-        outcome.same_person += u64::from(left_out == Some(LeftOut::SamePerson));
-        outcome.refitted += u64::from(left_out == Some(LeftOut::Refitted));
+        count_offer(&mut outcome, &kept, left_out);
         windows.count_other_unit(&kept, model, &mut outcome);
         if let Some(first) = first.as_ref().filter(|first| replaces && first.is_logged()) {
             outcome.replaced += 1;
@@ -97,10 +101,16 @@ pub(crate) fn record(
     for last in responses.into_values().filter_map(|left| left.into_iter().next()) {
         traffic.respond(ctx, last)?;
     }
-    traffic.usage.dropped = traffic.usage.dropped.saturating_add(recorded.dropped);
-    traffic.count_left_out(&outcome);
+    traffic.count_left_out(&outcome, recorded.dropped);
     traffic.evict(ctx, most)?;
+    request_pool::storage::sweep(ctx, most)?;
     Ok(Ok(Reply::of(outcome)))
+}
+
+fn count_offer(outcome: &mut RecordOutcome, kept: &Prediction, left_out: Option<LeftOut>) {
+    outcome.in_windows += u64::from(kept.enters.is_some());
+    outcome.same_person += u64::from(left_out == Some(LeftOut::SamePerson));
+    outcome.refitted += u64::from(left_out == Some(LeftOut::Refitted));
 }
 
 /// Whether a logged prediction differs from the stored one. A log may round or omit the numbers that a server recorded.
@@ -235,7 +245,8 @@ impl Finder {
 }
 
 impl Traffic {
-    const fn count_left_out(&mut self, outcome: &RecordOutcome) {
+    const fn count_left_out(&mut self, outcome: &RecordOutcome, dropped: u64) {
+        self.usage.dropped = self.usage.dropped.saturating_add(dropped);
         self.usage.recurring += outcome.recurring;
         self.usage.without_person += outcome.without_person;
         self.usage.outside_population += outcome.outside_population;

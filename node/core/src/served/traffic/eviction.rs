@@ -7,6 +7,7 @@ use super::{INPUT, QUEUE, TRAFFIC, Traffic, decode, stored};
 use crate::kernel::context::{CommandResult, Context};
 use crate::kernel::output::Reply;
 use crate::privacy::own_sums;
+use crate::served::request_pool::storage as pools;
 use crate::served::totals::{HOUR_MS, TOTALS, hour_in};
 use crate::served::{COUNTS, early, entry, read, sources, time_in, write};
 
@@ -155,17 +156,23 @@ pub(in crate::served) fn expire(ctx: &mut Context<'_>) -> CommandResult {
         .confirmed_now()
         .saturating_sub(ctx.shared.policy.keeping.age_ms_max);
     own_sums::erase(ctx, |origin| origin.closes_at_ms < before_ms)?;
-    let count = Traffic::read(&ctx.view)?.evict(ctx, AT_ONCE)? + early::expire(ctx, before_ms)?;
+    let count =
+        Traffic::read(&ctx.view)?.evict(ctx, AT_ONCE)? + early::expire(ctx, before_ms)? + pools::expire(ctx)?;
     Ok(Ok(Reply::Forgotten {
         count: count as u64,
         has_more: count >= AT_ONCE,
     }))
 }
 
-/// Erases some of the traffic from before a time, with its totals and its copies in windows. Returns how many predictions, and
+/// Erases some of the traffic from before a time, with its totals and its copies in pools. Returns how many predictions, and
 /// whether there may be more.
 pub(in crate::served) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> Result<(u64, bool), StoreError> {
-    let tables = [vec![TRAFFIC], TOTALS.key(&[]), vec![entry::CLOSES]];
+    let tables = [
+        vec![pools::ENTRY],
+        vec![TRAFFIC],
+        TOTALS.key(&[]),
+        vec![entry::CLOSES],
+    ];
     let resumed = read::<(u64, Vec<u8>)>(&ctx.view, &FORGETTING)?.filter(|(time, _)| *time == before_ms);
     let from = resumed.map(|(_, from)| from).unwrap_or_default();
     let (mut traffic, mut count) = (Traffic::read(&ctx.view)?, 0);
@@ -180,6 +187,7 @@ pub(in crate::served) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> Result
                         count += 1;
                     }
                 }
+                [pools::ENTRY] => pools::forget(ctx, (at, value), before_ms)?,
                 [entry::CLOSES] => entry::forget(ctx, (at, value), before_ms)?,
                 _ => {
                     let last_ms = TOTALS.decode(at, value)?.span_ms.map(|(_, last)| last);
@@ -197,6 +205,9 @@ pub(in crate::served) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> Result
     }
     let has_more = early::expire(ctx, before_ms)? >= AT_ONCE;
     if !has_more {
+        if before_ms == u64::MAX {
+            pools::reset_levels(ctx)?;
+        }
         sources::prune(ctx)?;
         ctx.write(|writes| writes.delete(Column::Served, FORGETTING));
     }
