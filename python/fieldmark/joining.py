@@ -180,7 +180,7 @@ class Joining(Connection):
         traffic_rate: float | None = None,
         dry_run: bool = False,
     ) -> Row:
-        """Contributes a table, a file, a registered dataset or "feedback:MODEL" to every round, at most at `epsilon` for each record.
+        """Contributes a table, file, registered dataset or "feedback:MODEL" to every round, within `epsilon` for each record.
 
         `epsilon` is required, except for a campaign that improves a published model, where it defaults to 4.5.
         `label_map` and `columns` map a file's labels and column names to the campaign's, as in `evaluate`, and `label`,

@@ -10,6 +10,7 @@ mod labelling;
 mod log;
 pub(super) mod series;
 pub(super) mod show;
+pub(super) mod snapshots;
 mod spec;
 
 use std::fmt::Write as _;
@@ -32,7 +33,6 @@ use fieldmark_results::traffic::satisfaction;
 use serde_json::json;
 
 use super::JoinCommand;
-use super::datasets::traffic::remove_snapshots;
 use super::series::{SeriesKind, leave, list, stop};
 use crate::args::feedback::{Forget, Give, JoinWindows, Prune};
 use crate::args::{Feedback, FeedbackAction, Global, Label};
@@ -249,7 +249,7 @@ fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
     resolve_images(global, Path::new(""), &mut ids);
     let client = Client::connect(global)?;
     let erased = client.post::<ErasedRequests>("served/erase", &EraseRequests { ids })?;
-    remove_snapshots(&client, out)?;
+    snapshots::remove_idle(&client, out)?;
     out.result(&erased, || {
         let count = usize::try_from(erased.forgotten).unwrap_or(usize::MAX);
         let mut lines = vec![format!("erased {}", text::plural(count, "prediction"))];
@@ -266,7 +266,7 @@ fn prune(global: &Global, days: u32, out: &Output) -> anyhow::Result<()> {
     let before_ms = now_ms().saturating_sub(u64::from(days) * 86_400_000);
     let client = Client::connect(global)?;
     let answer = client.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
-    remove_snapshots(&client, out)?;
+    snapshots::remove_idle(&client, out)?;
     out.result(&answer, || format!("deleted {} predictions\n", answer.forgotten))
 }
 

@@ -218,13 +218,15 @@ impl<'a> Session<'a> {
         let rate = self.invocation.shared.traffic_rate;
         if let Some(model) = name.strip_prefix(PREFIX) {
             let wanted = (model, rate.unwrap_or_default());
-            let (named, snapshot) = traffic::find(self.global, &self.client, wanted, &self.data(&[]), self.out)?;
+            let (named, snapshot) =
+                traffic::find(self.global, &self.client, wanted, &self.data(&[]), self.out)?;
             if let Some(snapshot) = snapshot {
                 self.snapshot.get_or_init(|| snapshot);
             }
             return Ok(Some(named));
         } else if rate.is_some() {
-            let message = "--traffic-rate applies only to stored requests, as with --dataset feedback:MODEL; omit it";
+            let message =
+                "--traffic-rate applies only to stored requests, as with --dataset feedback:MODEL; omit it";
             return Err(Failure::usage(message).into());
         }
         match dataset::find(&self.client, &self.data(&[]), self.out)? {

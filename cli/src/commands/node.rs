@@ -1,5 +1,6 @@
 //! `node run`, `node token`, `status` and `events`.
 
+use fieldmark_api::campaigns::Campaigns;
 use fieldmark_api::health::HealthProblem;
 use fieldmark_api::node::{RunnerView, Status};
 use fieldmark_node::home::{Endpoint, Home};
@@ -144,7 +145,14 @@ pub(crate) fn status(global: &Global, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     let status = client.get::<Status>("status")?;
     let upgrades = || client.get("held").map(|held| super::held::upgrades(&held));
-    out.result(&status, || status_text(&status) + &upgrades().unwrap_or_default())
+    let offers = || {
+        client
+            .get::<Campaigns>("campaigns")
+            .map(|found| super::feedback::snapshots::offers(global, &found))
+    };
+    out.result(&status, || {
+        status_text(&status) + &upgrades().unwrap_or_default() + &offers().unwrap_or_default()
+    })
 }
 
 fn status_text(status: &Status) -> String {

@@ -1,7 +1,7 @@
 //! Private datasets that are registered on a node. The data never leaves its machine.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::text;
@@ -35,6 +35,18 @@ pub fn traffic_dataset(model: &str) -> String {
 #[must_use]
 pub fn is_traffic_dataset(name: &str) -> bool {
     name.starts_with(TRAFFIC_PREFIX)
+}
+
+/// The name of the file from which a join registers such a dataset. It exists only during the join.
+#[must_use]
+pub fn traffic_file(dataset: &str) -> String {
+    format!(".feedback-{dataset}.csv")
+}
+
+/// Whether a dataset is a snapshot of traffic. An earlier release may have registered a file under such a name.
+#[must_use]
+pub fn is_traffic_snapshot(data: &Dataset) -> bool {
+    is_traffic_dataset(&data.name) && Path::new(&data.path).ends_with(traffic_file(&data.name))
 }
 
 /// Registered datasets.

@@ -88,7 +88,10 @@ impl PersonKey {
     #[must_use]
     pub fn person(&self, identifier: &str) -> Option<PersonId> {
         let text = identifier.trim();
-        if let Some(person) = text.strip_prefix(HASHED_PREFIX).and_then(|hash| hash.parse().ok()) {
+        if let Some(person) = text
+            .strip_prefix(HASHED_PREFIX)
+            .and_then(|hash| hash.parse().ok())
+        {
             return Some(person);
         }
         let is_nobody = ["unknown", "anonymous"]

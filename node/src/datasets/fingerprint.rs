@@ -4,11 +4,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use fieldmark_api::datasets::is_traffic_snapshot;
 use fieldmark_node_core::io::Dataset;
 use fieldmark_results::{Sample, SampleWarning};
 use serde_json::json;
-
-use crate::services::traffic::dataset::pooled::is_snapshot;
 
 /// What a local result states about a dataset's snapshot in the data directory `home`: its age, and whether it is outdated.
 #[must_use]
@@ -44,7 +43,9 @@ pub fn warning(data: &Dataset) -> Option<String> {
 #[must_use]
 pub fn has_changed(data: &Dataset) -> bool {
     // A snapshot of traffic has a file only during its join.
-    !is_snapshot(data) && !data.fingerprint.is_empty() && data.fingerprint != of(&data.path).to_string()
+    !is_traffic_snapshot(data)
+        && !data.fingerprint.is_empty()
+        && data.fingerprint != of(&data.path).to_string()
 }
 
 /// Whether a refresh would read other files than those that were registered. A removed file, such as that of a DataFrame, has none.

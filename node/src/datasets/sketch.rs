@@ -9,8 +9,8 @@ use fieldmark_node_core::io::DatasetSketch;
 use fieldmark_node_core::privacy::datasets::NarrowSketcher;
 use fieldmark_node_core::privacy::identities::Identities;
 use fieldmark_node_data::{
-    DataError, DatasetFile, HASHED_PREFIX, PersonKey, Picture, Query, Range, Source, Target, View, alike, cell_number,
-    in_utc, whole_number,
+    DataError, DatasetFile, HASHED_PREFIX, PersonKey, Picture, Query, Range, Source, Target, View, alike,
+    cell_number, in_utc, whole_number,
 };
 use fieldmark_protocol::PersonId;
 

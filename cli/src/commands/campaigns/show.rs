@@ -25,6 +25,7 @@ use crate::commands::budgets::account;
 use crate::commands::challenges::{own_text, progress_text};
 use crate::commands::contract;
 use crate::commands::evaluate::outcome;
+use crate::commands::feedback::snapshots;
 use crate::commands::leaderboard::class_shares::shares_text;
 use crate::commands::publishers::note_namesakes;
 use crate::failure::Failure;
@@ -39,7 +40,9 @@ pub(super) fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
     let is_empty = |found: &Campaigns| found.campaigns.is_empty();
     let client = Client::connect(global)?;
     let found = client.get_patiently("campaigns", is_empty)?;
-    out.result(&found, || list_text(&found.campaigns))?;
+    out.result(&found, || {
+        list_text(&found.campaigns) + &snapshots::offers(global, &found)
+    })?;
     note_namesakes(&client, found.campaigns.iter().map(|row| row.author), out);
     Ok(())
 }
@@ -142,7 +145,8 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         let message = format!("the campaign was stopped by its operator: {reason}");
         return Err(Failure::new("stopped", message).into());
     }
-    if let Some(next) = next_command(&found).filter(|_| local.is_none()) {
+    let offer = snapshots::offer(global, &found.summary).filter(|_| found.own.is_none());
+    if let Some(next) = offer.or_else(|| next_command(&found)).filter(|_| local.is_none()) {
         out.note(&text::plain(&next));
     }
     Ok(())

@@ -1,7 +1,6 @@
 //! Compares the options of a join with those that its dataset was registered with.
 
-use fieldmark_api::datasets::Dataset;
-use fieldmark_node::services::traffic::dataset::pooled::is_snapshot;
+use fieldmark_api::datasets::{Dataset, is_traffic_snapshot};
 use fieldmark_node_data::ReadOptions;
 use serde_json::Value;
 
@@ -83,7 +82,7 @@ pub(super) fn refuse_contradictions(
 }
 
 fn refusal(dataset: &Dataset, flags: &[String]) -> Failure {
-    let change = match is_snapshot(dataset) {
+    let change = match is_traffic_snapshot(dataset) {
         true => "join with --dataset feedback:MODEL when no task uses the dataset".to_owned(),
         false => format!(
             "change the dataset by passing them to `{}`, and then repeat this command",

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use fieldmark_api::budgets::Budgets;
-use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets, RefreshDataset};
+use fieldmark_api::datasets::{
+    AddDataset, AddedDataset, Dataset, Datasets, RefreshDataset, is_traffic_snapshot,
+};
 use fieldmark_api::joins::{DescribedFile, JoinOptions};
 use fieldmark_api::persons::DatasetPersons;
 use fieldmark_api::series::JoinKind;
 use fieldmark_node::datasets::{bound_refusal, fingerprint, has_media, model_inputs, reading};
 use fieldmark_node::private_eval::binding::takes_label_map;
 use fieldmark_node::private_eval::conformance::{self, Findings};
-use fieldmark_node::services::traffic::dataset::pooled::is_snapshot;
 use fieldmark_node_data::{DataKind, ReadOptions, Report, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::task::{Task, TaskKind};
@@ -601,7 +602,9 @@ pub(in crate::commands) fn label_advice(
     let warning = found.unlabelled.as_ref()?;
     let leave = format!("fieldmark {} leave {}", kind.name(), quoted(reference));
     let repair = match !found.binding.left_out.is_empty() {
-        _ if is_snapshot(dataset) => "correct the labels or pass --label-map VALUE=CLASS,..., and join again".to_owned(),
+        _ if is_traffic_snapshot(dataset) => {
+            "correct the labels or pass --label-map VALUE=CLASS,..., and join again".to_owned()
+        }
         true => format!(
             "join again with `--dataset {} --label-map VALUE=CLASS,...`",
             quoted(&dataset.path)
@@ -640,13 +643,11 @@ fn read_for<T>(
         _ => args.models,
     };
     let read = |options: &ReadOptions| {
-        read(&model_inputs::with_missing(
-            models,
-            options.clone().inferring(),
-        ))
-        .map_err(|error| match export_advice(path, options) {
-            Some(advice) => error.context(advice),
-            None => error,
+        read(&model_inputs::with_missing(models, options.clone().inferring())).map_err(|error| {
+            match export_advice(path, options) {
+                Some(advice) => error.context(advice),
+                None => error,
+            }
         })
     };
     stated.key_by_person();
@@ -681,7 +682,9 @@ fn new_file(
     args: &DataChoice<'_>,
 ) -> anyhow::Result<AddDataset> {
     // The node finds the person again, and knows whether that would affect earlier data. A stated source has no persons.
-    let is_inferred = args.registration.reading.person.is_none() && args.registration.source.is_none() && args.traffic.is_none();
+    let is_inferred = args.registration.reading.person.is_none()
+        && args.registration.source.is_none()
+        && args.traffic.is_none();
     let options = ReadOptions {
         person: options.person.clone().filter(|_| !is_inferred),
         ..options.clone()
@@ -707,7 +710,11 @@ fn add_file(
     };
     match post(client, &with_budget, out) {
         // An existing source or population keeps its budget, and --budget only limits this join.
-        Err(error) if (args.budget.is_some() || args.traffic.is_some()) && classify(&error).1 == "conflict" => post(client, &body, out),
+        Err(error)
+            if (args.budget.is_some() || args.traffic.is_some()) && classify(&error).1 == "conflict" =>
+        {
+            post(client, &body, out)
+        }
         added => added,
     }
 }

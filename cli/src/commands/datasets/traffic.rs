@@ -1,11 +1,11 @@
 //! `--dataset feedback:MODEL` in a join: a snapshot of the model's request pool, which is registered like a file.
 
-use fieldmark_api::datasets::{Dataset, Datasets, traffic_dataset};
+use fieldmark_api::datasets::{Datasets, is_traffic_snapshot, traffic_dataset};
 use fieldmark_api::traffic_rate::TrafficRate;
 use fieldmark_node::datasets::model_inputs;
 use fieldmark_node::home::now_ms;
-use fieldmark_node::services::traffic::dataset::pooled::{Counts, Layout, StagedFile, is_snapshot};
-use fieldmark_node::services::traffic::dataset::{PREFIX, remove_stale};
+use fieldmark_node::services::traffic::dataset::PREFIX;
+use fieldmark_node::services::traffic::dataset::pooled::{Counts, Layout, StagedFile};
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_core::series::snapshots::{Unit, default_unit, pools};
 use fieldmark_prediction::{Signature, Takes};
@@ -15,13 +15,19 @@ use fieldmark_protocol::task::{Task, TaskKind};
 
 use super::joining::{self, DataChoice, Named};
 use crate::args::Global;
-use crate::client::{Client, encoded};
+use crate::client::Client;
 use crate::commands::evaluate::traffic::manifest;
 use crate::commands::feedback;
 use crate::commands::invite::quoted;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
+
+const NOT_A_TABLE: &str = "recorded traffic is a dataset only for classification and regression on columns or one text, without a \
+                           prompt, and this task has no such inputs that the node knows of; join with a file of the original records";
+
+/// The most unnamed numbers of a model whose requests become rows.
+const WIDTH_MAX: i64 = 16_384;
 
 /// A snapshot that a join is about to register. Its file is deleted when this is dropped.
 pub(in crate::commands) struct NewSnapshot {
@@ -58,7 +64,11 @@ pub(in crate::commands) fn find(
         };
         return Ok((joining::find(client, &registered, out)?, None));
     }
-    let signature = |id| Some(Signature::of(&Manifest::parse(&manifest(global, Some(client), id)?).ok()?));
+    let signature = |id| {
+        Some(Signature::of(
+            &Manifest::parse(&manifest(global, Some(client), id)?).ok()?,
+        ))
+    };
     let models = Vec::from_iter(args.task.statistics.releases.iter().filter_map(signature));
     let layout = Layout {
         columns: columns(args.task, &models)?,
@@ -80,26 +90,6 @@ pub(in crate::commands) fn find(
         _file: file,
     };
     Ok((named, Some(snapshot)))
-}
-
-/// Removes the snapshots of traffic that no task uses, because they may hold erased requests, and warns of the others.
-pub(in crate::commands) fn remove_snapshots(client: &Client, out: &Output) -> anyhow::Result<()> {
-    remove_stale(client.home());
-    let Datasets { datasets, in_use, .. } = client.get::<Datasets>("datasets")?.into_read();
-    for Dataset { name, .. } in datasets.iter().filter(|data| is_snapshot(data)) {
-        if in_use.as_ref().is_none_or(|names| names.contains(name)) {
-            out.warning(&format!(
-                "dataset '{name}' is a snapshot of traffic that a task still uses, and may hold these requests; to erase it, leave \
-                 what `fieldmark consents` lists for it, and run `fieldmark data remove {name}`"
-            ));
-        } else {
-            client.delete::<Dataset>(&format!("datasets/{}", encoded(name)))?;
-            out.note(&format!(
-                "removed dataset '{name}', a snapshot of traffic; what it has spent stays spent"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Why a command line cannot join with traffic, whatever the pool holds.
@@ -134,16 +124,13 @@ fn misuse(model: &str, rate: TrafficRate, args: &DataChoice<'_>) -> Option<Strin
     })
 }
 
-const NOT_A_TABLE: &str = "recorded traffic is a dataset only for classification and regression on columns or one text, without a \
-                           prompt, and this task has no such inputs that the node knows of; join with a file of the original records";
-
 /// Whether the registered snapshot must stay as it is.
 fn is_kept(client: &Client, name: &str, args: &DataChoice<'_>) -> anyhow::Result<bool> {
     let Datasets { datasets, in_use, .. } = client.get::<Datasets>("datasets")?.into_read();
     let Some(known) = datasets.iter().find(|data| data.name == name) else {
         return Ok(false);
     };
-    if !is_snapshot(known) {
+    if !is_traffic_snapshot(known) {
         let message = format!(
             "this traffic needs the name of dataset '{name}', which is a file; remove that with `fieldmark data remove {name}`, and \
              add it under another name"
@@ -176,9 +163,6 @@ fn columns(task: &Task, models: &[Signature]) -> Result<Vec<String>, Failure> {
     }
 }
 
-/// The most unnamed numbers of a model whose requests become rows.
-const WIDTH_MAX: i64 = 16_384;
-
 fn unit(store: &dyn Read, dataset: &str, args: &DataChoice<'_>) -> anyhow::Result<Unit> {
     let stated = args.registration;
     Ok(if stated.population.no_population {
@@ -196,7 +180,9 @@ fn describe(model: &str, layout: &Layout, counts: Counts, out: &Output) -> Resul
     if counts.outside_unit > 0 {
         let why = match layout.unit {
             Unit::Persons => "they name no person; to protect each request instead, pass --no-population",
-            Unit::Unnamed => "they name a person, and this traffic is outside the population; to use only those, pass --population NAME",
+            Unit::Unnamed => {
+                "they name a person, and this traffic is outside the population; to use only those, pass --population NAME"
+            }
             Unit::FirstOfPerson | Unit::Requests => {
                 "only each person's first is used; to use all and protect the persons, pass --population NAME"
             }
@@ -218,7 +204,10 @@ fn describe(model: &str, layout: &Layout, counts: Counts, out: &Output) -> Resul
                  `fieldmark feedback import`. Requests that an earlier release stored must be logged again"
             ));
         }
-        let message = format!("{PREFIX}{model} has no labelled requests to join with: {}", lines.join("; "));
+        let message = format!(
+            "{PREFIX}{model} has no labelled requests to join with: {}",
+            lines.join("; ")
+        );
         return Err(Failure::not_found(message));
     }
     let rows = text::plural(counts.rows, "labelled request");

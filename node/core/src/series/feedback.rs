@@ -32,8 +32,8 @@ use crate::privacy::persons::Population;
 use crate::privacy::populations::Entering;
 pub use crate::series::consent::skipped;
 use crate::series::consent::{self, CONSENTS, Choice, Consent, Scope};
-use crate::series::{contributor, snapshots};
 use crate::series::join::{Join, Joined};
+use crate::series::{contributor, snapshots};
 use crate::served::entry;
 use crate::served::{self, view};
 use crate::{aggregation::params, privacy::budgets, privacy::datasets};
@@ -171,13 +171,7 @@ pub(super) fn enrol(
     };
     let scope = Scope::Feedback(Box::new(enrolment.clone()));
     let consent = Consent::of_join(&ctx.view, &view, join, scope)?;
-    let population = or_refuse!(population::choose(ctx, &view.task, &enrolment, joining)?);
-    let stand_in = Dataset {
-        no_population: enrolment.no_population,
-        ..stand_in(&view, &enrolment.dataset, population)
-    };
-    let stand_in = or_refuse!(source::chosen(&ctx.view, stand_in, joining.source.as_deref())?);
-    or_refuse!(snapshots::check_series(&ctx.view, &view.task, &enrolment, &stand_in.declaration())?);
+    let stand_in = or_refuse!(charged_stand_in(ctx, &view, &enrolment, joining)?);
     let sketch = DatasetSketch::default();
     let entering = Entering {
         dataset: &stand_in,
@@ -233,6 +227,22 @@ fn stored_rate(
     }
     let rate = join.options.traffic_rate.unwrap_or_default();
     Ok(entry::stored::check_rate(&ctx.view, series, rate)?.map(|()| Some(rate)))
+}
+
+/// The dataset that stands for a series' traffic, with the population or source that pays for it.
+fn charged_stand_in(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    enrolment: &Enrolment,
+    joining: &TrafficChoice,
+) -> Checked<Dataset> {
+    let population = or_refuse!(population::choose(ctx, &view.task, enrolment, joining)?);
+    let own = Dataset {
+        no_population: enrolment.no_population,
+        ..stand_in(view, &enrolment.dataset, population)
+    };
+    let own = or_refuse!(source::chosen(&ctx.view, own, joining.source.as_deref())?);
+    Ok(snapshots::check_series(&ctx.view, &view.task, enrolment, &own.declaration())?.map(|()| own))
 }
 
 /// The enrolment that a join asks for. A repeated join keeps its start and, where it can, stays out of populations.

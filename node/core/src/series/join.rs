@@ -372,7 +372,12 @@ fn share(
     }
 }
 
-fn link(ctx: &mut Context<'_>, machines: &mut Machines<'_>, join: &Join, sharing: &Sharing<'_>) -> Checked<Joined> {
+fn link(
+    ctx: &mut Context<'_>,
+    machines: &mut Machines<'_>,
+    join: &Join,
+    sharing: &Sharing<'_>,
+) -> Checked<Joined> {
     let planned = or_refuse!(dispatch(ctx, machines, &join.clone().dry_run())?);
     let links = or_refuse!(sharing.checked(&ctx.view, &planned)?);
     if join.is_dry_run {

@@ -94,7 +94,11 @@ impl<'a> Sharing<'a> {
             }
         };
         if let Some(data) = &data {
-            or_refuse!(snapshots::check_dataset(store, data, join.options.distinct_traffic)?);
+            or_refuse!(snapshots::check_dataset(
+                store,
+                data,
+                join.options.distinct_traffic
+            )?);
         }
         let Some(data) = data.filter(|data| !data.has_persons) else {
             return Ok(Ok(None));

@@ -105,7 +105,7 @@ pub(super) fn check_dataset(store: &dyn Read, data: &Declaration, is_distinct: b
         return Ok(Ok(()));
     }
     if is_distinct {
-        let message = "--distinct-traffic does not apply, because this dataset consists of requests";
+        let message = "this dataset consists of requests, so it cannot be distinct from the traffic; omit that statement";
         return refuse("invalid", message);
     }
     for series in series_of(store, &data.name)? {
@@ -115,7 +115,12 @@ pub(super) fn check_dataset(store: &dyn Read, data: &Declaration, is_distinct: b
 }
 
 /// The same for the join of a series.
-pub(super) fn check_series(store: &dyn Read, task: &Task, enrolment: &Enrolment, stand_in: &Declaration) -> Checked<()> {
+pub(super) fn check_series(
+    store: &dyn Read,
+    task: &Task,
+    enrolment: &Enrolment,
+    stand_in: &Declaration,
+) -> Checked<()> {
     for snapshot in snapshots_of(store, &stand_in.name, &models(store, task, &enrolment.traffic)?)? {
         or_refuse!(have_one_budget(store, &snapshot, &Account::from(stand_in))?);
     }
@@ -123,7 +128,10 @@ pub(super) fn check_series(store: &dyn Read, task: &Task, enrolment: &Enrolment,
 }
 
 /// Stores those of the `earlier` results of [`reported`] that a join has replaced.
-pub(super) fn remember(ctx: &mut Context<'_>, earlier: &BTreeSet<(String, String)>) -> Result<(), StoreError> {
+pub(super) fn remember(
+    ctx: &mut Context<'_>,
+    earlier: &BTreeSet<(String, String)>,
+) -> Result<(), StoreError> {
     let mut writes = Batch::new();
     for (series, model) in earlier.difference(&reported(&ctx.view)?) {
         writes.put(Column::Meta, format!("{PREFIX}{series}\0{model}"), b"".as_slice());
@@ -189,7 +197,7 @@ fn have_one_budget(store: &dyn Read, snapshot: &Account, series: &Account) -> Ch
                 "the traffic '{other}' is charged to data source '{}', and dataset '{own}' to '{}'",
                 series.source, snapshot.source
             );
-            let message = format!("{}; name one of them for both, with --source", conflict(cause));
+            let message = format!("{}; state one of them as the source of both", conflict(cause));
             return refuse("conflict", message);
         }
         (true, false) if series.has_persons => format!(
@@ -210,8 +218,8 @@ fn have_one_budget(store: &dyn Read, snapshot: &Account, series: &Account) -> Ch
                 "dataset '{own}' is charged to population '{}', and the traffic '{other}' is reported outside it",
                 snapshot.source
             );
-            let fix = format!("join that series with --population {}", snapshot.source);
-            return refuse("conflict", format!("{}; {fix}", conflict(cause)));
+            let message = format!("{}; join that series with this population", conflict(cause));
+            return refuse("conflict", message);
         }
         _ => return Ok(Ok(())),
     };
@@ -283,7 +291,11 @@ fn series_of(store: &dyn Read, snapshot: &str) -> Result<Vec<Account>, StoreErro
 fn datasets_of(store: &dyn Read, model: &str) -> Result<Vec<String>, StoreError> {
     let mut pools = pools(store, model)?;
     // The refitted model may not have been served yet.
-    pools.extend(model.strip_suffix(served::refitted::NAME_SUFFIX).map(str::to_owned));
+    pools.extend(
+        model
+            .strip_suffix(served::refitted::NAME_SUFFIX)
+            .map(str::to_owned),
+    );
     Ok(pools.iter().map(|pool| traffic_dataset(pool)).collect())
 }
 

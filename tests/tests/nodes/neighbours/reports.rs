@@ -562,3 +562,66 @@ fn a_version_window_without_one_company_is_not_released() -> Result<()> {
     );
     Ok(())
 }
+
+/// Publishes a model, and has both companies log neighbouring requests to it.
+fn log_neighbours(harness: &Harness, name: &str, unit: Unit) -> Result<()> {
+    Kind::Table.publish(harness, name)?;
+    let (column, option) = match unit {
+        Unit::Record => ("", ""),
+        Unit::Person => (",customer", " --person customer"),
+    };
+    for company in COMPANIES {
+        let data = Data {
+            kind: Kind::Table,
+            unit,
+            name,
+            has_more: company == LARGER,
+        };
+        let mut text = format!("time,guess,id,x0,x1,label{column}\n");
+        for (at, unit) in data.rows().into_iter().filter(|(at, _)| *at != MALFORMED_ROW) {
+            let line = data.line(&harness.network.path(""), at, unit)?;
+            text += &format!("2024-01-01T00:00:00Z,yes,{line}");
+        }
+        let file = format!("{company}-{name}.csv");
+        fs::write(harness.network.path(&file), text)?;
+        harness.known(company, &format!("show {name}"))?;
+        let columns = "--id id --time time --prediction guess --label label --inputs x0,x1";
+        harness.ask(company, &format!("feedback log {name} {file} {columns}{option}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_request_or_person_of_stored_traffic_changes_only_bounded_sums() -> Result<()> {
+    let harness = Harness::start()?;
+    let join = |command: &str, task: &str, options: &str| {
+        compare(&harness, &format!("{command} join {options}"), |company| {
+            harness.known(company, &format!("{command} show {task}"))?;
+            Ok(vec![format!("{command} join {task} {options} --budget 30 --yes")])
+        })
+    };
+    for (unit, name, option) in [
+        (Unit::Record, "requests", ""),
+        (Unit::Person, "served", " --population customers"),
+    ] {
+        log_neighbours(&harness, name, unit)?;
+        let keys = format!("models = ['{name}']\nrecords_max = 400\nwindow_seconds = 3600");
+        let task = format!("{name}-challenge");
+        harness.network.create(&task, &keys)?;
+        let sent = join("challenge", &task, &format!("--dataset feedback:{name}{option}"))?;
+        ensure!(
+            sent.own.dataset == format!("traffic.{name}") && sent.own.is_per_person == (unit == Unit::Person),
+            "{:?}",
+            sent.own
+        );
+    }
+    let line = format!(
+        "campaign create --improve served --name better {} --companies 2",
+        harness.parties
+    );
+    harness.ask(OPERATOR, &line)?;
+    join("campaign", "better", "--dataset feedback:served")?;
+    compare_round(&harness, Task::is_public_selection)?;
+    stranger::search(&harness)
+}

@@ -71,7 +71,11 @@ pub fn data_budget(
         && request.limit.is_none()
         && !has_persons
     {
-        let source = file.registration.source.as_ref().unwrap_or(&file.registration.name);
+        let source = file
+            .registration
+            .source
+            .as_ref()
+            .unwrap_or(&file.registration.name);
         let is_new = matches!(budgets::closed(budgets::filter(store, source))?, Ok(None));
         return Ok(is_new.then_some(TRAFFIC_EPSILON_DEFAULT));
     }

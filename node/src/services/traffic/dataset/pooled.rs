@@ -11,7 +11,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fieldmark_api::datasets::{Dataset, is_traffic_dataset};
+use fieldmark_api::datasets::{is_traffic_dataset, is_traffic_snapshot, traffic_file};
 use fieldmark_api::traffic_rate::TrafficRate;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::privacy::datasets;
@@ -70,8 +70,12 @@ impl StagedFile {
     /// Another join has it, or it cannot be created.
     pub fn create(data_dir: &Path, dataset: &str) -> anyhow::Result<Self> {
         remove_stale(data_dir);
-        let path = data_dir.canonicalize()?.join(file_name(dataset));
-        let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
+        let path = data_dir.canonicalize()?.join(traffic_file(dataset));
+        let created = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path);
         let file = match created {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
                 let message = "another join is reading this traffic; try again when it has ended";
@@ -104,26 +108,32 @@ impl StagedFile {
         let mut writer = csv::Writer::from_writer(&self.file);
         let mut written = writer.write_record(layout.header());
         let mut counts = Counts::default();
-        request_pool::each(store, &layout.pool, layout.rate, layout.after_ms, |kept, input| {
-            if label(&kept).is_none() || written.is_err() {
-                return Ok(());
-            } else if !is_in_unit(layout.unit, &kept, &firsts) {
-                counts.outside_unit += 1;
-                return Ok(());
-            }
-            let version = match versions.entry(kept.release) {
-                Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(new) => new.insert(Version::read(store, &kept.release, manifest)?),
-            };
-            match version.as_ref().and_then(|own| layout.row(&kept, input, own)) {
-                Some(row) => {
-                    counts.rows += 1;
-                    written = writer.write_record(row);
+        request_pool::each(
+            store,
+            &layout.pool,
+            layout.rate,
+            layout.after_ms,
+            |kept, input| {
+                if label(&kept).is_none() || written.is_err() {
+                    return Ok(());
+                } else if !is_in_unit(layout.unit, &kept, &firsts) {
+                    counts.outside_unit += 1;
+                    return Ok(());
                 }
-                None => counts.unusable += 1,
-            }
-            Ok(())
-        })??;
+                let version = match versions.entry(kept.release) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => new.insert(Version::read(store, &kept.release, manifest)?),
+                };
+                match version.as_ref().and_then(|own| layout.row(&kept, input, own)) {
+                    Some(row) => {
+                        counts.rows += 1;
+                        written = writer.write_record(row);
+                    }
+                    None => counts.unusable += 1,
+                }
+                Ok(())
+            },
+        )??;
         written?;
         writer.flush()?;
         Ok(counts)
@@ -194,19 +204,15 @@ impl Layout {
             let in_place = own.get(at).filter(|(name, _)| name == column);
             let exact = in_place.or_else(|| own.iter().find(|(name, _)| name == column));
             let similar = exact.or_else(|| own.iter().find(|(name, _)| alike(name, column)));
-            // A log may give its only text any name.
-            let only = own.first().filter(|_| own.len() == 1 && self.columns == [cells::TEXT]);
+            // A log or a contract may give the only text any name.
+            let only = own.first().filter(|(name, _)| {
+                own.len() == 1 && self.columns.len() == 1 && (name == cells::TEXT || column == cells::TEXT)
+            });
             row.push(similar.or(only)?.1.clone());
         }
         // A reader would take the whole file for binary.
         row.iter().all(|cell| !cell.contains('\0')).then_some(row)
     }
-}
-
-/// Whether a dataset is a snapshot of traffic, and so has no file.
-#[must_use]
-pub fn is_snapshot(data: &Dataset) -> bool {
-    is_staged(Path::new(&data.path), &data.name)
 }
 
 /// Refuses to register a snapshot's file under another name, or another file under a snapshot's. The name decides its budget.
@@ -221,21 +227,13 @@ pub(crate) fn check_name(
     let file = path.file_name().unwrap_or_default().to_string_lossy();
     let is_reserved = file.strip_prefix(FILE_PREFIX).is_some_and(is_traffic_dataset)
         // An earlier release may have registered a file under such a name.
-        || is_traffic_dataset(name) && datasets::dataset(store, name)?.is_none_or(|data| is_snapshot(&data));
-    if !is_reserved || is_staged(path, name) && path.exists() {
+        || is_traffic_dataset(name) && datasets::dataset(store, name)?.is_none_or(|data| is_traffic_snapshot(&data));
+    if !is_reserved || is_traffic_dataset(name) && file == traffic_file(name) && path.exists() {
         return Ok(Ok(()));
     }
     let message = "only a join with --dataset feedback:MODEL registers or refreshes a dataset whose name starts with 'traffic.'; \
                    give a file another name";
     Ok(Err(CommandError::new("invalid", message)))
-}
-
-fn file_name(dataset: &str) -> String {
-    format!("{FILE_PREFIX}{dataset}.csv")
-}
-
-fn is_staged(path: &Path, dataset: &str) -> bool {
-    is_traffic_dataset(dataset) && path.ends_with(file_name(dataset))
 }
 
 /// A label that may enter a report. A mark judges a response, which may depend on other requests.
@@ -303,7 +301,10 @@ impl Version {
         if let Some(named) = tensors.as_deref().and_then(columns::of) {
             return Some(named);
         }
-        let inputs = self.signature.as_ref().map_or(&[][..], |own| own.inputs.as_slice());
+        let inputs = self
+            .signature
+            .as_ref()
+            .map_or(&[][..], |own| own.inputs.as_slice());
         let found = cells::of(cells::stored(tensors, kept.input.as_ref())?, inputs).ok()?;
         let text = |(name, cell): (String, Cell)| match cell {
             Cell::Text(text) => (name, text.unwrap_or_default()),

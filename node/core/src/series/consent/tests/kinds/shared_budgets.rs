@@ -11,6 +11,8 @@ use crate::privacy::sharing::{self, Link};
 use crate::series::join::Source;
 use crate::series::sharing::shared_budgets;
 
+mod snapshots;
+
 const WITH_DATASET: [&str; 4] = ["single", "challenge", "dataset", "campaign"];
 
 /// A company with the dataset `own`, and its two joins.
