@@ -147,7 +147,7 @@ class Joining(Connection):
         `model` names your traffic, if it is not logged under the series' models. `force` joins even if no score is expected.
         `open` is required if anyone may report to the series, because one party could then read your totals.
         A dataset and the traffic of the same model share a budget, unless `distinct_traffic` states that no record is in both.
-        `traffic_rate` (1, 0.5, 0.25, …) is the fraction of the stored requests that is used, here or in the dataset `feedback:MODEL`.
+        `traffic_rate` (1, 0.5, 0.25, …) is the fraction of the stored requests that is used, also in `feedback:MODEL`.
         Heavy traffic needs a rate below 1. With 0, a series takes only new requests.
 
         The result's `preview` states what is sent and to whom, and `dry_run` returns it without joining. If the node's policy

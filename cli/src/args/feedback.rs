@@ -491,7 +491,7 @@ pub(crate) struct JoinWindows {
     /// Name of the series, or ID prefix of one of its windows
     #[arg(value_name = "SERIES")]
     pub(crate) reference: String,
-    /// Labelled file or registered dataset to report [default: the requests that you serve or log from now on]
+    /// Labelled file or registered dataset to report [default: your served or logged requests, including stored ones]
     ///
     /// A file needs the models' inputs and a label, and is registered with the data options. It is reported to the open window, or
     /// else the next, and again whenever the series measures a new release.

@@ -262,7 +262,11 @@ fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
 
 /// `feedback prune`
 fn prune(global: &Global, days: u32, out: &Output) -> anyhow::Result<()> {
-    let before_ms = now_ms().saturating_sub(u64::from(days) * 86_400_000);
+    let before_ms = match days {
+        // Only erasing everything lets a full request pool take every request again.
+        0 => u64::MAX,
+        _ => now_ms().saturating_sub(u64::from(days) * 86_400_000),
+    };
     let answer =
         Client::connect(global)?.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
     dataset::remove_stale(&data_dir(global)?);

@@ -272,7 +272,7 @@ impl Session<'_> {
     fn traffic_text(&self, window: &ChallengeDetail) -> String {
         let name = &self.task.name;
         let mut parts = vec![format!(
-            "Joined '{name}': requests served or logged from now on are sampled for its windows. Track them with `fieldmark feedback windows`."
+            "Joined '{name}': your served or logged requests are sampled for its windows. Track them with `fieldmark feedback windows`."
         )];
         if self.task.takes_history() && window.row.stage == Stage::Open {
             parts.push(format!(

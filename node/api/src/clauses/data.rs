@@ -3,6 +3,7 @@
 use super::{ChosenData, Clause, ClauseCode, ClauseSeverity, Terms, cost, plural};
 use crate::challenges::{JoinPreview, ReportPart};
 use crate::series::JoinKind;
+use crate::traffic_rate::TrafficRate;
 
 /// What sampling costs, and who is in the report, as sentences.
 #[must_use]
@@ -45,10 +46,18 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
 fn data(terms: &Terms<'_>) -> Clause {
     let Terms { preview, chosen, .. } = *terms;
     let requests = "They are a sample of your production requests, with their labels or ratings.";
+    let stored = match chosen.options.traffic_rate.unwrap_or_default() {
+        TrafficRate::NONE => None,
+        TrafficRate::ALL => Some("The sample can include requests that are already stored.".to_owned()),
+        rate => Some(format!(
+            "The sample can include a fraction of {rate} of the requests that are already stored (--traffic-rate)."
+        )),
+    };
     let several = "The guarantee is for one record. A person with several records is protected less.";
     let registration = "Found when the dataset was registered (known only to you):";
     Clause::new(ClauseCode::Data, extent(terms))
         .lines((chosen.data == ChosenData::Traffic).then_some(requests))
+        .lines(stored.filter(|_| chosen.data == ChosenData::Traffic))
         .lines((!preview.per_person).then_some(several))
         .lines(drawn(preview))
         .lines((!preview.registration.is_empty()).then_some(registration))

@@ -10,7 +10,7 @@ use crate::marketplace::fingerprinted;
 use crate::series::JoinKind;
 
 /// The line of [`shows`] that applies only to served or logged requests.
-pub const HISTORY: &str = "The first window of this series also takes requests from before you joined, of any age, if you log them while it is open.";
+pub const HISTORY: &str = "The first window of this series also takes requests from before you joined, of any age: stored ones, and those that you log while it is open.";
 const FETCHED: &str = "Nodes that supply the models see that you fetched them.";
 const DOMAIN_CHECKED: &str =
     "The web server of the operator's domain sees the address from which you check its proof.";

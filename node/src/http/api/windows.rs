@@ -149,6 +149,7 @@ pub(crate) async fn report_history(
     handle.refresh_trust().await?;
     let found = super::read(&handle, move |store| joining::last_window(store, &reference)).await?;
     contributor::describes(&found.challenge, &found.task)?;
+    crate::services::traffic::catch_up(&handle).await?;
     let view = found.task;
     let window = view.clone();
     if super::read(&handle, move |store| {
@@ -158,7 +159,7 @@ pub(crate) async fn report_history(
     {
         return Err(Failure::refused(format!(
             "no new request has arrived for the first window of '{}', so the report would spend its budget on nothing; log labelled \
-             requests with `fieldmark feedback log` first. Logs from before you joined must be repeated, and an id that was offered \
+             requests with `fieldmark feedback log` first. An id that was offered \
              to any window before does not count",
             view.task.name
         )));

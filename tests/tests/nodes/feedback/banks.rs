@@ -209,12 +209,8 @@ fn releases_are_replayed_on_logged_inputs_and_otherwise_read_from_the_log() -> R
     let mut joined = Value::Null;
     for (bank, inputs) in BANKS.into_iter().zip(["--inputs x0,x1", "", ""]) {
         joined = network.ask(bank, &join("rivals", "--trust-models"))?;
-        assert_eq!(
-            joined["warnings"]
-                .to_string()
-                .contains("logged before you joined"),
-            bank == "globex"
-        );
+        let warnings = joined["warnings"].to_string();
+        ensure!(!warnings.contains("enter no window"), "{warnings}");
         log(bank, &format!("{finder} {inputs}"))?;
     }
     log("globex", "blind payments.csv --prediction always")?;

@@ -67,7 +67,7 @@ fn ratings_are_refused_in_isolated_mode_and_reported_in_trusted_mode() -> Result
         let ids = send_with_clients(&network, &clients, &Vec::from_iter(proxies.iter().flat_map(of)));
         ids.with_context(|| String::from_iter(proxies.iter().map(Server::last_words)))
     };
-    // This loads the model. Requests from before a company joined enter no window.
+    // This loads the model. Requests from before a company joined enter no window of ratings.
     send(RESPONSES..RESPONSES + 1)?;
 
     SERIES.create(&network)?;

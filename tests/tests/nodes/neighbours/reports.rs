@@ -348,7 +348,7 @@ fn one_row_or_person_of_a_table_changes_only_bounded_sums() -> Result<()> {
             },
         )?;
     }
-    logged_requests(&harness)?;
+    logged_requests(&harness, "served", false)?;
     harness.ask(
         OPERATOR,
         &format!(
@@ -372,38 +372,54 @@ fn one_row_or_person_of_a_table_changes_only_bounded_sums() -> Result<()> {
     harness.has_covered("reports")
 }
 
-/// The same for a log of requests with persons.
-fn logged_requests(harness: &Harness) -> Result<()> {
-    Kind::Table.publish(harness, "served")?;
+/// The same for a log of requests to `model` with persons. With `is_stored`, they are logged before the join, and not again.
+fn logged_requests(harness: &Harness, model: &str, is_stored: bool) -> Result<()> {
+    Kind::Table.publish(harness, model)?;
     harness.ask(
         OPERATOR,
-        &format!("feedback create served {} --records-max 400", harness.parties),
+        &format!("feedback create {model} {} --records-max 400", harness.parties),
     )?;
-    let sent = compare(harness, "a log", |company| {
-        let data = Data {
-            kind: Kind::Table,
-            unit: Unit::Person,
-            name: "log",
-            has_more: company == LARGER,
-        };
-        let mut text = "time,guess,id,x0,x1,label,customer\n".to_owned();
-        // A malformed row is left out of the report, but fails `feedback log`, whose exit code only its owner sees.
-        for (at, unit) in data.rows().into_iter().filter(|(at, _)| *at != MALFORMED_ROW) {
-            text += &format!(
-                "2024-01-01T00:00:00Z,yes,{}",
-                data.line(&harness.network.path(""), at, unit)?
-            );
-        }
-        fs::write(harness.network.path(&format!("{company}-log.csv")), text)?;
-        harness.known(company, "challenge show served-in-use")?;
-        let columns = "--id id --time time --prediction guess --label label --inputs x0,x1 --person customer";
-        Ok(vec![
-            "feedback join served-in-use --force".to_owned(),
-            format!("feedback log served {company}-log.csv {columns}"),
-            "feedback report served-in-use".to_owned(),
-        ])
-    });
+    let sent = compare(
+        harness,
+        if is_stored { "stored requests" } else { "a log" },
+        |company| {
+            let data = Data {
+                kind: Kind::Table,
+                unit: Unit::Person,
+                name: "log",
+                has_more: company == LARGER,
+            };
+            let mut text = "time,guess,id,x0,x1,label,customer\n".to_owned();
+            // A malformed row is left out of the report, but fails `feedback log`, whose exit code only its owner sees.
+            for (at, unit) in data.rows().into_iter().filter(|(at, _)| *at != MALFORMED_ROW) {
+                text += &format!(
+                    "2024-01-01T00:00:00Z,yes,{}",
+                    data.line(&harness.network.path(""), at, unit)?
+                );
+            }
+            fs::write(harness.network.path(&format!("{company}-{model}.csv")), text)?;
+            harness.known(company, &format!("challenge show {model}-in-use"))?;
+            let columns =
+                "--id id --time time --prediction guess --label label --inputs x0,x1 --person customer";
+            let join = format!("feedback join {model}-in-use --force");
+            let log = format!("feedback log {model} {company}-{model}.csv {columns}");
+            let report = format!("feedback report {model}-in-use");
+            Ok(if is_stored {
+                vec![log, join, report]
+            } else {
+                vec![join, log, report]
+            })
+        },
+    );
     sent.map(drop)
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_person_in_stored_requests_changes_only_bounded_sums() -> Result<()> {
+    let harness = Harness::start()?;
+    logged_requests(&harness, "stored", true)?;
+    stranger::search(&harness)
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod neighbours;
 mod population;
 mod refitted;
 mod registered;
+mod request_pool;
 mod series;
 pub(in crate::series) mod traffic;
 

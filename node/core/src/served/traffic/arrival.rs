@@ -41,8 +41,7 @@ pub(crate) fn record(
     let models = describe(ctx, recorded.models, upload_ms.is_some(), replaces)?;
     let mut classes = Classes::new(matcher);
     let has_early = early::bytes(&ctx.view, Early::ForStore)? > 0;
-    let labels = labels.iter().filter(|item| item.check().is_ok());
-    let labels = BTreeMap::from_iter(labels.map(|item| ((item.predicted_at_ms, item.id.as_str()), item)));
+    let labels = by_row(labels);
     let mut responses = by_id(recorded.responses);
     let most = eviction::AT_ONCE + 2 * samples.len();
     let mut finder = Finder::new(&ctx.view, &models, upload_ms.is_some())?;
@@ -50,9 +49,8 @@ pub(crate) fn record(
         let Some(model) = models.get(&sample.model) else {
             continue;
         };
-        let label = labels
-            .get(&(Some(sample.at_ms), sample.request.as_str()))
-            .copied();
+        let row = (Some(sample.at_ms), sample.request.as_str());
+        let label = labels.get(&row).copied();
         let (draw, input) = (sample.draw, std::mem::take(&mut sample.input));
         let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now), provenance);
         let first = finder.find(&ctx.view, &mut traffic, &kept, &input)?;
@@ -147,6 +145,12 @@ fn take_samples(
         samples.sort_by_cached_key(|(sample, _)| request_row(&sample.id));
     }
     Ok(samples)
+}
+
+/// The valid labels of a log, by the time and the id of their rows.
+fn by_row(labels: &[Feedback]) -> BTreeMap<(Option<u64>, &str), &Feedback> {
+    let labels = labels.iter().filter(|item| item.check().is_ok());
+    BTreeMap::from_iter(labels.map(|item| ((item.predicted_at_ms, item.id.as_str()), item)))
 }
 
 /// The responses to each sample, the last one first.

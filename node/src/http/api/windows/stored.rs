@@ -12,14 +12,14 @@ use fieldmark_node_data::{LabelMap, ReadOptions};
 use fieldmark_pipeline::binding::{Classes, Facts, Purpose, bind};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Task, TaskKind};
-use fieldmark_protocol::{PersonId, RecordId};
-use fieldmark_results::traffic::ServedModel;
+use fieldmark_protocol::{PersonId, RecordId, ServedId};
+use fieldmark_results::traffic::{ServedModel, request_row};
 
 use crate::home::now_ms;
 use crate::private_eval::{LogSample, chat, log_problems};
 use crate::services::handle::NodeHandle;
 
-const LOG_AGAIN: &str = "predictions that were logged before you joined enter no window. Once you have joined, repeat `fieldmark \
+const LOG_AGAIN: &str = "some stored predictions are not in the request pool, and enter no window. Once you have joined, repeat `fieldmark \
     feedback log` and `fieldmark feedback import` for those that should; nothing is stored or counted twice";
 const NEW_RELEASES: &str = "this series follows new releases. Once one enters, a request without inputs counts only if it is logged \
     for each release, as NAME@VERSION";
@@ -31,7 +31,10 @@ pub(super) struct Stored {
     pub(super) without_person: u64,
     requests: u64,
     in_slices: u64,
-    has_earlier_logs: bool,
+    /// The request that was logged first, if that was before the join.
+    first_logged: Option<((Option<u64>, u64), ServedId)>,
+    /// Whether no request pool has it, as after an upgrade.
+    has_unpooled_logs: bool,
     logs: Vec<LogSample>,
     /// That of the model with the most feedback.
     traffic: Option<Traffic>,
@@ -119,6 +122,9 @@ impl Stored {
                 });
             }
         }
+        if let Some((_, id)) = stored.first_logged {
+            stored.has_unpooled_logs = !served::request_pool::has(store, &request_row(&id), 0)?;
+        }
         stored.logs.sort_by_key(|log| logged_order(&log.prediction));
         let busiest = by_model
             .into_values()
@@ -135,7 +141,12 @@ impl Stored {
         self.in_slices += u64::from(is_in_slices);
         self.without_person += u64::from(kept.person.is_none());
         self.persons.extend(kept.person);
-        self.has_earlier_logs |= logged_order(kept).0.is_some_and(|at_ms| at_ms < joined_at_ms);
+        let order = logged_order(kept);
+        if order.0.is_some_and(|at_ms| at_ms < joined_at_ms)
+            && self.first_logged.is_none_or(|(first, _)| order < first)
+        {
+            self.first_logged = Some((order, kept.request_id));
+        }
     }
 
     /// The warnings of the binding of the stored labels.
@@ -206,7 +217,7 @@ impl Stored {
                  at random, or, if a missing label means a known class, ask the operator for a series with --default-label"
             )
         }));
-        warnings.extend(self.has_earlier_logs.then(|| LOG_AGAIN.to_owned()));
+        warnings.extend(self.has_unpooled_logs.then(|| LOG_AGAIN.to_owned()));
         warnings.extend(
             chat::Mode::of(node, task, is_trusted)
                 .warning()

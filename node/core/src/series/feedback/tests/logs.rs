@@ -12,7 +12,7 @@ use crate::io::ServedCommand;
 use crate::served::totals;
 use crate::served::traffic::Usage;
 
-fn row(node: &Node, request: &str, at_ms: u32, input_bytes: usize) -> Sample {
+pub(super) fn row(node: &Node, request: &str, at_ms: u32, input_bytes: usize) -> Sample {
     let draw = u64::from_be_bytes(*prefix(request).last_chunk().unwrap());
     Sample {
         id: ServedId::from_slice(&[&prefix(request)[..], &at_ms.to_be_bytes(), &[0, 0]].concat()).unwrap(),
@@ -22,22 +22,33 @@ fn row(node: &Node, request: &str, at_ms: u32, input_bytes: usize) -> Sample {
     }
 }
 
-fn log_rows(node: &mut Node, samples: Vec<Sample>) -> RecordOutcome {
+pub(super) fn log_rows(node: &mut Node, samples: Vec<Sample>) -> RecordOutcome {
     log_labelled(node, samples, Vec::new())
 }
 
 fn log_labelled(node: &mut Node, samples: Vec<Sample>, labels: Vec<Feedback>) -> RecordOutcome {
+    node.now += 1;
+    let upload_ms = node.now;
+    upload(node, samples, labels, upload_ms)
+}
+
+/// Logs a batch of an upload that began at `upload_ms`.
+pub(super) fn upload(
+    node: &mut Node,
+    samples: Vec<Sample>,
+    labels: Vec<Feedback>,
+    upload_ms: u64,
+) -> RecordOutcome {
     let respond = |sample: &Sample| Response {
         id: sample.id,
         answer: "cat".to_owned(),
         probabilities: vec![0.75, 0.25],
     };
-    node.now += 1;
     let recorded = Recorded {
         models: Vec::from_iter(served::model(node.store(), &node.release).unwrap()),
         responses: samples.iter().map(respond).collect(),
         samples,
-        logged_at_ms: Some(node.now),
+        logged_at_ms: Some(upload_ms),
         ..Recorded::default()
     };
     let reply = node.command(Command::Served(ServedCommand::Log(recorded, labels, matcher)));
@@ -45,14 +56,19 @@ fn log_labelled(node: &mut Node, samples: Vec<Sample>, labels: Vec<Feedback>) ->
 }
 
 /// Logs the requests `r0`, `r1`, … of a range, all with one time and one size of input.
-fn log(node: &mut Node, numbers: std::ops::Range<u32>, at_ms: u32, input_bytes: usize) -> RecordOutcome {
+pub(super) fn log(
+    node: &mut Node,
+    numbers: std::ops::Range<u32>,
+    at_ms: u32,
+    input_bytes: usize,
+) -> RecordOutcome {
     let rows = numbers
         .map(|number| row(node, &format!("r{number}"), at_ms, input_bytes))
         .collect();
     log_rows(node, rows)
 }
 
-fn label(node: &mut Node, numbers: impl Iterator<Item = u32>, label: &str) {
+pub(super) fn label(node: &mut Node, numbers: impl Iterator<Item = u32>, label: &str) {
     let items = Vec::from_iter(numbers.map(|number| json!({ "id": format!("r{number}"), "label": label })));
     give(node, node.now, &items);
 }
@@ -64,7 +80,7 @@ fn labels(node: &Node) -> Vec<String> {
 }
 
 /// All that a report reads of each member: its id, its label and the size of its input.
-fn report(node: &Node, window: u64) -> BTreeSet<(ServedId, Option<String>, usize)> {
+pub(super) fn report(node: &Node, window: u64) -> BTreeSet<(ServedId, Option<String>, usize)> {
     let read = |id: ServedId| {
         let kept = entry::member(node.store(), &id).unwrap().remove(0);
         let input = entry::input(node.store(), &id).unwrap().unwrap_or_default();
@@ -77,7 +93,7 @@ fn report(node: &Node, window: u64) -> BTreeSet<(ServedId, Option<String>, usize
     entered(node, window).into_iter().map(read).collect()
 }
 
-fn limited(mut node: Node, bytes_max: u64) -> Node {
+pub(super) fn limited(mut node: Node, bytes_max: u64) -> Node {
     node.options.policy.keeping.bytes_max = bytes_max;
     node.restart()
 }
