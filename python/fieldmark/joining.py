@@ -132,7 +132,7 @@ class Joining(Connection):
         force: bool = False,
         isolation: Isolation | None = None,
     ) -> Row:
-        """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict`, including stored ones.
+        """Consents to report to a series: a labelled `dataset`, or else your stored and later requests.
 
         `label`, `label_map`, `columns`, `person` and `weight` are as in `join`.
         `dataset` is a table, a file or a registered dataset. It enters one result for each

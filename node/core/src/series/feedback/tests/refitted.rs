@@ -154,3 +154,18 @@ fn a_log_that_is_corrected_to_a_refitted_model_leaves_its_window() {
     pass(&mut node, 131_000);
     assert!(entered(&node, 0).is_empty());
 }
+
+#[test]
+fn the_parents_request_pool_takes_served_requests_to_a_refitted_model_and_no_logged_ones() {
+    let pooled = |answer, logged_at_ms| {
+        let mut node = with_room(5);
+        let model = refitted(&node, &format!("{}-refitted", published(&node).name));
+        let mut recorded = requests(&node, &model, answer);
+        recorded.logged_at_ms = logged_at_ms;
+        store(&mut node, recorded);
+        request_pool::pool(&node, 0).unwrap()
+    };
+    assert_eq!(pooled(None, None).len(), REQUESTS.len());
+    assert_eq!(pooled(Some("cat"), None), pooled(None, None));
+    assert!(pooled(Some("cat"), Some(1)).is_empty());
+}

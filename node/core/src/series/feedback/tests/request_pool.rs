@@ -19,7 +19,7 @@ fn name(node: &Node) -> String {
 }
 
 /// The pool at the rate 2^-`halvings`, with the size of each input; `None` if that rate is refused.
-fn pool(node: &Node, halvings: u8) -> Option<Vec<(Prediction, usize)>> {
+pub(super) fn pool(node: &Node, halvings: u8) -> Option<Vec<(Prediction, usize)>> {
     let mut found = Vec::new();
     let rate = TrafficRate::halved(halvings);
     let read = request_pool::each(node.store(), &name(node), rate, 0, |request, input| {
