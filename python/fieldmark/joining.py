@@ -133,7 +133,7 @@ class Joining(Connection):
         force: bool = False,
         isolation: Isolation | None = None,
     ) -> Row:
-        """Consents to report to a series: a labelled `dataset`, or else the requests that you `log` or `predict`, including stored ones.
+        """Consents to report to a series: a labelled `dataset`, or else your stored and later requests.
 
         `label`, `label_map`, `columns`, `person` and `weight` are as in `join`.
         `dataset` is a table, a file or a registered dataset. It enters one result for each
@@ -148,7 +148,7 @@ class Joining(Connection):
         `model` names your traffic, if it is not logged under the series' models. `force` joins even if no score is expected.
         `open` is required if anyone may report to the series, because one party could then read your totals.
         A dataset and the traffic of the same model share a budget, unless `distinct_traffic` states that no record is in both.
-        `traffic_rate` (1, 0.5, 0.25, …) is the fraction of the stored requests that is used, here or in the dataset `feedback:MODEL`.
+        `traffic_rate` (1, 0.5, 0.25, …) is the fraction of the stored requests that is used, also in `feedback:MODEL`.
         Heavy traffic needs a rate below 1. With 0, a series takes only new requests.
 
         The result's `preview` states what is sent and to whom, and `dry_run` returns it without joining. If the node's policy

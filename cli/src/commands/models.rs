@@ -1,7 +1,7 @@
 //! `show`.
 
 use fieldmark_api::boards::Estimate;
-use fieldmark_api::campaigns::{Origin, Verdict, WORSE_LABEL, worse_warning};
+use fieldmark_api::campaigns::{CampaignDetail, Origin, Verdict, WORSE_LABEL, worse_warning};
 use fieldmark_api::marketplace::ModelOverview;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow};
 use fieldmark_protocol::card::Card;
@@ -44,6 +44,14 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         let mut parts = Vec::from_iter(overview::verdict(&model));
         parts.extend(overview::waiting(&client, &model));
         parts.push(show_text(&model, fits.as_ref(), args.verbose));
+        for open in &model.open_campaigns {
+            let found = client.get::<CampaignDetail>(&format!("campaigns/{}", open.id));
+            parts.extend(
+                found
+                    .ok()
+                    .and_then(|found| super::feedback::snapshots::offer(global, &found.summary)),
+            );
+        }
         parts.join("\n\n")
     })?;
     warn_if_worse(&model.release.row, out);

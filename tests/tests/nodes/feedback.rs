@@ -40,6 +40,7 @@ mod refitted;
 mod remembers;
 mod routes;
 mod selected_labels;
+mod snapshots;
 mod tickets;
 
 /// The longest wait for anything, on a machine that runs other tests as well.
