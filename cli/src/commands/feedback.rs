@@ -10,6 +10,7 @@ mod labelling;
 mod log;
 pub(super) mod series;
 pub(super) mod show;
+pub(super) mod snapshots;
 mod spec;
 
 use std::fmt::Write as _;
@@ -24,7 +25,6 @@ use fieldmark_node::home::now_ms;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::api::scope::Scope;
 use fieldmark_node::services::disclosure::overlap_warnings;
-use fieldmark_node::services::traffic::dataset;
 use fieldmark_node::services::traffic::log::RequestIds;
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_pipeline::is_image;
@@ -247,8 +247,9 @@ fn only_prediction(global: &Global, item: &fieldmark_api::feedback::Feedback) ->
 fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
     let mut ids = ids.to_vec();
     resolve_images(global, Path::new(""), &mut ids);
-    let erased = Client::connect(global)?.post::<ErasedRequests>("served/erase", &EraseRequests { ids })?;
-    dataset::remove_stale(&data_dir(global)?);
+    let client = Client::connect(global)?;
+    let erased = client.post::<ErasedRequests>("served/erase", &EraseRequests { ids })?;
+    snapshots::remove_idle(&client, out)?;
     out.result(&erased, || {
         let count = usize::try_from(erased.forgotten).unwrap_or(usize::MAX);
         let mut lines = vec![format!("erased {}", text::plural(count, "prediction"))];
@@ -262,10 +263,14 @@ fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
 
 /// `feedback prune`
 fn prune(global: &Global, days: u32, out: &Output) -> anyhow::Result<()> {
-    let before_ms = now_ms().saturating_sub(u64::from(days) * 86_400_000);
-    let answer =
-        Client::connect(global)?.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
-    dataset::remove_stale(&data_dir(global)?);
+    let before_ms = match days {
+        // Only erasing everything lets a full request pool take every request again.
+        0 => u64::MAX,
+        _ => now_ms().saturating_sub(u64::from(days) * 86_400_000),
+    };
+    let client = Client::connect(global)?;
+    let answer = client.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
+    snapshots::remove_idle(&client, out)?;
     out.result(&answer, || format!("deleted {} predictions\n", answer.forgotten))
 }
 

@@ -1,8 +1,10 @@
 //! Private datasets that are registered on a node. The data never leaves its machine.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::text;
 use fieldmark_results::Profile;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -13,6 +15,39 @@ use crate::persons::{DatasetPersons, Period};
 mod declaration;
 
 pub use declaration::{Declaration, default_bound};
+
+const TRAFFIC_PREFIX: &str = "traffic.";
+
+/// The name of the dataset that holds the snapshots of a model's traffic. It has a hash of a model name that is not valid in it.
+#[must_use]
+pub fn traffic_dataset(model: &str) -> String {
+    let name = format!("{TRAFFIC_PREFIX}{model}");
+    match text::name("the dataset name", &name) {
+        Ok(()) => name,
+        Err(_) => {
+            let hash = ContentHash::of(model.as_bytes()).to_string();
+            format!("{TRAFFIC_PREFIX}{hash:.20}")
+        }
+    }
+}
+
+/// Whether a dataset has such a name.
+#[must_use]
+pub fn is_traffic_dataset(name: &str) -> bool {
+    name.starts_with(TRAFFIC_PREFIX)
+}
+
+/// The name of the file from which a join registers such a dataset. It exists only during the join.
+#[must_use]
+pub fn traffic_file(dataset: &str) -> String {
+    format!(".feedback-{dataset}.csv")
+}
+
+/// Whether a dataset is a snapshot of traffic. An earlier release may have registered a file under such a name.
+#[must_use]
+pub fn is_traffic_snapshot(data: &Dataset) -> bool {
+    is_traffic_dataset(&data.name) && Path::new(&data.path).ends_with(traffic_file(&data.name))
+}
 
 /// Registered datasets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use fieldmark_api::datasets::is_traffic_snapshot;
 use fieldmark_node_core::io::Dataset;
 use fieldmark_results::{Sample, SampleWarning};
 use serde_json::json;
@@ -41,7 +42,10 @@ pub fn warning(data: &Dataset) -> Option<String> {
 /// Whether a dataset's files are known to differ from those at its registration.
 #[must_use]
 pub fn has_changed(data: &Dataset) -> bool {
-    !data.fingerprint.is_empty() && data.fingerprint != of(&data.path).to_string()
+    // A snapshot of traffic has a file only during its join.
+    !is_traffic_snapshot(data)
+        && !data.fingerprint.is_empty()
+        && data.fingerprint != of(&data.path).to_string()
 }
 
 /// Whether a refresh would read other files than those that were registered. A removed file, such as that of a DataFrame, has none.

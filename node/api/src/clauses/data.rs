@@ -2,7 +2,9 @@
 
 use super::{ChosenData, Clause, ClauseCode, ClauseSeverity, Terms, cost, plural};
 use crate::challenges::{JoinPreview, ReportPart};
+use crate::datasets::is_traffic_dataset;
 use crate::series::JoinKind;
+use crate::traffic_rate::TrafficRate;
 
 /// What sampling costs, and who is in the report, as sentences.
 #[must_use]
@@ -13,6 +15,7 @@ pub fn sample(preview: &JoinPreview) -> Vec<String> {
 pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
     let Terms { preview, chosen, .. } = *terms;
     let is_file = matches!(chosen.data, ChosenData::UnreadFile | ChosenData::CountedFile);
+    let is_snapshot = chosen.choice.dataset.as_deref().is_some_and(is_traffic_dataset);
     let conditions = preview.leaves.conditions.as_ref();
     vec![
         Some(data(terms)),
@@ -29,7 +32,7 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
         }),
         Some(report(terms)),
         // A consent also covers a model that is refitted later.
-        (chosen.data == ChosenData::Traffic).then(refitted_model),
+        (chosen.data == ChosenData::Traffic || is_snapshot).then(refitted_model),
         (!chosen.send_data_to.is_empty()).then(|| {
             let summary = format!(
                 "the records themselves are sent to {}",
@@ -45,10 +48,18 @@ pub(super) fn clauses(terms: &Terms<'_>) -> Vec<Option<Clause>> {
 fn data(terms: &Terms<'_>) -> Clause {
     let Terms { preview, chosen, .. } = *terms;
     let requests = "They are a sample of your production requests, with their labels or ratings.";
+    let stored = match chosen.options.traffic_rate.unwrap_or_default() {
+        TrafficRate::NONE => None,
+        TrafficRate::ALL => Some("The sample can include requests that are already stored.".to_owned()),
+        rate => Some(format!(
+            "The sample can include a fraction of {rate} of the requests that are already stored (--traffic-rate)."
+        )),
+    };
     let several = "The guarantee is for one record. A person with several records is protected less.";
     let registration = "Found when the dataset was registered (known only to you):";
     Clause::new(ClauseCode::Data, extent(terms))
         .lines((chosen.data == ChosenData::Traffic).then_some(requests))
+        .lines(stored.filter(|_| chosen.data == ChosenData::Traffic))
         .lines((!preview.per_person).then_some(several))
         .lines(drawn(preview))
         .lines((!preview.registration.is_empty()).then_some(registration))
@@ -84,6 +95,8 @@ fn extent(terms: &Terms<'_>) -> String {
             names => names.join(", "),
         };
         format!("{most}requests to {models} for each window")
+    } else if !preview.per_person && chosen.choice.dataset.as_deref().is_some_and(is_traffic_dataset) {
+        format!("{most}labelled requests of {dataset}, a snapshot of your traffic")
     } else if !preview.per_person {
         format!("{most}records of {dataset}; if a person has several, pass --person COLUMN")
     } else if facts.reads_all_rows || most.is_empty() {

@@ -14,7 +14,7 @@ use super::Prediction;
 use super::labels::Classes;
 
 /// What a refit adds to the name of its parent, for the package's directory.
-const NAME_SUFFIX: &str = "-refitted";
+pub(crate) const NAME_SUFFIX: &str = "-refitted";
 /// What it adds to the version.
 const VERSION_SUFFIX: &str = "+refitted";
 
@@ -55,6 +55,15 @@ pub(super) fn other_names(store: &dyn Read, model: &ServedModel) -> Result<Optio
         None => format!("{}{NAME_SUFFIX}", model.name),
     });
     Ok(Some(names))
+}
+
+/// The name under which a model's requests are pooled, given its [`other_names`].
+pub(super) fn parent_name<'a>(model: &'a ServedModel, names: Option<&'a [String]>) -> &'a str {
+    match names {
+        None => &model.name,
+        Some([release, _alias]) => release,
+        Some(_) => model.name.strip_suffix(NAME_SUFFIX).unwrap_or(&model.name),
+    }
 }
 
 /// What a pool may take of a request to a refitted model. Nothing of a logged one: a log is written after the model has run, so its

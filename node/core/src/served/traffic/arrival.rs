@@ -16,12 +16,12 @@ use crate::kernel::output::Reply;
 use crate::kernel::table::Table;
 use crate::served::draw::Rate;
 use crate::served::early::{self, Early};
-use crate::served::entry::{self, LeftOut, Windows};
+use crate::served::entry::{self, Arrival, LeftOut, Windows};
 use crate::served::labels::{Classes, Matcher, RECURRENCES_MAX};
 use crate::served::prediction::LOG_SHIFT_MS;
 use crate::served::sources::{self, SEQUENCE, SUPERSEDED, Unmatched};
 use crate::served::totals::HOUR_MS;
-use crate::served::{MODELS, Origin, Prediction, Provenance, prediction};
+use crate::served::{MODELS, Origin, Prediction, Provenance, prediction, request_pool};
 
 /// The models whose traffic has come only from logs, so that their rows need no search for a served request.
 const ONLY_LOGGED: Table<RecordId> = Table::new(Column::Served, b"L");
@@ -41,8 +41,7 @@ pub(crate) fn record(
     let models = describe(ctx, recorded.models, upload_ms.is_some(), replaces)?;
     let mut classes = Classes::new(matcher);
     let has_early = early::bytes(&ctx.view, Early::ForStore)? > 0;
-    let labels = labels.iter().filter(|item| item.check().is_ok());
-    let labels = BTreeMap::from_iter(labels.map(|item| ((item.predicted_at_ms, item.id.as_str()), item)));
+    let labels = by_row(labels);
     let mut responses = by_id(recorded.responses);
     let most = eviction::AT_ONCE + 2 * samples.len();
     let mut finder = Finder::new(&ctx.view, &models, upload_ms.is_some())?;
@@ -50,9 +49,8 @@ pub(crate) fn record(
         let Some(model) = models.get(&sample.model) else {
             continue;
         };
-        let label = labels
-            .get(&(Some(sample.at_ms), sample.request.as_str()))
-            .copied();
+        let row = (Some(sample.at_ms), sample.request.as_str());
+        let label = labels.get(&row).copied();
         let (draw, input) = (sample.draw, std::mem::take(&mut sample.input));
         let mut kept = unanswered(sample, model, upload_ms.map(|_| ctx.now), provenance);
         let first = finder.find(&ctx.view, &mut traffic, &kept, &input)?;
@@ -68,13 +66,17 @@ pub(crate) fn record(
         if replaces {
             entry::correct(ctx, &kept, &mut classes)?;
         }
-        let left_out = windows.offer(ctx, (&mut kept, model), (draw, &input), &mut classes)?;
+        let arrival = Arrival {
+            draw,
+            input: &input,
+            upload_ms,
+            replaces,
+        };
+        let left_out = windows.offer(ctx, (&mut kept, model), arrival, &mut classes)?;
         if let Some(item) = label {
             windows.give(ctx, &request_row(&kept.request_id), item, &mut classes)?;
         }
-        outcome.in_windows += u64::from(kept.enters.is_some());
-        outcome.same_person += u64::from(left_out == Some(LeftOut::SamePerson));
-        outcome.refitted += u64::from(left_out == Some(LeftOut::Refitted));
+        count_offer(&mut outcome, &kept, left_out);
         windows.count_other_unit(&kept, model, &mut outcome);
         if let Some(first) = first.as_ref().filter(|first| replaces && first.is_logged()) {
             outcome.replaced += 1;
@@ -97,10 +99,16 @@ pub(crate) fn record(
     for last in responses.into_values().filter_map(|left| left.into_iter().next()) {
         traffic.respond(ctx, last)?;
     }
-    traffic.usage.dropped = traffic.usage.dropped.saturating_add(recorded.dropped);
-    traffic.count_left_out(&outcome);
+    traffic.count_left_out(&outcome, recorded.dropped);
     traffic.evict(ctx, most)?;
+    request_pool::storage::sweep(ctx, most)?;
     Ok(Ok(Reply::of(outcome)))
+}
+
+fn count_offer(outcome: &mut RecordOutcome, kept: &Prediction, left_out: Option<LeftOut>) {
+    outcome.in_windows += u64::from(kept.enters.is_some());
+    outcome.same_person += u64::from(left_out == Some(LeftOut::SamePerson));
+    outcome.refitted += u64::from(left_out == Some(LeftOut::Refitted));
 }
 
 /// Whether a logged prediction differs from the stored one. A log may round or omit the numbers that a server recorded.
@@ -137,6 +145,12 @@ fn take_samples(
         samples.sort_by_cached_key(|(sample, _)| request_row(&sample.id));
     }
     Ok(samples)
+}
+
+/// The valid labels of a log, by the time and the id of their rows.
+fn by_row(labels: &[Feedback]) -> BTreeMap<(Option<u64>, &str), &Feedback> {
+    let labels = labels.iter().filter(|item| item.check().is_ok());
+    BTreeMap::from_iter(labels.map(|item| ((item.predicted_at_ms, item.id.as_str()), item)))
 }
 
 /// The responses to each sample, the last one first.
@@ -235,7 +249,8 @@ impl Finder {
 }
 
 impl Traffic {
-    const fn count_left_out(&mut self, outcome: &RecordOutcome) {
+    const fn count_left_out(&mut self, outcome: &RecordOutcome, dropped: u64) {
+        self.usage.dropped = self.usage.dropped.saturating_add(dropped);
         self.usage.recurring += outcome.recurring;
         self.usage.without_person += outcome.without_person;
         self.usage.outside_population += outcome.outside_population;
