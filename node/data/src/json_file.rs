@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use crate::content::{Content, extension, text_start};
 use crate::error::{DataError, Location, io_error, shortened};
+use crate::key_threshold::KeyThreshold;
 use crate::options::ReadOptions;
 use crate::path_table::RowKind;
 use crate::stray_parts::KeySets;
@@ -300,8 +301,8 @@ pub(crate) fn keys(path: &Path, files: &[PathBuf], is_by_name: bool) -> Result<V
     keys_within(path, files, is_by_name, |record| record)
 }
 
-/// The keys that more than half of the valid records have. An invalid record has no influence on them.
-pub(crate) fn usual_keys(files: &[PathBuf]) -> Vec<String> {
+/// The keys that more than a fraction of the valid records have. An invalid record has no influence on them.
+pub(crate) fn usual_keys(files: &[PathBuf], threshold: KeyThreshold) -> Vec<String> {
     let (mut counts, mut all) = (BTreeMap::<String, u64>::new(), 0);
     let objects = records(files, Objects::<Value>::read_object).map_while(Result::ok);
     for object in objects.filter_map(|(_, (_, object))| object) {
@@ -310,7 +311,7 @@ pub(crate) fn usual_keys(files: &[PathBuf]) -> Vec<String> {
             *counts.entry(key).or_default() += 1;
         }
     }
-    counts.retain(|_, count| 2 * *count > all);
+    counts.retain(|_, count| threshold.is_exceeded(*count, all));
     counts.into_keys().collect()
 }
 

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::error::{DataError, shortened};
 use crate::format::{self, Purpose};
+use crate::key_threshold::KeyThreshold;
 use crate::options::ReadOptions;
 use crate::projection::Projection;
 use crate::roles::{alike, position};
@@ -297,21 +298,25 @@ pub fn column_names(path: &Path, options: &ReadOptions) -> BTreeSet<String> {
     table.iter().flat_map(|table| table.names()).cloned().collect()
 }
 
-/// As [`column_names`]. JSON records have no header, so only the keys that more than half of them have count.
+/// As [`column_names`]. JSON records have no header, so only the keys that more than a fraction of them have count.
 #[must_use]
-pub fn usual_column_names(path: &Path, options: &ReadOptions) -> Vec<String> {
+pub fn usual_column_names(path: &Path, options: &ReadOptions, threshold: KeyThreshold) -> Vec<String> {
     if crate::is_label_studio(path, options) {
         let table = format::table(path, options, Purpose::Inspection);
-        return table.map(usually_filled).unwrap_or_default();
+        return table
+            .map(|table| usually_filled(table, threshold))
+            .unwrap_or_default();
     }
     match format::json_files(path).as_slice() {
         [] => Vec::from_iter(column_names(path, options)),
-        files => options.mapping.renamed(&crate::json_file::usual_keys(files)),
+        files => options
+            .mapping
+            .renamed(&crate::json_file::usual_keys(files, threshold)),
     }
 }
 
-/// The columns that have a value in more than half of the valid rows.
-fn usually_filled(mut table: Box<dyn Table>) -> Vec<String> {
+/// The columns that have a value in more than a fraction of the valid rows.
+fn usually_filled(mut table: Box<dyn Table>, threshold: KeyThreshold) -> Vec<String> {
     let (mut filled, mut all) = (vec![0_u64; table.names().len()], 0_u64);
     while let Some(row) = table.advance() {
         match row {
@@ -327,7 +332,7 @@ fn usually_filled(mut table: Box<dyn Table>) -> Vec<String> {
         .names()
         .iter()
         .zip(filled)
-        .filter(|(_, count)| 2 * *count > all);
+        .filter(|(_, count)| threshold.is_exceeded(*count, all));
     usual.map(|(name, _)| name.clone()).collect()
 }
 
@@ -350,7 +355,11 @@ mod tests {
         ] {
             for text in [format!("{other}{usual}"), format!("{usual}{other}")] {
                 std::fs::write(&path, &text).unwrap();
-                let names = usual_column_names(&path, &options(&[("Nr", "id")], &[]));
+                let names = usual_column_names(
+                    &path,
+                    &options(&[("Nr", "id")], &[]),
+                    KeyThreshold::secret(&[7; 32]),
+                );
                 assert_eq!(names, ["id", "age"], "{text}");
             }
         }

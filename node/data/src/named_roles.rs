@@ -10,7 +10,7 @@ use fieldmark_results::{DataRefusal, Refusal};
 use crate::format::{self, Purpose};
 use crate::roles::{has_part, is_id, position};
 use crate::survey::may_be_index;
-use crate::{LabelGroup, ReadOptions, TargetKind, annotated, images, json_file, label_names};
+use crate::{KeyThreshold, LabelGroup, ReadOptions, TargetKind, annotated, images, json_file, label_names};
 use crate::{looks_like_weights, named_person, named_weights, names_person, words};
 
 /// Words that end the name of an identifier.
@@ -73,7 +73,9 @@ impl ColumnHeader {
         {
             return Self::read(path, options, inputs);
         }
-        let mut names = options.mapping.renamed(&json_file::usual_keys(&files));
+        let mut names = options
+            .mapping
+            .renamed(&json_file::usual_keys(&files, KeyThreshold::MAJORITY));
         // These may be paths into nested values.
         let stated = options
             .mapping

@@ -2,7 +2,7 @@
 
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_node::services::traffic::dataset::{self, PREFIX, Purpose, has_queued};
-use fieldmark_node_data::ReadOptions;
+use fieldmark_node_data::{KeyThreshold, ReadOptions};
 use fieldmark_package::Package;
 use fieldmark_pipeline::candidates::Outline;
 use fieldmark_pipeline::{Context, Request, is_path};
@@ -61,8 +61,15 @@ pub(in crate::commands) fn outline(
     options: &ReadOptions,
 ) -> anyhow::Result<Outline> {
     feedback::catch_up(client)?;
-    let (_, store) = feedback::stored(global)?;
-    dataset::outline(&store, model, &|id| manifest(global, Some(client), id), options)
+    let (home, store) = feedback::stored(global)?;
+    let threshold = KeyThreshold::secret(&home.dataset_secret);
+    dataset::outline(
+        &store,
+        model,
+        &|id| manifest(global, Some(client), id),
+        options,
+        threshold,
+    )
 }
 
 /// Downloads the stated versions into the cache. A comparison comes before an upgrade, so it must not change what a server loads.

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use fieldmark_node_data::{ReadOptions, alike, has_encoded_images, usual_column_names};
+use fieldmark_node_data::{KeyThreshold, ReadOptions, alike, has_encoded_images, usual_column_names};
 use fieldmark_prediction::{Signature, Takes};
 use fieldmark_results::{CommandError, Evaluated};
 
@@ -47,7 +47,7 @@ impl Outline {
 }
 
 /// The outline of a registered dataset or a path. No value of a record has an influence on it, and of JSON only the keys that
-/// most records have.
+/// exceed the node's [`KeyThreshold`].
 ///
 /// # Errors
 /// It does not exist, or is neither a table nor images.
@@ -62,7 +62,7 @@ pub fn outline(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Res
             ..Outline::default()
         });
     }
-    let columns = usual_column_names(&path, &options);
+    let columns = usual_column_names(&path, &options, KeyThreshold::secret(&host.secret()));
     if columns.is_empty() {
         // The reader knows why.
         let cause = fieldmark_node_data::open_with(&path, &options)

@@ -67,7 +67,7 @@ pub trait Host: std::fmt::Debug {
         id: Option<RecordId>,
         release: &Release,
     ) -> anyhow::Result<Option<Arc<dyn TrainingSplit>>>;
-    /// The key of corrupted views.
+    /// The key of corrupted views, and of the threshold for JSON keys.
     fn secret(&self) -> [u8; 32];
 }
 

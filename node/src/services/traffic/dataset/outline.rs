@@ -1,9 +1,9 @@
-//! The outline of a model's traffic, from which `search` chooses what to download. Peers see downloads, so no single request decides it.
+//! The outline of a model's traffic, from which `search` chooses what to download. Peers see downloads, so requests count only above a secret threshold.
 
 use std::collections::BTreeMap;
 
 use fieldmark_node_core::served::view;
-use fieldmark_node_data::ReadOptions;
+use fieldmark_node_data::{KeyThreshold, ReadOptions};
 use fieldmark_pipeline::candidates::Outline;
 use fieldmark_prediction::Takes;
 use fieldmark_protocol::RecordId;
@@ -14,7 +14,7 @@ use super::{cells, columns, signatures, stored, versions};
 /// The requests whose columns are counted. The store lists them in the order of keyed hashes, so they are a random sample.
 const REQUESTS_MAX: u64 = 10_000;
 
-/// The inputs that the manifests of the versions declare, and for versions without one, the columns of most requests.
+/// The inputs that the manifests of the versions declare, and for versions without one, the columns that exceed the `threshold`.
 ///
 /// # Errors
 /// No request to the model is stored, or the store fails.
@@ -23,6 +23,7 @@ pub fn outline(
     name: &str,
     manifest: &dyn Fn(&RecordId) -> Option<String>,
     options: &ReadOptions,
+    threshold: KeyThreshold,
 ) -> anyhow::Result<Outline> {
     let models = versions(store, name)?;
     let declared = signatures(models.iter(), manifest);
@@ -35,10 +36,10 @@ pub fn outline(
             Takes::Numbers | Takes::Other => {}
         }
     }
-    let ids = models.iter().map(|model| model.id);
-    let undeclared = Vec::from_iter(ids.filter(|id| !declared.contains_key(id)));
+    let ids = Vec::from_iter(models.iter().map(|model| model.id));
+    let undeclared = Vec::from_iter(ids.iter().copied().filter(|id| !declared.contains_key(id)));
     if !undeclared.is_empty() {
-        names.extend(usual_columns(store, &undeclared)?);
+        names.extend(usual_columns(store, &ids, &undeclared, threshold)?);
     }
     names.sort_unstable();
     names.dedup();
@@ -48,8 +49,14 @@ pub fn outline(
     })
 }
 
-/// The columns of more than half of the requests that have an input. The one input of an upstream model is its text.
-fn usual_columns(store: &dyn Read, models: &[RecordId]) -> Result<Vec<String>, StoreError> {
+/// The columns of the `undeclared` versions that enough requests have. The fraction is of the requests with an input to all `models`,
+/// because a version may have had only one. The one input of an upstream model is its text.
+fn usual_columns(
+    store: &dyn Read,
+    models: &[RecordId],
+    undeclared: &[RecordId],
+    threshold: KeyThreshold,
+) -> Result<Vec<String>, StoreError> {
     let (mut counts, mut all) = (BTreeMap::<String, u64>::new(), 0);
     view::each(store, |kept| {
         if all < REQUESTS_MAX
@@ -57,6 +64,9 @@ fn usual_columns(store: &dyn Read, models: &[RecordId]) -> Result<Vec<String>, S
             && let (Some(tensors), _) = stored(store, &kept)?
         {
             all += 1;
+            if !undeclared.contains(&kept.release) {
+                return Ok(());
+            }
             let named =
                 columns::of(&tensors).unwrap_or_else(|| vec![(cells::TEXT.to_owned(), String::new())]);
             for (name, _) in named {
@@ -65,6 +75,6 @@ fn usual_columns(store: &dyn Read, models: &[RecordId]) -> Result<Vec<String>, S
         }
         Ok(())
     })?;
-    counts.retain(|_, count| 2 * *count > all);
+    counts.retain(|_, count| threshold.is_exceeded(*count, all));
     Ok(counts.into_keys().collect())
 }
