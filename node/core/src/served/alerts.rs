@@ -346,7 +346,7 @@ pub(crate) fn news(
                 version: monitor.version.clone(),
                 at_ms: alert.raised_at_ms,
                 title: format!("{}: {} alert", alert.model, alert.signal.name()),
-                detail: alert.message.clone(),
+                detail: columns::event_detail(alert),
                 path: String::new(),
                 records: Vec::new(),
                 warnings: Vec::new(),

@@ -77,3 +77,45 @@ fn alert_for(history: &History, signal: AlertSignal, columns: &[ColumnDrift], no
         columns: names,
     })
 }
+
+/// What an event says of an alert. Events go to webhooks, and the message for columns quotes values of requests: a quantile is one
+/// request's number, and a frequent text may be one person's address. So an event only names the columns.
+pub(super) fn event_detail(alert: &Alert) -> String {
+    if alert.columns.is_empty() {
+        return alert.message.clone();
+    }
+    let named = Vec::from_iter(alert.columns.iter().take(DESCRIBED_MAX).map(String::as_str)).join(", ");
+    let more = match alert.columns.len().saturating_sub(DESCRIBED_MAX) {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    format!("drift in {named}{more}; `fieldmark feedback show` has the details")
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_protocol::id::ContentHash;
+
+    use super::*;
+
+    #[test]
+    fn an_event_names_the_columns_and_quotes_no_value() {
+        let mut alert = Alert {
+            id: ContentHash::of(b"alert"),
+            model: "churn@1.0.0".to_owned(),
+            signal: AlertSignal::InputDrift,
+            message: "drift in email: the fraction equal to 'ann@example.org' rose".to_owned(),
+            baseline: 0.0,
+            value: 0.5,
+            since_ms: 1,
+            raised_at_ms: 2,
+            columns: vec!["age".to_owned(), "email".to_owned()],
+        };
+        assert_eq!(
+            event_detail(&alert),
+            "drift in age, email; `fieldmark feedback show` has the details"
+        );
+        alert.columns.clear();
+        assert_eq!(event_detail(&alert), alert.message);
+    }
+}

@@ -10,7 +10,7 @@ use super::Value;
 
 /// The most values of a column that are conditions of their own.
 const FREQUENT_MAX: usize = 24;
-/// How often such a value must occur. An alert quotes it, so it must not be that of a single request.
+/// How often such a value must occur. A report quotes it.
 const OCCURRENCES_MIN: usize = 10;
 /// A longer text is compared by its hash, and never quoted.
 const QUOTED_BYTES_MAX: usize = 64;
