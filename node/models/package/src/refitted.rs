@@ -1,10 +1,13 @@
 //! The mark of a model that was refitted on private records: `refitted` and `refitted_from` in `[model]` of its manifest.
 //!
 //! Whatever copies or derives a package keeps those keys. An export has no manifest, so it gets a [`NOTICE_FILE`], and an import takes
-//! the mark from either. `docs/explanation/privacy-series.md` explains what follows from them.
+//! the mark from either, or from the end of a table model's ONNX file.
+//! `docs/explanation/privacy-series.md` explains what follows from them.
 
 mod write;
 
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 use fieldmark_protocol::RecordId;
@@ -20,6 +23,9 @@ pub use write::{Parameters, write};
 pub const NOTICE_FILE: &str = "REFITTED.txt";
 /// A model's file, its directory, and the package or export that has this directory.
 const ENCLOSING_MAX: usize = 3;
+/// What a refitted graph ends with, so that a copy of the file alone is recognised: `ModelProto.doc_string`, which is field 6, with
+/// 39 bytes. Of several such fields, the last counts.
+const GRAPH_MARK: &[u8; 41] = b"\x32\x27Refitted on private records (Fieldmark)";
 
 impl Package {
     /// The warning for whoever passes its files on, if it is refitted.
@@ -52,10 +58,17 @@ pub fn mark(manifest: &str, release: Option<RecordId>) -> Result<String, Manifes
     Ok(document.to_string())
 }
 
-/// The manifest of a package that is imported `from` a path, marked if that is in a refitted package or in its export.
+/// The manifest of a package that is imported `from` a path, marked if that is in a refitted package or in its export, links
+/// to a file there, or is a refitted graph.
 pub(crate) fn inherit(manifest: String, from: &Path) -> Result<String, ManifestError> {
     let from = std::path::absolute(from).unwrap_or_else(|_| from.to_owned());
-    for directory in from.ancestors().take(ENCLOSING_MAX) {
+    let target = from.canonicalize().unwrap_or_else(|_| from.clone());
+    // What precedes `..` does not enclose the model.
+    let stated = from.ancestors().take_while(|path| !path.ends_with(".."));
+    for directory in stated
+        .take(ENCLOSING_MAX)
+        .chain(target.ancestors().take(ENCLOSING_MAX))
+    {
         let text = files::read_text(&directory.join(MANIFEST_FILE)).ok();
         let source = text.and_then(|text| Manifest::parse(&text).ok());
         if let Some(source) = source.filter(Manifest::is_refitted) {
@@ -65,7 +78,18 @@ pub(crate) fn inherit(manifest: String, from: &Path) -> Result<String, ManifestE
             return mark(&manifest, None);
         }
     }
+    if ends_with_mark(&target).unwrap_or(false) {
+        return mark(&manifest, None);
+    }
     Ok(manifest)
+}
+
+fn ends_with_mark(path: &Path) -> io::Result<bool> {
+    let (mut file, mut end) = (File::open(path)?, *GRAPH_MARK);
+    let start = file.metadata()?.len().saturating_sub(end.len() as u64);
+    file.seek(SeekFrom::Start(start))?;
+    file.read_exact(&mut end)?;
+    Ok(end == *GRAPH_MARK)
 }
 
 #[cfg(test)]
@@ -107,6 +131,27 @@ mod tests {
             let manifest = Manifest::parse(&imported(from)).unwrap();
             assert_eq!(manifest.model.refitted_from, published, "{from}");
         }
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn an_import_follows_links_and_recognises_a_copied_graph() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        let is_marked = |from: &str| inherit(PARENT.to_owned(), &path(from)).unwrap() != PARENT;
+        std::fs::create_dir(path("own")).unwrap();
+        std::fs::write(path("own").join(MANIFEST_FILE), mark(PARENT, None).unwrap()).unwrap();
+        for name in ["own/model.onnx", "other.onnx"] {
+            std::fs::write(path(name), PARENT).unwrap();
+        }
+        std::os::unix::fs::symlink(path("own/model.onnx"), path("latest.onnx")).unwrap();
+        std::fs::write(
+            path("copy.onnx"),
+            [PARENT.as_bytes(), GRAPH_MARK.as_slice()].concat(),
+        )
+        .unwrap();
+        assert!(is_marked("latest.onnx") && is_marked("copy.onnx"));
+        assert!(!is_marked("other.onnx") && !is_marked("own/../other.onnx"));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::{CARD_FILE, HEAD_FILE, MANIFEST_FILE};
 use toml_edit::{DocumentMut, Item, value};
 
-use super::mark;
+use super::{GRAPH_MARK, mark};
 use crate::head::{self, REFITTED, place_others, write_atomically};
 use crate::last_layer::Place;
 use crate::{Package, PackageError, files};
@@ -45,7 +45,10 @@ pub fn write(
         (CARD_FILE, card.into_bytes()),
     ];
     match parameters {
-        Parameters::Graph(graph) => written.push((package.manifest.model.artifact.as_str(), graph.to_vec())),
+        Parameters::Graph(graph) => written.push((
+            package.manifest.model.artifact.as_str(),
+            [graph, GRAPH_MARK.as_slice()].concat(),
+        )),
         Parameters::Head(own) => written.push((HEAD_FILE, head::encode(own))),
         Parameters::Layer(..) => {}
     }

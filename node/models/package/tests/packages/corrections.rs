@@ -270,6 +270,9 @@ async fn a_refitted_graph_keeps_its_interface_and_predicts_as_the_fit() {
         let written = Package::read(&out).unwrap();
         assert!(written.private_data_refusal().is_some());
         assert_eq!(written.manifest().inputs, package.manifest().inputs);
+        // The encoders decide how requests are stored, so they must have no category of the private rows.
+        let encoders = |own: &Package| inspect::encoders(&own.folder().join(&own.manifest().model.artifact));
+        assert_eq!(encoders(&written), encoders(&package), "{fixture}");
 
         let after = run(&written, &signature).await;
         for (old, new) in before.iter().zip(&after) {
