@@ -4,6 +4,7 @@
 pub(super) mod check;
 mod export;
 mod first_window;
+pub(super) mod hints;
 mod import;
 pub(super) mod intake;
 mod labelling;

@@ -20,6 +20,10 @@ use crate::args::{self, Global};
 use crate::output::{Output, add_field};
 use crate::text;
 
+/// How to upgrade from an earlier refit, whose directory is left as it is.
+const REPLACING: &str = "\nTo upgrade a server of an earlier refit, restart it with that command. Clients keep the model's name, and \
+                         the earlier directory remains for a rollback.";
+
 /// What a command wants refitted.
 pub(super) struct Job<'a> {
     pub(super) runner: &'a RunnerArgs,
@@ -113,6 +117,11 @@ impl Job<'_> {
         if let Some(directory) = &directory {
             add_field(&mut value, "package", absolute(directory)?.to_string_lossy());
             text += &format!("\n{}\n\n{}", report.reason, next_step(directory));
+            if matches!(destination, Destination::Default)
+                && !directory.to_string_lossy().ends_with("-refitted")
+            {
+                text += REPLACING;
+            }
         }
         Ok((value, text))
     }

@@ -158,13 +158,15 @@ impl Servables {
 pub(crate) struct Models {
     servables: Servables,
     sources: BTreeMap<String, Vec<Source>>,
+    /// The names of those that are refitted, and so named after their parents.
+    refitted: Vec<String>,
 }
 
 impl Models {
     /// Finds every model that the user named, and reads what it is called.
     pub(crate) fn find(named: &[String], servables: Servables, out: &Output) -> anyhow::Result<Self> {
         let mut sources: BTreeMap<String, Vec<Source>> = BTreeMap::new();
-        let mut titles = Vec::new();
+        let (mut titles, mut refitted) = (Vec::new(), Vec::new());
         for named in named {
             let source = Source::of(&servables.global, &servables.runner, named, out)?;
             let package = Package::read(&source.folder(&servables.global)?)?;
@@ -176,9 +178,14 @@ impl Models {
             }
             let name = title.split('@').next().unwrap_or_default().to_owned();
             titles.push(title);
+            refitted.extend(package.manifest().is_refitted().then(|| name.clone()));
             sources.entry(name).or_default().push(source);
         }
-        Ok(Self { servables, sources })
+        Ok(Self {
+            servables,
+            sources,
+            refitted,
+        })
     }
 
     /// Has a running node keep the releases that it has only cached.
@@ -195,14 +202,14 @@ impl Models {
         Ok(())
     }
 
-    /// The names of the models that are releases.
-    pub(crate) fn released(&self) -> impl Iterator<Item = &str> {
+    /// The names of the models whose requests a series can take: releases, and refitted models.
+    pub(crate) fn reportable(&self) -> impl Iterator<Item = &str> {
         let is_release = |source: &Source| matches!(source, Source::Release(_));
-        let released = self
+        let reportable = self
             .sources
             .iter()
-            .filter(move |(_, sources)| sources.iter().any(is_release));
-        released.map(|(name, _)| name.as_str())
+            .filter(move |(name, sources)| sources.iter().any(is_release) || self.refitted.contains(*name));
+        reportable.map(|(name, _)| name.as_str())
     }
 }
 

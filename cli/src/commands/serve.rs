@@ -85,7 +85,7 @@ pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Resu
     Ok(())
 }
 
-/// Finds the models that the user named, and mentions the open series of those that are releases.
+/// Finds the models that the user named, and mentions the open series of those that are releases or refitted.
 fn find(
     global: &Global,
     args: &Serve,
@@ -110,7 +110,7 @@ fn find(
     models.keep(out)?;
     spinner.finish_and_clear();
     for line in models
-        .released()
+        .reportable()
         .flat_map(|name| super::feedback::open_series(global, name))
     {
         out.note(&line);

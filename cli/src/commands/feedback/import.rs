@@ -104,6 +104,11 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         || outcome_text(&outcome, empty),
     )?;
     warn(&outcome, out);
+    if outcome.accepted > 0 && args.label.is_some() && !args.dry_run {
+        for line in super::hints::after_labels(global, args.model.as_deref()) {
+            out.note(&line);
+        }
+    }
     verdict(global, args, &outcome, out)
 }
 

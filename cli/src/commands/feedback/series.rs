@@ -180,7 +180,9 @@ pub(super) fn report(global: &Global, reference: &str, out: &Output) -> anyhow::
             report.series,
             text::when(report.starts_at_ms)
         )
-    })
+    })?;
+    out.note("Labelled requests can also train a better version; `fieldmark campaign list` shows who asks for that.");
+    Ok(())
 }
 
 /// `feedback next`

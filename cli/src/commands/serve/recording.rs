@@ -42,6 +42,8 @@ const BUSY_PAUSE: Duration = Duration::from_secs(5);
 /// When labels that could not be queued are worth another try.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 const DAY_MS: u64 = 86_400_000;
+const IMPORT_HINT: &str = "\n\nAdd labels that arrive later, by request id, with:\n  \
+                           fieldmark feedback import FILE --id ID_COLUMN --label LABEL_COLUMN";
 
 /// What all recorded models of a server share.
 #[derive(Debug)]
@@ -344,7 +346,11 @@ impl Summary {
             ("node", node),
             ("labels", self.mapping.describe().concat()),
         ];
-        text::fields(&rows)
+        let hint = match self.storage {
+            Storage::Local { .. } => IMPORT_HINT,
+            Storage::Remote { .. } => "",
+        };
+        text::fields(&rows) + hint
     }
 
     /// Where records are stored, for how long, and what happens without the node.
