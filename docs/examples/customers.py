@@ -1,6 +1,7 @@
 """Writes a saved churn model and three companies' labelled synthetic customers for docs/tutorials/researcher.md.
 
-The model has never seen a fibre customer, and those are the most likely to leave.
+The model has never seen a fibre customer, and those are the most likely to leave. For the README, the company acme also gets
+100 other customers, and the same pipeline fitted on those alone.
 
 Usage: python3 customers.py DIRECTORY
 """
@@ -11,6 +12,7 @@ from pathlib import Path
 import joblib
 import numpy as np
 import pandas as pd
+from sklearn.base import clone
 from sklearn.compose import make_column_transformer
 from sklearn.linear_model import LogisticRegression
 from sklearn.pipeline import make_pipeline
@@ -44,6 +46,10 @@ def main(out: Path) -> None:
 
     for company in ["acme", "globex", "initech"]:
         customers(1000, ["dsl", "cable", "fibre"]).to_csv(out / company / "customers.csv", index=False)
+
+    sample = customers(100, ["dsl", "cable", "fibre"])
+    sample.to_csv(out / "acme/sample.csv", index=False)
+    joblib.dump(clone(model).fit(sample.drop(columns="label"), sample.label), out / "acme/own.joblib")
 
 
 if __name__ == "__main__":

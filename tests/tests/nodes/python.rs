@@ -43,7 +43,7 @@ pub(crate) fn python(programs: &Programs, folder: &Path, packages: &Path) -> Res
 }
 
 /// Runs a program to its end, which must be a good one.
-fn succeed(command: &mut Command) -> Result<()> {
+pub(crate) fn succeed(command: &mut Command) -> Result<()> {
     let done = command.output().context("cannot start python3")?;
     let (said, errors) = (
         String::from_utf8_lossy(&done.stdout),

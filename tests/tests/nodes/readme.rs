@@ -1,5 +1,7 @@
 //! The README's example, pasted into a shell in a clone of the repository.
 
+mod company;
+
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -30,9 +32,12 @@ fn blocks<'p>(page: &'p str, language: &str) -> Vec<&'p str> {
 
 /// Checks that the example printed each line of output that the README shows, up to its first noisy number.
 fn check_shown(readme: &str, stdout: &str) -> Result<()> {
-    let [finding, gains] = blocks(readme, "text\n")[..] else {
-        bail!("the README should show a finding and a better version");
+    let [finding, gains, refit] = blocks(readme, "text\n")[..] else {
+        bail!("the README should show a finding, a better version and a refit");
     };
+    // A refit has no noise, but its last digits may depend on the CPU.
+    let heading = refit.lines().next().context("the README shows no refit")?;
+    ensure!(stdout.contains(heading), "no '{heading}' in {stdout}");
     let (condition, _) = finding.split_once(" (").context("the README shows no finding")?;
     ensure!(stdout.contains(condition), "no '{condition}' in {stdout}");
     let (verdict, _) = gains.split_once(": ").context("the README shows no verdict")?;
