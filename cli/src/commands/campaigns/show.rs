@@ -145,9 +145,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     if let Some(next) = next_command(&found).filter(|_| local.is_none()) {
         out.note(&text::plain(&next));
     }
-    if let Some(hint) = crate::commands::feedback::hints::after_campaign(global, campaign) {
-        out.note(&hint);
-    }
+    crate::commands::feedback::hints::after_campaign(global, campaign, out);
     Ok(())
 }
 

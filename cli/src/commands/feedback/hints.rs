@@ -9,6 +9,7 @@ use fieldmark_node_core::served::traffic;
 use fieldmark_results::shell_quoted;
 
 use crate::args::Global;
+use crate::output::Output;
 use crate::text;
 
 /// The names of the models with stored requests, or of those that `only` selects. On any error there are none.
@@ -22,23 +23,31 @@ fn names(global: &Global, only: Option<&str>) -> BTreeSet<String> {
         .collect()
 }
 
-/// The hints after an import of labels, if only one model can have received them.
-pub(super) fn after_labels(global: &Global, model: Option<&str>) -> Vec<String> {
+/// Prints the hints after an import of labels, if only one model can have received them.
+pub(super) fn after_labels(global: &Global, model: Option<&str>, out: &Output) {
     let names = names(global, model);
     let Some(name) = names.first().filter(|_| names.len() == 1) else {
-        return Vec::new();
+        return;
     };
-    let mut lines = vec![text::plain(&format!(
+    out.note(&text::plain(&format!(
         "See the scores with `fieldmark feedback show {}`.",
         shell_quoted(name)
-    ))];
-    lines.extend(super::open_series(global, name));
-    lines
+    )));
+    for line in super::open_series(global, name) {
+        out.note(&line);
+    }
+}
+
+/// Prints what to do with the labelled requests once a campaign has finished.
+pub(in crate::commands) fn after_campaign(global: &Global, campaign: &CampaignSummary, out: &Output) {
+    if let Some(hint) = refit_hint(global, campaign) {
+        out.note(&hint);
+    }
 }
 
 /// The hint to refit the result of a finished improvement, or else its parent, if this node has requests to that model. `refit`
 /// also compares the versions on records that the campaign did not train on, which `evaluate` would not.
-pub(in crate::commands) fn after_campaign(global: &Global, campaign: &CampaignSummary) -> Option<String> {
+fn refit_hint(global: &Global, campaign: &CampaignSummary) -> Option<String> {
     if campaign.stage != "finished" || !campaign.method().is_improvement() {
         return None;
     }

@@ -105,9 +105,7 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
     )?;
     warn(&outcome, out);
     if outcome.accepted > 0 && args.label.is_some() && !args.dry_run {
-        for line in super::hints::after_labels(global, args.model.as_deref()) {
-            out.note(&line);
-        }
+        super::hints::after_labels(global, args.model.as_deref(), out);
     }
     verdict(global, args, &outcome, out)
 }
