@@ -149,6 +149,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     if let Some(next) = offer.or_else(|| next_command(&found)).filter(|_| local.is_none()) {
         out.note(&text::plain(&next));
     }
+    crate::commands::feedback::hints::after_campaign(global, campaign, out);
     Ok(())
 }
 

@@ -104,6 +104,9 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         || outcome_text(&outcome, empty),
     )?;
     warn(&outcome, out);
+    if outcome.accepted > 0 && args.label.is_some() && !args.dry_run {
+        super::hints::after_labels(global, args.model.as_deref(), out);
+    }
     verdict(global, args, &outcome, out)
 }
 
