@@ -26,11 +26,13 @@ impl Histogram {
     }
 
     pub(super) fn add_past(&mut self, steps: &BTreeMap<u16, u64>) {
-        super::merge(&mut self.counts, steps.clone());
+        for (step, count) in steps {
+            *self.counts.entry(*step).or_default() += count;
+        }
     }
 
     pub(super) fn merge(&mut self, other: Self) {
-        super::merge(&mut self.counts, other.counts);
+        self.add_past(&other.counts);
         self.of_persons.extend(other.of_persons);
     }
 

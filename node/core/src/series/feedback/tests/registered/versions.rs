@@ -241,7 +241,7 @@ fn a_join_says_that_an_open_version_window_gets_a_report() {
 fn the_default_loop_needs_a_budget_of_six() {
     assert_eq!(
         loop_budget(2.0, 1e-6, VERSION_WINDOWS_DEFAULT),
-        Some(crate::series::snapshots::TRAFFIC_EPSILON_DEFAULT)
+        Some(snapshots::TRAFFIC_EPSILON_DEFAULT)
     );
     assert_eq!(loop_budget(f64::NAN, 1e-6, 1), None);
 }
