@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use fieldmark_api::datasets::is_traffic_snapshot;
 use fieldmark_fl::budget::Filter;
 use fieldmark_fl::privacy::Relation;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
@@ -260,7 +261,11 @@ impl Entering<'_> {
         } = self.dataset;
         let mut related = datasets_ever(store)?;
         let is_named = datasets::dataset(store, name)?;
-        related.retain(|known| is_named.as_ref() == Some(known) || known.version == *version);
+        // The snapshots of a model's traffic are one dataset, also after a removal.
+        let is_earlier = |known: &Dataset| known.name == *name && is_traffic_snapshot(known);
+        related.retain(|known| {
+            is_named.as_ref() == Some(known) || known.version == *version || is_earlier(known)
+        });
         let mut sources = or_refuse!(budgets::closed(datasets::overlapping_sources(
             store,
             self.sketch

@@ -20,8 +20,8 @@ use super::contributor::{self, State};
 use super::feedback::{self, Enrolment};
 use crate::kernel::context::{Checked, Context, or_refuse, refuse, refuse_with};
 use crate::privacy::datasets::{self, Declaration};
-use crate::privacy::populations;
 use crate::privacy::sharing::{self, Pair};
+use crate::privacy::{generations, populations};
 use crate::served::report::is_named;
 use crate::served::{self, request_pool};
 
@@ -50,7 +50,13 @@ pub enum Unit {
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn default_unit(store: &dyn Read, dataset: &str, counts_requests: bool) -> Result<Unit, StoreError> {
-    let counts_requests = match datasets::declared(store, dataset)? {
+    let mut removed = snapshots(store)?;
+    removed.retain(|own| own.dataset == dataset);
+    let removed = removed
+        .into_iter()
+        .max_by_key(|own| (own.has_persons, own.no_population));
+    let registered = datasets::declared(store, dataset)?;
+    let counts_requests = match registered.as_ref().map(Account::from).or(removed) {
         Some(last) if last.has_persons => return Ok(Unit::Persons),
         Some(last) if last.no_population => return Ok(Unit::Requests),
         Some(_) => true,
@@ -99,7 +105,7 @@ impl From<&Declaration> for Account {
     }
 }
 
-/// Refuses a join with a snapshot if a series on its traffic has a budget that it cannot share.
+/// Refuses a join with a snapshot if an earlier one, or a series on its traffic, has a budget that it cannot share.
 pub(super) fn check_dataset(store: &dyn Read, data: &Declaration, is_distinct: bool) -> Checked<()> {
     if !is_traffic_dataset(&data.name) {
         return Ok(Ok(()));
@@ -108,10 +114,41 @@ pub(super) fn check_dataset(store: &dyn Read, data: &Declaration, is_distinct: b
         let message = "this dataset consists of requests, so it cannot be distinct from the traffic; omit that statement";
         return refuse("invalid", message);
     }
+    or_refuse!(keeps_budget(store, data)?);
     for series in series_of(store, &data.name)? {
         or_refuse!(have_one_budget(store, &Account::from(data), &series)?);
     }
     Ok(Ok(()))
+}
+
+/// Refuses another source or population than the one that paid for an earlier snapshot, which erasing any request removes.
+fn keeps_budget(store: &dyn Read, data: &Declaration) -> Checked<()> {
+    let generations = or_refuse!(generations::related(store, &data.name, &[])?);
+    let is_other = |own: &Account| {
+        // A source without persons joins the population with its spending.
+        let is_carried = data.has_persons && !own.has_persons;
+        own.dataset == data.name
+            && own.source != data.source
+            && !is_carried
+            && !generations.contains(&own.source)
+    };
+    let Some(earlier) = charged(store)?.into_iter().find(is_other) else {
+        return Ok(Ok(()));
+    };
+    let (kind, source) = (
+        if earlier.has_persons {
+            "population"
+        } else {
+            "source"
+        },
+        earlier.source,
+    );
+    let message = format!(
+        "an earlier snapshot of this traffic was charged to {kind} '{source}', so its requests would get a second budget in '{}'; \
+         join with --dataset feedback:MODEL --{kind} {source}",
+        data.source
+    );
+    refuse("conflict", message)
 }
 
 /// The same for the join of a series.
@@ -226,17 +263,41 @@ fn have_one_budget(store: &dyn Read, snapshot: &Account, series: &Account) -> Ch
     refuse_with("conflict", conflict(cause), Remedy::ChoosePopulation)
 }
 
-/// The registered snapshots, and the removed ones without persons that have spent anything.
+/// The registered snapshots, and the earlier ones that were charged.
 fn snapshots(store: &dyn Read) -> Result<Vec<Account>, StoreError> {
+    let mut registered = datasets::declarations(store)?;
+    registered.retain(|data| is_traffic_dataset(&data.name));
+    Ok(registered
+        .iter()
+        .map(Account::from)
+        .chain(charged(store)?)
+        .collect())
+}
+
+/// What has paid for snapshots, including removed ones. Of those with persons, only their reports remain.
+fn charged(store: &dyn Read) -> Result<Vec<Account>, StoreError> {
     let mut found = Vec::new();
     for data in populations::datasets_ever(store)? {
         let data = data.declaration();
-        if is_traffic_dataset(&data.name) {
-            let is_registered = datasets::declared(store, &data.name)?.as_ref() == Some(&data);
-            let spent = sharing::spent(store, &data.source)?;
-            if is_registered || !spent.is_ok_and(|spent| spent == Rho::ZERO) {
-                found.push(Account::from(&data));
-            }
+        if is_traffic_dataset(&data.name)
+            && !data.has_persons
+            && !sharing::spent(store, &data.source)?.is_ok_and(|spent| spent == Rho::ZERO)
+        {
+            found.push(Account::from(&data));
+        }
+    }
+    for own in contributor::contributions(store)? {
+        let is_known = |known: &Account| known.dataset == own.dataset && known.source == own.source;
+        if is_traffic_dataset(&own.dataset)
+            && !matches!(own.state, State::Joined | State::Failed)
+            && !found.iter().any(is_known)
+        {
+            found.push(Account {
+                dataset: own.dataset,
+                source: own.source,
+                has_persons: own.is_per_person,
+                no_population: false,
+            });
         }
     }
     Ok(found)

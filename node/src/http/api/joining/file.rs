@@ -58,9 +58,11 @@ fn unread(store: &dyn Read, task: &Task, add: &AddDataset) -> Result<Dataset, Fa
         true => populations::choose(store, &add.name, add.population.clone())?.ok(),
         false => None,
     };
+    // A new version stays in the source of the last one.
+    let known = datasets::declared(store, &add.name)?.map(|known| known.source);
     Ok(Dataset {
         name: add.name.clone(),
-        source: (population.or_else(|| add.source.clone())).unwrap_or_else(|| add.name.clone()),
+        source: (population.or_else(|| add.source.clone()).or(known)).unwrap_or_else(|| add.name.clone()),
         version: "described".to_owned(),
         path: add.path.to_string_lossy().into_owned(),
         slices: task.statistics.slices.clone(),

@@ -1,6 +1,11 @@
 //! Joins with a snapshot of the traffic `other`, which the series reports although neither task measures that model.
 
+use fieldmark_api::datasets::traffic_file;
+use fieldmark_api::persons::DatasetPersons;
+
 use super::*;
+use crate::privacy::populations;
+use crate::series::snapshots::{Unit, default_unit};
 
 const SNAPSHOT: &str = "traffic.other";
 const KINDS_WITH_SNAPSHOT: [&str; 3] = ["single", "challenge", "campaign"];
@@ -15,7 +20,10 @@ fn reporting(model: &str, population: Option<&str>) -> Source {
 
 fn take_snapshot(both: &mut Both, version: &str, epsilon: f64) {
     let command = PrivacyCommand::AddVersion {
-        dataset: data(SNAPSHOT, version),
+        dataset: Dataset {
+            path: traffic_file(SNAPSHOT),
+            ..data(SNAPSHOT, version)
+        },
         sketch: DatasetSketch::default(),
         budget: budget(epsilon),
         renewal: Renewal::default(),
@@ -102,4 +110,65 @@ fn a_series_with_persons_and_a_snapshot_without_are_refused() {
         Some(&Remedy::ChoosePopulation),
         "{refusal:?}"
     );
+}
+
+/// A company whose snapshot was reported at the cost of `source`, and then removed.
+fn with_removed(source: &str, is_per_person: bool) -> Both {
+    let mut both = with_snapshot("single", 20.0);
+    both.node.join(both.dataset.clone()).unwrap();
+    let mut own = contributor::contributions(both.node.store()).unwrap().remove(0);
+    own.state = State::Counted;
+    own.source = source.to_owned();
+    own.is_per_person = is_per_person;
+    let (mut store, mut writes) = (both.node.store().clone(), Batch::new());
+    own.put(&mut writes);
+    store.commit(&writes).unwrap();
+    both.node.start_from(store);
+    let remove = PrivacyCommand::RemoveDataset(SNAPSHOT.into());
+    both.node.command(Command::Privacy(remove)).unwrap();
+    both
+}
+
+#[test]
+fn removing_a_snapshot_keeps_its_unit_and_opens_no_second_budget() {
+    for (is_per_person, unit, fix) in [
+        (false, Unit::FirstOfPerson, "--source customers"),
+        (true, Unit::Persons, "--population customers"),
+    ] {
+        let mut both = with_removed("customers", is_per_person);
+        assert_eq!(default_unit(both.node.store(), SNAPSHOT, false).unwrap(), unit);
+        take_snapshot(&mut both, "tuesday", 20.0);
+        let refusal = both.node.join(both.dataset.clone()).unwrap_err();
+        assert!(refusal.message.ends_with(fix), "{refusal:?}");
+    }
+}
+
+#[test]
+fn a_series_cannot_leave_the_population_of_a_removed_snapshot() {
+    let mut both = with_removed("customers", true);
+    both.traffic.source = Source::Traffic(Box::new(TrafficChoice {
+        traffic: vec!["other".to_owned()],
+        no_population: true,
+        ..TrafficChoice::default()
+    }));
+    let refusal = both.node.join(both.traffic.clone()).unwrap_err();
+    assert!(refusal.message.contains("two budgets"), "{refusal:?}");
+}
+
+#[test]
+fn the_source_of_a_removed_snapshot_joins_the_population_of_the_next() {
+    let mut both = with_removed(SNAPSHOT, false);
+    let open = PrivacyCommand::OpenPopulation {
+        dataset: Dataset {
+            source: "customers".into(),
+            persons: Some(DatasetPersons::default()),
+            ..data(SNAPSHOT, "tuesday")
+        },
+        sketch: DatasetSketch::default(),
+        budget: budget(8.0),
+        period: None,
+    };
+    both.node.command(Command::Privacy(open)).unwrap();
+    let joined = populations::joined(both.node.store(), SNAPSHOT).unwrap();
+    assert_eq!(joined.as_deref(), Some("customers"));
 }
