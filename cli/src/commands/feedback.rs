@@ -248,8 +248,9 @@ fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
     let mut ids = ids.to_vec();
     resolve_images(global, Path::new(""), &mut ids);
     let client = Client::connect(global)?;
-    let erased = client.post::<ErasedRequests>("served/erase", &EraseRequests { ids })?;
-    snapshots::remove_idle(&client, out)?;
+    let erased = snapshots::erasing(&client, out, || {
+        client.post::<ErasedRequests>("served/erase", &EraseRequests { ids })
+    })?;
     out.result(&erased, || {
         let count = usize::try_from(erased.forgotten).unwrap_or(usize::MAX);
         let mut lines = vec![format!("erased {}", text::plural(count, "prediction"))];
@@ -269,8 +270,9 @@ fn prune(global: &Global, days: u32, out: &Output) -> anyhow::Result<()> {
         _ => now_ms().saturating_sub(u64::from(days) * 86_400_000),
     };
     let client = Client::connect(global)?;
-    let answer = client.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
-    snapshots::remove_idle(&client, out)?;
+    let answer = snapshots::erasing(&client, out, || {
+        client.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })
+    })?;
     out.result(&answer, || format!("deleted {} predictions\n", answer.forgotten))
 }
 

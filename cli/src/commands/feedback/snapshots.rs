@@ -1,16 +1,16 @@
-//! Snapshots of traffic outside a join: the hint that offers one to a campaign, and their removal with the requests.
+//! Snapshots of traffic outside a join: the hint that offers one to a campaign, and the notes on their removal with the requests.
 
 use fieldmark_api::campaigns::{CampaignSummary, Campaigns};
-use fieldmark_api::datasets::{Dataset, Datasets, is_traffic_snapshot};
+use fieldmark_api::datasets::{Datasets, is_traffic_snapshot};
 use fieldmark_api::joins::sufficient_limit;
-use fieldmark_node::services::traffic::dataset::{PREFIX, remove_stale};
+use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_node_core::series::join::resolve::{LIMIT_DEFAULT, MARGIN};
 use fieldmark_node_core::served::report::is_named;
 use fieldmark_node_core::served::traffic;
 use fieldmark_results::shell_quoted;
 
 use crate::args::Global;
-use crate::client::{Client, encoded};
+use crate::client::Client;
 use crate::output::Output;
 use crate::text;
 
@@ -52,22 +52,32 @@ pub(in crate::commands) fn offers(global: &Global, found: &Campaigns) -> String 
     hints.flat_map(|hint| ["\n\n".to_owned(), hint]).collect()
 }
 
-/// Removes the snapshots of traffic that no task uses, because they may hold erased requests, and warns of the others.
-pub(super) fn remove_idle(client: &Client, out: &Output) -> anyhow::Result<()> {
-    remove_stale(client.home());
-    let Datasets { datasets, in_use, .. } = client.get::<Datasets>("datasets")?.into_read();
-    for Dataset { name, .. } in datasets.iter().filter(|data| is_traffic_snapshot(data)) {
-        if in_use.as_ref().is_none_or(|names| names.contains(name)) {
-            out.warning(&format!(
-                "dataset '{name}' is a snapshot of traffic that a task still uses, and may hold these requests; to erase it, leave \
-                 what `fieldmark consents` lists for it, and run `fieldmark data remove {name}`"
-            ));
-        } else {
-            client.delete::<Dataset>(&format!("datasets/{}", encoded(name)))?;
-            out.note(&format!(
-                "removed dataset '{name}', a snapshot of traffic; what it has spent stays spent"
-            ));
-        }
+/// Runs a request that erases traffic, and prints which snapshots the node has removed with it, and which it has kept.
+pub(super) fn erasing<T>(
+    client: &Client,
+    out: &Output,
+    erase: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let before = registered(client)?;
+    let erased = erase()?;
+    let kept = registered(client)?;
+    for name in before.iter().filter(|name| !kept.contains(name)) {
+        out.note(&format!(
+            "removed dataset '{name}', a snapshot of traffic; what it has spent stays spent"
+        ));
     }
-    Ok(())
+    for name in &kept {
+        out.warning(&format!(
+            "dataset '{name}' is a snapshot of traffic that a task still uses, and may hold these requests; to erase it, leave \
+             what `fieldmark consents` lists for it, and run `fieldmark data remove {name}`"
+        ));
+    }
+    Ok(erased)
+}
+
+/// The names of the registered snapshots.
+fn registered(client: &Client) -> anyhow::Result<Vec<String>> {
+    let Datasets { datasets, .. } = client.get::<Datasets>("datasets")?.into_read();
+    let snapshots = datasets.into_iter().filter(is_traffic_snapshot);
+    Ok(snapshots.map(|data| data.name).collect())
 }

@@ -9,7 +9,9 @@ mod unit;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::approvals::ApprovalState;
-use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetColumn, DatasetViews, Datasets};
+use fieldmark_api::datasets::{
+    AddDataset, AddedDataset, DatasetColumn, DatasetViews, Datasets, is_traffic_snapshot,
+};
 use fieldmark_node_core::io::{CommandError, Dataset, DatasetSketch, PrivacyCommand, SourceBudget};
 use fieldmark_node_core::privacy::persons::Population;
 use fieldmark_node_core::series::{approval, consent, contributor};
@@ -27,7 +29,7 @@ use crate::private_eval::availability;
 use crate::services::disclosure;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
-use crate::services::traffic::dataset::{export, pooled};
+use crate::services::traffic::dataset::{export, pooled, remove_stale};
 use crate::services::turns::Work;
 
 /// Lists the private datasets registered on this node.
@@ -450,4 +452,27 @@ pub(crate) async fn remove(handle: NodeHandle, Path(name): Path<String>) -> Json
     drop(turn);
     availability::prune(&handle).await;
     removed.map(Json).ok_or_else(super::models::unexpected)
+}
+
+/// Removes the snapshots of traffic that no task uses, because they may hold erased requests. Their content decides nothing.
+pub(super) async fn remove_idle_snapshots(handle: &NodeHandle) -> Result<(), Failure> {
+    let idle = super::read_with(handle, |node, store| {
+        remove_stale(node.home.path());
+        let mut idle = datasets::datasets(store)?;
+        idle.retain(is_traffic_snapshot);
+        if !idle.is_empty() {
+            let used = in_use(store)?;
+            idle.retain(|data| !used.contains(&data.name));
+        }
+        Ok(idle)
+    })
+    .await?;
+    for data in idle {
+        match Box::pin(remove(handle.clone(), Path(data.name))).await {
+            // Another request has joined with it or removed it meanwhile.
+            Err(failure) if ["conflict", "not-found"].contains(&failure.code) => {}
+            removed => drop(removed?),
+        }
+    }
+    Ok(())
 }

@@ -75,13 +75,16 @@ pub(crate) async fn labels(
     Ok(Json(traffic::give(&handle, items).await?))
 }
 
-/// Erases requests with their inputs, responses, labels and ratings, also from the files of the store.
+/// Erases requests with their inputs, responses, labels and ratings, also from the files of the store. Removes the snapshots of
+/// traffic that no task uses; those that `GET /datasets` still lists may hold the requests.
 #[utoipa::path(post, path = "/served/erase", responses((status = OK, body = ErasedRequests), Failure))]
 pub(crate) async fn erase(
     handle: NodeHandle,
     Json(EraseRequests { ids }): Json<EraseRequests>,
 ) -> JsonResult<ErasedRequests> {
-    Ok(Json(traffic::erase(&handle, ids).await?))
+    let erased = traffic::erase(&handle, ids).await?;
+    super::datasets::remove_idle_snapshots(&handle).await?;
+    Ok(Json(erased))
 }
 
 /// The truth that stands for an answer being right or wrong.
@@ -177,13 +180,14 @@ fn about(store: &dyn Read, release: &RecordId) -> Result<(String, Vec<String>), 
     ))
 }
 
-/// Deletes the predictions served before a given time.
+/// Deletes the predictions served before a given time, and the snapshots of traffic that no task uses.
 #[utoipa::path(post, path = "/served/forget", responses((status = OK, body = ForgottenServed), Failure))]
 pub(crate) async fn forget(
     handle: NodeHandle,
     Json(ForgetServed { before_ms }): Json<ForgetServed>,
 ) -> JsonResult<ForgottenServed> {
     let forgotten = traffic::prune(&handle, before_ms).await?;
+    super::datasets::remove_idle_snapshots(&handle).await?;
     Ok(Json(ForgottenServed { forgotten }))
 }
 
