@@ -21,6 +21,9 @@ pub(super) mod storage;
 
 use storage::{Load, PoolId, Pooled, expired_before_ms};
 
+/// The longest label that waits for its request. Any class or number fits. A limit on their total would let one displace another.
+const WAITING_LABEL_BYTES_MAX: usize = 512;
+
 /// The name of the pool that takes a model's requests. All versions share one, and a refitted model has its parent's.
 ///
 /// # Errors
@@ -180,8 +183,12 @@ pub(super) fn give(
         }
     }
     let may_come = models.is_empty() || item.predicted_at_ms.is_some();
+    let is_short = item
+        .label
+        .as_ref()
+        .is_some_and(|label| label.len() <= WAITING_LABEL_BYTES_MAX);
     // A label in a logged row has the time of its prediction, and comes again with it.
-    if !is_taken && may_come && item.predicted_at_ms != Some(item.at_ms) {
+    if !is_taken && may_come && is_short && item.predicted_at_ms != Some(item.at_ms) {
         early::keep(ctx, Early::ForPool, row, item)?;
     }
     Ok(is_taken)

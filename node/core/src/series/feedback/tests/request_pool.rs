@@ -205,6 +205,16 @@ fn a_served_response_and_its_rating_are_not_kept() {
 }
 
 #[test]
+fn only_a_short_label_waits_for_a_pool() {
+    for (bytes, waits) in [(512, true), (513, false)] {
+        let mut node = Node::keeping(10, 1_000_000);
+        give(&mut node, 5, &[json!({ "id": "a", "label": "x".repeat(bytes) })]);
+        let waiting = node.store().scan_all(Column::Served, b"Er").unwrap();
+        assert_eq!(waiting.len(), usize::from(waits));
+    }
+}
+
+#[test]
 fn logging_again_takes_no_place_and_may_add_the_input() {
     let mut node = limited(Node::keeping(10, 1_000_000), 100_000);
     log(&mut node, 0..200, 1, 0);
