@@ -211,12 +211,19 @@ impl<'a> Session<'a> {
 
     /// What `--dataset` names; `None` for a join with traffic.
     fn find(&self) -> anyhow::Result<Option<Named>> {
+        let rate = self.invocation.shared.traffic_rate;
         let Some(name) = self.dataset() else {
+            let is_repeated = (self.offer.preview.standing.as_ref()).is_some_and(|own| own.dataset.is_none());
+            if rate.is_some() && (is_repeated || self.task.reports_ratings()) {
+                self.out.warning(
+                    "--traffic-rate has no effect: only the first join of a series takes stored requests, and a series of ratings \
+                     takes none",
+                );
+            }
             let note = describe_map(&self.stated_map()?);
             note.iter().for_each(|note| self.out.note(&text::plain(note)));
             return Ok(None);
         };
-        let rate = self.invocation.shared.traffic_rate;
         if let Some(model) = name.strip_prefix(PREFIX) {
             let wanted = (model, rate.unwrap_or_default());
             let (named, snapshot) =

@@ -74,6 +74,11 @@ fn the_default_budget_of_traffic_pays_for_a_series_and_a_campaign() -> Result<()
         &["challenge", "show", "sides-in-use"],
     )?;
     network.ask(ACME, "feedback join sides-in-use --force")?;
+    let again = "feedback join sides-in-use --force --traffic-rate 0.5";
+    mentions(
+        &printed(network.people.named(ACME)?, again)?,
+        &["--traffic-rate has no effect"],
+    )?;
     create_campaign(&network)?;
     let (acme, hint) = (
         network.people.named(ACME)?,
