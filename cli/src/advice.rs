@@ -41,6 +41,22 @@ pub(crate) fn advised(message: &str, remedy: Option<&Remedy>) -> String {
         Remedy::KeepSource { source } => &format!(
             "to replace the data, omit --source or set it to '{source}'; to keep both, give the new data a different --name"
         ),
+        Remedy::KeepTrafficBudget {
+            source,
+            is_population,
+        } => &format!(
+            "join with --dataset feedback:MODEL {} {}",
+            if *is_population {
+                "--population"
+            } else {
+                "--source"
+            },
+            fieldmark_results::shell_quoted(source)
+        ),
+        Remedy::LowerTrafficRate { rate } => &format!(
+            "join with --traffic-rate {}",
+            fieldmark_results::shell_quoted(rate)
+        ),
         Remedy::MapLabels { maps, unchanged } => &label_check::advice(maps, unchanged.as_ref()),
         Remedy::OmitBudget => "omit --budget and --delta",
         Remedy::AddPersons => {

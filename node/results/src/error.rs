@@ -97,6 +97,15 @@ pub enum Remedy {
     KeepSource {
         source: String,
     },
+    /// Join with the source or population that paid for an earlier snapshot of the traffic.
+    KeepTrafficBudget {
+        source: String,
+        is_population: bool,
+    },
+    /// Read only this fraction of the stored requests.
+    LowerTrafficRate {
+        rate: String,
+    },
     /// State what each label means.
     MapLabels {
         /// The plausible label maps.

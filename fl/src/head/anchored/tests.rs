@@ -1,3 +1,5 @@
+//! Tests of refitting on synthetic tables and layers.
+
 use super::layer::{self, Origin};
 use super::table::{self, Bins};
 use super::{Row, Truth};

@@ -144,11 +144,18 @@ fn keeps_budget(store: &dyn Read, data: &Declaration) -> Checked<()> {
         earlier.source,
     );
     let message = format!(
-        "an earlier snapshot of this traffic was charged to {kind} '{source}', so its requests would get a second budget in '{}'; \
-         join with --dataset feedback:MODEL --{kind} {source}",
+        "an earlier snapshot of this traffic was charged to {kind} '{source}', so its requests would get a second budget in '{}'",
         data.source
     );
-    refuse("conflict", message)
+    let is_population = earlier.has_persons;
+    refuse_with(
+        "conflict",
+        message,
+        Remedy::KeepTrafficBudget {
+            source,
+            is_population,
+        },
+    )
 }
 
 /// The same for the join of a series.

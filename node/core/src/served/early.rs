@@ -23,12 +23,12 @@ const LEAD_MS_MAX: u64 = 24 * 3_600_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Early {
-    ForStore = b'l',
-    ForWindows = b'o',
-    ForPool = b'E',
+    Store = b'l',
+    Windows = b'o',
+    Pool = b'E',
 }
 
-const ALL: [Early; 3] = [Early::ForStore, Early::ForWindows, Early::ForPool];
+const ALL: [Early; 3] = [Early::Store, Early::Windows, Early::Pool];
 
 /// The feedback on one row.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -117,7 +117,7 @@ pub(super) fn claim(
         }
         left.push(item);
     }
-    if table != Early::ForStore && classes.refitted(&ctx.view, kept.release)?.is_some() {
+    if table != Early::Store && classes.refitted(&ctx.view, kept.release)?.is_some() {
         refitted::conceal(kept);
     }
     waiting.items = left;
@@ -148,7 +148,7 @@ pub(super) fn expire(ctx: &mut Context<'_>, before_ms: u64) -> Result<usize, Sto
             .view
             .scan(Column::Served, &[table as u8, b't'], &[], AT_ONCE)?
         {
-            let is_full = table == Early::ForStore && bytes(&ctx.view, table)? > BYTES_MAX;
+            let is_full = table == Early::Store && bytes(&ctx.view, table)? > BYTES_MAX;
             if time_in(at.get(1..).unwrap_or_default()) >= before_ms && !is_full {
                 break;
             }

@@ -292,7 +292,7 @@ impl<'a> Windows<'a> {
         match place {
             Some(mut place) => {
                 if !self.takes_stored {
-                    early::claim(ctx, Early::ForWindows, &mut new.first, classes)?;
+                    early::claim(ctx, Early::Windows, &mut new.first, classes)?;
                 }
                 kept.enters = place.add(ctx, new, input).and_then(|copy| copy.enters.clone());
             }
@@ -358,7 +358,7 @@ impl<'a> Windows<'a> {
         let may_come = mark == Mark::Unknown || mark != Mark::Used && item.predicted_at_ms.is_some();
         // A label in a logged row has the time of its prediction, and comes again with it.
         if !is_taken && may_come && item.predicted_at_ms != Some(item.at_ms) && !self.series.is_empty() {
-            early::keep(ctx, Early::ForWindows, row, item)?;
+            early::keep(ctx, Early::Windows, row, item)?;
         }
         Ok(is_taken)
     }
@@ -542,7 +542,7 @@ fn repeat(
     }
     new.reused_at_ms = own.reused_at_ms.filter(|reused| *reused > at_ms);
     place.remove(ctx, |candidate| candidate.is_of(&row));
-    early::claim(ctx, Early::ForWindows, &mut new.first, classes)?;
+    early::claim(ctx, Early::Windows, &mut new.first, classes)?;
     Ok((
         true,
         place.add(ctx, new, input).and_then(|copy| copy.enters.clone()),

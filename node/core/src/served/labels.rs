@@ -90,7 +90,7 @@ pub(crate) fn give(ctx: &mut Context<'_>, given: Given, windows: &Windows<'_>) -
             Ok(found) if found.is_empty() => {
                 // The label of a logged row does not wait: its prediction has come and gone.
                 if item.predicted_at_ms != Some(item.at_ms) {
-                    early::keep(ctx, Early::ForStore, &row, item)?;
+                    early::keep(ctx, Early::Store, &row, item)?;
                 }
                 outcome.add_unknown(&item.id);
             }

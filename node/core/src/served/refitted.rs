@@ -2,7 +2,7 @@
 //! prediction, failure, drift bin, rating or mark. Its requests and their labels may.
 //!
 //! A pool takes a request only as its [`pool_copy`], and feedback as [`concealed_feedback`]. The traffic store keeps everything.
-//! `docs/explanation/privacy-series.md` has the argument.
+//! `docs/explanation/privacy-traffic.md` has the argument.
 
 use fieldmark_ledger::catalogue;
 use fieldmark_protocol::RecordId;

@@ -3,11 +3,12 @@
 //! Unlike in the traffic store, no request displaces another. A full pool keeps only the requests with smaller draws, and then refuses
 //! a reader who asks for more, so what a reader gets of one request never depends on the others. A pool holds no served response,
 //! rating, mark or label in least-confident-first order. Requests arrive only through [`super::entry`], which applies the rule for
-//! refitted models. `docs/explanation/privacy-series.md` has the argument.
+//! refitted models. `docs/explanation/privacy-traffic.md` has the argument.
 
 use fieldmark_api::traffic_rate::TrafficRate;
 use fieldmark_protocol::ServedId;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_results::Remedy;
 use fieldmark_results::traffic::{Feedback, ServedModel, is_sampled, request_row};
 
 use super::early::{self, Early};
@@ -49,9 +50,12 @@ pub fn check_rate(
     let kept = TrafficRate::halved(level.try_into().unwrap_or(u8::MAX));
     let message = format!(
         "the requests to '{name}' have exceeded half of serving.bytes_max, so the node keeps only a sample of them for private \
-         tasks; join with --traffic-rate {kept}"
+         tasks"
     );
-    Ok(Err(CommandError::new("refused", message)))
+    let rate = kept.to_string();
+    Ok(Err(
+        CommandError::new("refused", message).with(Remedy::LowerTrafficRate { rate })
+    ))
 }
 
 /// Visits the requests of a pool at a rate, in the order of their hashed ids, unless they were stored before `after_ms`. An input is
@@ -139,7 +143,7 @@ pub(super) fn offer(
         }
         old.delete(ctx)?;
     }
-    early::claim(ctx, Early::ForPool, &mut new.request, classes)?;
+    early::claim(ctx, Early::Pool, &mut new.request, classes)?;
     new.insert(ctx, input)
 }
 
@@ -189,7 +193,7 @@ pub(super) fn give(
         .is_some_and(|label| label.len() <= WAITING_LABEL_BYTES_MAX);
     // A label in a logged row has the time of its prediction, and comes again with it.
     if !is_taken && may_come && is_short && item.predicted_at_ms != Some(item.at_ms) {
-        early::keep(ctx, Early::ForPool, row, item)?;
+        early::keep(ctx, Early::Pool, row, item)?;
     }
     Ok(is_taken)
 }

@@ -2,7 +2,7 @@
 //!
 //! Whatever copies or derives a package keeps those keys. An export has no manifest, so it gets a [`NOTICE_FILE`], and an import takes
 //! the mark from either, or from the end of a table model's ONNX file.
-//! `docs/explanation/privacy-series.md` explains what follows from them.
+//! `docs/explanation/privacy-traffic.md` explains what follows from them.
 
 mod write;
 

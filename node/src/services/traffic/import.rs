@@ -432,7 +432,7 @@ fn resolve_ids(
     has_series: bool,
 ) -> Result<(), StoreError> {
     let keys = Keys::new(&home.dataset_secret);
-    let after_ms = crate::home::now_ms().saturating_sub(home.config.serving.keeping().age_ms_max);
+    let after_ms = now_ms().saturating_sub(home.config.serving.keeping().age_ms_max);
     let is_known = |item: &Feedback| -> Result<bool, StoreError> {
         let prefix = keys.prefix(&item.id);
         Ok(served::entry::has_seen(store, &prefix)?

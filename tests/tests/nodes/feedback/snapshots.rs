@@ -26,7 +26,11 @@ fn logged() -> Result<Consortium> {
         "x0,x1,label,customer\n".to_owned(),
     );
     for at in 0..REQUESTS {
-        let (x0, label) = [("0.9", "left"), ("0.1", "right")][at % 2];
+        let (x0, label) = if at % 2 == 0 {
+            ("0.9", "left")
+        } else {
+            ("0.1", "right")
+        };
         log += &format!("q{at},2024-01-01T00:00:00Z,left,{x0}{at:03},0.5{at:03},{label},c-{at}\n");
         file += &format!("{x0}7{at:03},0.4{at:03},{label},c-{at}\n");
     }

@@ -89,7 +89,7 @@ pub(super) fn event_detail(alert: &Alert) -> String {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    format!("drift in {named}{more}; `fieldmark feedback show` has the details")
+    format!("drift in {named}{more}; the report on traffic has the details")
 }
 
 #[cfg(test)]
@@ -113,7 +113,7 @@ mod tests {
         };
         assert_eq!(
             event_detail(&alert),
-            "drift in age, email; `fieldmark feedback show` has the details"
+            "drift in age, email; the report on traffic has the details"
         );
         alert.columns.clear();
         assert_eq!(event_detail(&alert), alert.message);

@@ -40,7 +40,7 @@ pub(crate) fn record(
     let samples = take_samples(ctx, &mut recorded)?;
     let models = describe(ctx, recorded.models, upload_ms.is_some(), replaces)?;
     let mut classes = Classes::new(matcher);
-    let has_early = early::bytes(&ctx.view, Early::ForStore)? > 0;
+    let has_early = early::bytes(&ctx.view, Early::Store)? > 0;
     let labels = by_row(labels);
     let mut responses = by_id(recorded.responses);
     let most = eviction::AT_ONCE + 2 * samples.len();
@@ -275,7 +275,7 @@ impl Traffic {
     ) -> Result<(), StoreError> {
         classes.malformed = 0;
         let before = kept.truth.clone();
-        self.usage.ambiguous += u64::from(early::claim(ctx, Early::ForStore, kept, classes)?);
+        self.usage.ambiguous += u64::from(early::claim(ctx, Early::Store, kept, classes)?);
         self.usage.unmatched += classes.malformed;
         if kept.truth != before {
             Unmatched::update(ctx, &kept.release, Unmatched::claim)?;

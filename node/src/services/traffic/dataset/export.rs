@@ -280,7 +280,8 @@ impl<'s> Requests<'s> {
     /// The inputs of a request, or why a table cannot hold them.
     fn inputs(&self, kept: &Prediction) -> anyhow::Result<Result<Row, &'static str>> {
         let (tensors, _) = stored(self.store, kept)?;
-        let column = |(name, cell): (String, Option<Cell>)| (name != ID).then(|| (Column::Input(name), cell));
+        let column =
+            |(name, cell): (String, Option<Cell>)| (name != ID).then_some((Column::Input(name), cell));
         if let Some(named) = tensors.as_deref().and_then(columns::of) {
             let cell =
                 |(name, text): (String, String)| (name, (!text.is_empty()).then(|| Cell::parsed(text)));

@@ -2,7 +2,7 @@
 //!
 //! The task fixes the columns, and each request is converted alone, so none changes the header or another's row. That rules out the
 //! traffic store and the parent module's `Selection`. The file lasts only for the join, because tasks read the dataset's snapshot.
-//! `docs/explanation/privacy-series.md` has the argument.
+//! `docs/explanation/privacy-traffic.md` has the argument.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

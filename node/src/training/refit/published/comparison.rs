@@ -85,7 +85,7 @@ impl Candidates<'_> {
             has_few_events: classes == 2 && positives.min(records.len() - positives) < EVENTS_MIN,
             ..Scores::default()
         };
-        scores.fill(&tally.compare(*first), &pairs).ok_or_else(|| {
+        scores.fill(&tally.compare(first), &pairs).ok_or_else(|| {
             invalid(format!(
                 "{} is undefined on the held-out records; add more records",
                 first.title

@@ -131,15 +131,16 @@ fn with_removed(source: &str, is_per_person: bool) -> Both {
 
 #[test]
 fn removing_a_snapshot_keeps_its_unit_and_opens_no_second_budget() {
-    for (is_per_person, unit, fix) in [
-        (false, Unit::FirstOfPerson, "--source customers"),
-        (true, Unit::Persons, "--population customers"),
-    ] {
+    for (is_per_person, unit) in [(false, Unit::FirstOfPerson), (true, Unit::Persons)] {
         let mut both = with_removed("customers", is_per_person);
         assert_eq!(default_unit(both.node.store(), SNAPSHOT, false).unwrap(), unit);
         take_snapshot(&mut both, "tuesday", 20.0);
         let refusal = both.node.join(both.dataset.clone()).unwrap_err();
-        assert!(refusal.message.ends_with(fix), "{refusal:?}");
+        let advice = fieldmark_results::Remedy::KeepTrafficBudget {
+            source: "customers".into(),
+            is_population: is_per_person,
+        };
+        assert_eq!(refusal.remedy.as_deref(), Some(&advice), "{refusal:?}");
     }
 }
 
