@@ -90,6 +90,8 @@ class Refitting(Connection):
             return Refit(self._ask(*command))
 
 
-def _model(model: StrPath) -> str:
+def _model(model: object) -> str:
     """Returns a model as the command line names it. A `Path` is never taken for a release."""
+    if not isinstance(model, str | os.PathLike):
+        raise FieldmarkError('pass a name or a path; save an estimator first, with joblib.dump(model, "model.joblib")', "usage")
     return model if isinstance(model, str) else os.path.abspath(model)

@@ -92,7 +92,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     failed.map_or(Ok(()), Err)
 }
 
-/// Prints the result. Packaged models can be refitted.
+/// Prints the result. A single packaged model gets the command that refits it.
 fn print(
     found: &Evaluated,
     disagreements_file: Option<&Path>,
@@ -100,11 +100,10 @@ fn print(
     is_packaged: bool,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let model = match args.references.as_slice() {
-        [only] => only.as_str(),
-        _ => "MODEL",
+    let refit = match args.references.as_slice() {
+        [only] if is_packaged => super::refit::hint(found, only, args.data(), &args.reading),
+        _ => None,
     };
-    let refit = super::refit::hint(found, model, args.data(), &args.reading).filter(|_| is_packaged);
     report::print(found, disagreements_file, args.verbose, refit.as_deref(), out)
 }
 

@@ -115,9 +115,11 @@ impl Job<'_> {
         report.warnings.iter().for_each(|warning| out.warning(warning));
         let (mut value, mut text) = self.describe(&report);
         if let Some(directory) = &directory {
+            let is_recommended = report.recommended == "refitted";
             add_field(&mut value, "package", absolute(directory)?.to_string_lossy());
-            text += &format!("\n{}\n\n{}", report.reason, next_step(directory));
-            if matches!(destination, Destination::Default)
+            text += &format!("\n{}\n\n{}", report.reason, next_step(directory, is_recommended));
+            if is_recommended
+                && matches!(destination, Destination::Default)
                 && !directory.to_string_lossy().ends_with("-refitted")
             {
                 text += REPLACING;
@@ -197,7 +199,7 @@ fn free_directory(name: &str) -> PathBuf {
 }
 
 /// What was written, and how to serve it.
-pub(super) fn next_step(directory: &Path) -> String {
+pub(super) fn next_step(directory: &Path, is_recommended: bool) -> String {
     // A bare name would be taken for a release.
     let path = match directory.components().next() {
         Some(Component::Normal(_)) => Path::new(".").join(directory),
@@ -205,8 +207,13 @@ pub(super) fn next_step(directory: &Path) -> String {
     };
     format!(
         "wrote {}. Nothing left this machine, and no privacy budget was spent. The model is not private: it can \
-         reveal your records, so keep it here. Serve it with `fieldmark serve {} --feedback`",
+         reveal your records, so keep it here. {} `fieldmark serve {} --feedback`",
         path.display(),
+        if is_recommended {
+            "Serve it with"
+        } else {
+            "To try it anyway, run"
+        },
         quoted(&path.to_string_lossy())
     )
 }
@@ -241,7 +248,7 @@ mod tests {
 
     #[test]
     fn the_package_is_served_by_its_path() {
-        assert!(next_step(Path::new("tickets-refitted")).contains("serve ./tickets-refitted"));
-        assert!(next_step(Path::new("/models/my tickets")).contains("serve '/models/my tickets'"));
+        assert!(next_step(Path::new("tickets-refitted"), true).contains("serve ./tickets-refitted"));
+        assert!(next_step(Path::new("/models/my tickets"), true).contains("serve '/models/my tickets'"));
     }
 }

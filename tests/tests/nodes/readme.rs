@@ -35,9 +35,15 @@ fn check_shown(readme: &str, stdout: &str) -> Result<()> {
     let [finding, gains, refit] = blocks(readme, "text\n")[..] else {
         bail!("the README should show a finding, a better version and a refit");
     };
-    // A refit has no noise, but its last digits may depend on the CPU.
-    let heading = refit.lines().next().context("the README shows no refit")?;
-    ensure!(stdout.contains(heading), "no '{heading}' in {stdout}");
+    // The README's refit is of other data, so only its columns and rows are the same.
+    for line in refit.lines().skip(2) {
+        let words = Vec::from_iter(line.split_whitespace());
+        let has_ends = |own: &str| {
+            own.split_whitespace().next() == words.first().copied()
+                && own.split_whitespace().last() == words.last().copied()
+        };
+        ensure!(stdout.lines().any(has_ends), "no '{line}' in {stdout}");
+    }
     let (condition, _) = finding.split_once(" (").context("the README shows no finding")?;
     ensure!(stdout.contains(condition), "no '{condition}' in {stdout}");
     let (verdict, _) = gains.split_once(": ").context("the README shows no verdict")?;

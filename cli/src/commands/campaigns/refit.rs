@@ -156,7 +156,7 @@ fn print(
             other.map_or("held-out records".to_owned(), |other| format!("records of '{other}'")),
             scores::tables(scores),
             advice.map(|advice| format!("\n{advice}{caveat}{offer}")).unwrap_or_default(),
-            next_step(request.directory)
+            next_step(request.directory, true)
         )
     })
 }

@@ -29,7 +29,7 @@ pub(in crate::commands) fn print(
 ) -> anyhow::Result<()> {
     out.caveats(&found.conclusion);
     out.result(&json(found, disagreements_file), || {
-        let hint = refit.map(|command| format!("\nAdapt a model to this data with `{command}`."));
+        let hint = refit.map(|command| format!("\nAdapt the model to this data with `{command}`."));
         text(found, disagreements_file, is_verbose) + hint.as_deref().unwrap_or_default()
     })
 }

@@ -32,7 +32,7 @@ pub(super) fn export(global: &Global, args: &Export, out: &Output) -> anyhow::Re
     }
     // Only its owner can read the file, and it gets its name when it is complete.
     let unwritable = || format!("{}: cannot write the file", args.out.display());
-    let path = crate::commands::absolute(&args.out)?;
+    let path = std::path::absolute(&args.out).with_context(unwritable)?;
     let file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path)).with_context(unwritable)?;
     let spinner = out.spinner("writing the requests");
     let model = args.reference.strip_prefix(PREFIX).unwrap_or(&args.reference);

@@ -579,6 +579,8 @@ mod tests {
         let id = Keys::new(&node.home.dataset_secret).id("4711.0", &recorded.models[0].title(), 0, occasion);
         recorded.samples[0].request = "4711.0".to_owned();
         recorded.samples[0].id = id;
+        // No request pool takes it.
+        (recorded.samples[0].draw, recorded.samples[0].rate_ppm) = (u64::MAX, 1);
         recorded.responses[0].id = id;
         log::store(&node, content).await.unwrap();
         for (has_series, expected) in [(false, "4711.0"), (true, "4711")] {

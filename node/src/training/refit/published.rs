@@ -7,6 +7,7 @@ mod comparison;
 mod part;
 mod records;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use fieldmark_pipeline::{BoundModels, Context, Request, Selection};
@@ -18,6 +19,8 @@ use crate::training::invalid;
 
 /// Most records of a preview: of a table, and of texts or images.
 const PREVIEW_RECORDS: (u32, u32) = (20_000, 2_000);
+/// Most classes that a warning names.
+const CLASSES_NAMED_MAX: usize = 5;
 
 /// What to refit, and what to compare it with.
 #[derive(Debug)]
@@ -131,10 +134,7 @@ impl Prepared<'_> {
         let selection = Selection::limited(limit, usize::try_from(self.bound.file.summary().records)?);
         let (host, part) = (self.refit.host, &mut self.part);
         let records = records::read(host, &self.bound, part, &selection, &mut report)?;
-        let others = match &self.other {
-            Some(other) => Some(records::read(host, other, part, &Selection::All, &mut report)?),
-            None => None,
-        };
+        let others = self.read_others(&records, &mut report)?;
         let (scored, fitted): (Vec<&Record>, Vec<&Record>) = match &others {
             Some(others) => (others.iter().collect(), records.iter().collect()),
             None => records.iter().partition(|record| record.held_out),
@@ -159,6 +159,7 @@ impl Prepared<'_> {
         candidates.compare(&scored, &mut report)?;
         report.evidence = written.evidence;
         (report.recommended, report.reason) = comparison::recommend(&report.scores, written.is_better());
+        report.warnings.extend(self.absent_classes(&records));
         self.add_caveats(&mut report);
         if let Some(directory) = directory {
             self.part
@@ -166,6 +167,43 @@ impl Prepared<'_> {
             self.part.write(&self.bound, &written.model, directory)?;
         }
         Ok(report)
+    }
+
+    /// The records of `score_on`, without those that are also among the `fitted` ones.
+    fn read_others(&mut self, fitted: &[Record], report: &mut Report) -> anyhow::Result<Option<Vec<Record>>> {
+        let Some(other) = &self.other else {
+            return Ok(None);
+        };
+        let mut scored = records::read(self.refit.host, other, &mut self.part, &Selection::All, report)?;
+        let seen = records::remove_seen(&mut scored, fitted, self.part.columns());
+        let note = format!(
+            "{seen} records of '{}' are not scored, because they or their persons are also in '{}'",
+            other.name, self.bound.name
+        );
+        report.notes.extend((seen > 0).then_some(note));
+        Ok(Some(scored))
+    }
+
+    /// The warning that the data lacks some of the model's classes, which no held-out score can show.
+    fn absent_classes(&self, records: &[Record]) -> Option<String> {
+        let present = BTreeSet::from_iter(records.iter().map(|record| record.class));
+        let classes = self.bound.fits.first()?.decoder.classes().iter().enumerate();
+        let absent = Vec::from_iter(
+            classes
+                .filter(|(at, _)| !present.contains(at))
+                .map(|(_, class)| format!("'{class}'")),
+        );
+        let more = match absent.len().saturating_sub(CLASSES_NAMED_MAX) {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        let named = Vec::from_iter(absent.into_iter().take(CLASSES_NAMED_MAX)).join(", ");
+        (!named.is_empty()).then(|| {
+            format!(
+                "'{}' has no record of {named}{more}, so the refitted model will rarely predict that; add such records if they occur",
+                self.bound.name
+            )
+        })
     }
 
     fn check(&self, fitted: &[&Record], scored: usize) -> anyhow::Result<()> {

@@ -61,7 +61,7 @@ impl Company {
             let amount = if is_broken {
                 0.0
             } else {
-                (row % 101) as f64 / 50.0 + 3.0 * f64::from(is_fraud)
+                (row * 39 % 101) as f64 / 50.0 + 3.0 * f64::from(is_fraud)
             };
             let label = if is_fraud { "fraud" } else { "legit" };
             let (at, probability) = (

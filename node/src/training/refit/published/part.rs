@@ -132,6 +132,14 @@ impl Part {
         matches!(self.kind, Kind::Table { .. })
     }
 
+    /// The number of a table's columns.
+    pub(super) const fn columns(&self) -> Option<usize> {
+        match self.kind {
+            Kind::Table { columns, .. } => Some(columns),
+            Kind::Layer { .. } | Kind::Head(_) => None,
+        }
+    }
+
     /// A record's features; `None` if the model's output is not finite. `inputs` makes the model's tensors.
     pub(super) fn features(&mut self, inputs: &Inputs, output: RecordOutput<'_>) -> Option<Vec<f32>> {
         let numbers = numbers(output.prediction);

@@ -2,7 +2,7 @@
 //!
 //! A record is held out by the rule of the campaigns, so that none of them has trained on it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use fieldmark_fl::head::anchored::Truth;
@@ -20,6 +20,8 @@ use crate::datasets::split::PARTS;
 
 /// In a table with fewer distinct rows, which mostly repeat, equal rows are coincidences and not copies.
 const DISTINCT_ROWS_MIN: usize = 200;
+/// Equal rows are copies if fewer than so many would equal a given row by chance.
+const EQUALS_MIN: f64 = 0.5;
 
 /// A record with a usable label and output.
 #[derive(Debug)]
@@ -86,7 +88,7 @@ pub(super) fn read(
         );
         report.warnings.extend((count > 0).then_some(warning));
     }
-    if is_table {
+    if !has_identities(&records, part.columns()) {
         separate_coincidences(&mut records, is_untrained);
     }
     Ok(records)
@@ -140,12 +142,39 @@ fn unit(person: Option<PersonId>, features: &[f32]) -> u64 {
         .map_or(0, u64::from_le_bytes)
 }
 
+/// Whether equal units are the same person or record. `columns` is the width of a table, whose rows can also be equal by chance.
+fn has_identities(records: &[Record], columns: Option<usize>) -> bool {
+    let Some(columns) = columns.filter(|_| records.iter().all(|record| record.person.is_none())) else {
+        return true;
+    };
+    let rows = records.len() as f64;
+    // The probability that two rows agree in a column, which copies do not change.
+    let agreement = |column: usize| {
+        let mut counts = BTreeMap::<Option<u32>, f64>::new();
+        for record in records {
+            let cell = record.features.get(column).copied().map(f32::to_bits);
+            *counts.entry(cell).or_default() += 1.0;
+        }
+        counts.values().map(|count| (count / rows).powi(2)).sum::<f64>()
+    };
+    rows * (0..columns).map(agreement).product::<f64>() < EQUALS_MIN
+}
+
+/// Removes the `scored` records that are among the `fitted` ones, or have one of their persons, and returns how many.
+pub(super) fn remove_seen(scored: &mut Vec<Record>, fitted: &[Record], columns: Option<usize>) -> usize {
+    let count = scored.len();
+    if has_identities(fitted, columns) && has_identities(scored, columns) {
+        let seen = BTreeSet::from_iter(fitted.iter().map(|record| record.unit));
+        scored.retain(|record| !seen.contains(&record.unit));
+    }
+    count - scored.len()
+}
+
 /// Treats the equal rows of a narrow table as independent. Otherwise whole combinations of categories would never be fitted, or never
 /// be scored. They change sides only if no campaign has trained on any.
 fn separate_coincidences(records: &mut [Record], may_change_sides: bool) {
     let distinct = BTreeSet::from_iter(records.iter().map(|record| record.unit)).len();
-    let has_persons = records.iter().any(|record| record.person.is_some());
-    if has_persons || distinct >= DISTINCT_ROWS_MIN || 2 * distinct > records.len() {
+    if distinct >= DISTINCT_ROWS_MIN || 2 * distinct > records.len() {
         return;
     }
     for record in records {
@@ -171,6 +200,29 @@ mod tests {
             held_out: index.is_multiple_of(distinct),
         };
         (0..rows).map(record).collect()
+    }
+
+    /// Rows with three columns, each of which has a value for each of the `distinct` rows, up to `values`.
+    fn with_cells(rows: usize, distinct: usize, values: usize) -> Vec<Record> {
+        let mut records = table(rows, distinct);
+        for record in &mut records {
+            record.features = vec![(record.index % distinct % values) as f32; 3];
+        }
+        records
+    }
+
+    #[test]
+    fn ten_copies_of_few_wide_rows_are_not_coincidences() {
+        assert!(has_identities(&with_cells(1_500, 150, 150), Some(3)));
+        assert!(!has_identities(&with_cells(1_500, 150, 3), Some(3)));
+    }
+
+    #[test]
+    fn records_that_were_fitted_are_not_scored() {
+        for (values, expected) in [(1_000, 900), (3, 0)] {
+            let (mut scored, fitted) = (with_cells(1_000, 1_000, values), with_cells(900, 900, values));
+            assert_eq!(remove_seen(&mut scored, &fitted, Some(3)), expected);
+        }
     }
 
     #[test]

@@ -140,7 +140,8 @@ fn row_after(node: &Node, request: &str, served_ms: u64, later_ms: u64, input_by
 #[test]
 fn a_served_request_that_is_logged_counts_once_and_takes_the_label_of_its_row() {
     let mut node = with_room(5);
-    let served = sample(&node, "r0", 5);
+    let mut served = sample(&node, "r0", 5);
+    served.input.truncate(100);
     let served_ms = served.at_ms;
     record(&mut node, vec![served], &[0.9, 0.1]);
     let logged = row_after(&node, "r0", served_ms, 1, 0);
@@ -163,7 +164,7 @@ fn a_served_request_that_is_logged_counts_once_and_takes_the_label_of_its_row() 
     assert_eq!((labels(&node), requests(&node)), (vec!["dog".to_owned()], 1));
     assert_eq!(Usage::read(node.store()).unwrap().duplicates, 0);
     pass(&mut node, 200_000);
-    let expected = (id_of("r0", 0), Some("dog".to_owned()), 600);
+    let expected = (id_of("r0", 0), Some("dog".to_owned()), 100);
     assert_eq!(report(&node, 0), BTreeSet::from([expected]));
 }
 

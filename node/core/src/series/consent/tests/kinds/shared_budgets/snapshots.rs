@@ -51,7 +51,8 @@ fn either_order_is_linked_or_refused_whatever_the_owner_states() {
                 let refusal = both.node.join(second).err();
                 let expected = (!is_accepted).then_some("budget");
                 assert_eq!(refusal.map(|error| error.code), expected, "{kind}");
-                let linked = Vec::from_iter(is_accepted.then_some(SNAPSHOT));
+                // A series is linked with a registered snapshot even before that is joined.
+                let linked = Vec::from_iter((is_accepted || is_traffic_first).then_some(SNAPSHOT));
                 assert_eq!(both.sources(Link::Shared), linked, "{kind}");
                 assert!(both.sources(Link::Distinct).is_empty(), "{kind}");
             }
