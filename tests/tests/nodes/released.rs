@@ -23,11 +23,17 @@ mod pause;
 mod running;
 
 /// What `interface.py` finds missing since version 0.6.0, and the name by which the changelog lists it.
-const REMOVED: [(&str, &str); 4] = [
+const REMOVED: [(&str, &str); 10] = [
     ("flag: feedback plan --task-version", "--task-version"),
     ("flag: feedback create --task-version", "--task-version"),
     ("api: CampaignSpec.task_version", "task_version"),
     ("api: ChallengeSpec.task_version", "task_version"),
+    ("api: TrafficDrift.earlier_fraction", "`earlier_fraction`"),
+    ("api: TrafficDrift.earlier_records", "`earlier_records`"),
+    ("api: TrafficDrift.latest_fraction", "`latest_fraction`"),
+    ("api: TrafficDrift.most_changed", "`most_changed`"),
+    ("api: TrafficDrift.psi", "`psi`"),
+    ("api: TrafficDrift.since_ms", "`since_ms`"),
 ];
 /// How long a test watches a node that must do nothing. Version 0.6.0 opened these windows, and paid for them, within 7 s.
 const QUIET: Duration = Duration::from_secs(15);
