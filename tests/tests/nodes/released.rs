@@ -508,6 +508,17 @@ fn kept(home: &Path) -> Result<Vec<Vec<u8>>> {
 /// Whether everything that was told is still told; there may be more.
 fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
     match (before, now) {
+        // Drift is tested for each column, and needs no second period. The verdict must not change.
+        (_, Value::Object(now))
+            if place.ends_with("/prediction_drift") || place.ends_with("/input_drift") =>
+        {
+            let verdict = before.get("drifted").unwrap_or(&Value::Bool(false));
+            ensure!(
+                now.get("drifted") == Some(verdict),
+                "{place} was {before} and is {now:?}"
+            );
+            Ok(())
+        }
         (Value::Object(before), Value::Object(now)) => before.iter().try_for_each(|(name, value)| {
             let place = format!("{place}/{name}");
             // A report's warnings, connections and running models do not outlast a restart.
