@@ -44,7 +44,7 @@ class Serving(unittest.TestCase):
         for found in (served, self.node.predict(rows, "risk")):
             self.assertEqual(found.columns, ["label", "probability", "probability:no", "probability:yes"])
             self.assertEqual(found["label"].tolist(), self.model.predict(rows).tolist())
-            self.assertEqual(found.index.tolist(), rows.index.tolist())
+            self.assertEqual(found.to_pandas().index.tolist(), rows.index.tolist())
             numpy.testing.assert_allclose(found[found.columns[2:]], self.model.predict_proba(rows), atol=1e-5)
         self.assertFalse(is_listening(server.url))
         with self.assertRaisesRegex(fieldmark.FieldmarkError, "has stopped"):

@@ -18,7 +18,8 @@ fn logged() -> Result<Consortium> {
     let network = Consortium::start()?;
     let manifest = two_class_package(&network.path("packages"), "sides")?.join("fieldmark.toml");
     let named = fs::read_to_string(&manifest)?
-        .replace("name = \"x\"\n", "name = \"x\"\ncolumns = [\"x0\", \"x1\"]\n");
+        .replace("name = \"x\"\n", "name = \"x\"\ncolumns = [\"x0\", \"x1\"]\n")
+        .replace("name = \"scores\"\n", "name = \"scores\"\nrole = \"logits\"\n");
     fs::write(&manifest, named)?;
     network.publish_package("sides")?;
     let (mut log, mut file) = (

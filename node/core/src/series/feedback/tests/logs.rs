@@ -163,7 +163,7 @@ fn a_served_request_that_is_logged_counts_once_and_takes_the_label_of_its_row() 
     }
     assert_eq!((labels(&node), requests(&node)), (vec!["dog".to_owned()], 1));
     assert_eq!(Usage::read(node.store()).unwrap().duplicates, 0);
-    pass(&mut node, 200_000);
+    pass(&mut node, 131_000);
     let expected = (id_of("r0", 0), Some("dog".to_owned()), 100);
     assert_eq!(report(&node, 0), BTreeSet::from([expected]));
 }
