@@ -48,8 +48,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       - name: Install Rust
         run: |
-          rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt
+          rustup default 1.100
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-nextest,cargo-deny
@@ -98,8 +98,8 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: |
-          rustup toolchain install 1.95 --profile minimal
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal
+          rustup default 1.100
       - run: cargo xtask demo --exit
       - run: CI=false cargo xtask test
 
@@ -117,5 +117,5 @@ jobs:
       - name: Check that the README's first command names the way that works
         shell: bash
         run: |
-          rustup toolchain install 1.95 --profile minimal
-          (cargo +1.95 xtask demo 2>&1 || true) | grep "Fieldmark needs Linux"
+          rustup toolchain install 1.100 --profile minimal
+          (cargo +1.100 xtask demo 2>&1 || true) | grep "Fieldmark needs Linux"

@@ -26,7 +26,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     container:
       # Binaries built on a newer system need symbols that glibc 2.34 lacks.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       volumes:
         - /usr/local/lib/android:/unused/android
         - /usr/share/dotnet:/unused/dotnet
@@ -67,8 +67,8 @@ jobs:
         with:
           name: wheel-${{ runner.arch }}
           path: target/dist
-      - run: rustup toolchain install 1.95 --profile minimal
-      - run: cargo +1.95 xtask release try
+      - run: rustup toolchain install 1.100 --profile minimal
+      - run: cargo +1.100 xtask release try
 
   image:
     needs: wheel
@@ -85,9 +85,9 @@ jobs:
         with:
           name: wheel-${{ runner.arch }}
           path: target/dist
-      - run: rustup toolchain install 1.95 --profile minimal
+      - run: rustup toolchain install 1.100 --profile minimal
       - run: >-
-          cargo +1.95 xtask release image
+          cargo +1.100 xtask release image
           --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
           --label "org.opencontainers.image.revision=$GITHUB_SHA"
       - uses: actions/upload-artifact@v6

@@ -10,11 +10,6 @@
 //! `--only memory` prints the peak memory of `table-file` with ten times the rows, beside that with `--rows`
 //! (`evaluate/peak.py`).
 
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "a bench prints, and says how far it is"
-)]
 
 use std::path::Path;
 use std::process::{Command, ExitCode};

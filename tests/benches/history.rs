@@ -4,11 +4,6 @@
 //! a node's state machines and pure jobs on a store in memory. They never wait, so on an idle machine it is CPU time. A scrape is
 //! `GET /metrics` on the private API of a node process with a copy of that store. Both are medians.
 
-#![expect(
-    clippy::print_stdout,
-    clippy::indexing_slicing,
-    reason = "a bench prints, and has a fixed number of nodes"
-)]
 
 use std::fs;
 use std::path::Path;

@@ -5,8 +5,6 @@
 //! can answer to a loss: `cubic`, as nearly all systems do, and `bbr`. `curl` has half a minute; its speed counts.
 
 #![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
     clippy::cast_precision_loss,
     reason = "a bench prints, and computes with counts"
 )]

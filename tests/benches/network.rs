@@ -7,8 +7,6 @@
 //! Ethernet, IP and UDP or TCP. The default of ten minutes has in it what is said every few minutes.
 
 #![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
     clippy::cast_precision_loss,
     reason = "a bench reads the clock, prints, and computes with counts"
 )]

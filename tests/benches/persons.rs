@@ -5,7 +5,6 @@
 //! and writing the ledger durably. The peer is a new node that can get a challenge only from the node that is charging.
 
 #![expect(
-    clippy::print_stdout,
     clippy::cast_precision_loss,
     reason = "a bench prints, and computes with counts"
 )]

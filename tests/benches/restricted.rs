@@ -4,7 +4,6 @@
 //! of at most 1.1. No link limits the speed, so the cost of the access checks shows in full. The two pulls alternate, and the times
 //! are medians that include the start of the command.
 
-#![expect(clippy::print_stdout, reason = "a bench prints")]
 
 use std::fs;
 use std::path::Path;

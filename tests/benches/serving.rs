@@ -10,8 +10,6 @@
 //! first (`node/runtime/runners/torch/benches/forward.rs`), because only the runner's package reaches libtorch.
 
 #![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
     clippy::cast_precision_loss,
     reason = "a bench reads the clock, prints, and computes with counts"
 )]

@@ -6,8 +6,6 @@
 //! and bytes include all headers and messages.
 
 #![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
     clippy::cast_precision_loss,
     reason = "a bench prints, and computes with counts"
 )]

@@ -71,7 +71,6 @@ enum Command {
 }
 
 /// Runs the command on the command line.
-#[must_use]
 pub fn main() -> ExitCode {
     run(Arguments::parse().command).unwrap_or_else(|error| {
         eprintln!("error: {error:#}");

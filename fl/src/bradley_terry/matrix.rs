@@ -59,14 +59,14 @@ impl Matrix {
     fn cholesky(&self) -> Option<Vec<Vec<f64>>> {
         let size = self.rows.len();
         let mut factor: Vec<Vec<f64>> = Vec::with_capacity(size);
-        for i in 0..size {
+        for (i, own) in self.rows.iter().enumerate() {
             let mut row = vec![0.0; i + 1];
             for j in 0..=i {
                 let upper: &[f64] = if i == j { &row } else { &factor[j] };
                 let dot: f64 = (0..j).map(|k| row[k] * upper[k]).sum();
-                let rest = self.rows[i][j] - dot;
+                let rest = own[j] - dot;
                 if i == j {
-                    if rest.is_nan() || rest <= 1e-12 * self.rows[i][i].abs() {
+                    if rest.is_nan() || rest <= 1e-12 * own[i].abs() {
                         return None;
                     }
                     row[j] = sqrt(rest);

@@ -21,9 +21,9 @@ pub(super) fn metrics(release: &Release, model: u16) -> Vec<Found> {
     let Some(table) = Table::read(release, ExtraTable::GroupConfusion, model, None) else {
         return Vec::new();
     };
-    let groups: Vec<&[Estimate]> = table.cells.chunks_exact(4).collect();
+    let (groups, _) = table.cells.as_chunks::<4>();
     let rates = |denominators: &[usize], numerators: &[usize]| -> Option<Vec<Rate>> {
-        let rate = |cells: &&[Estimate]| Rate::of(cells, denominators, numerators, table.cluster);
+        let rate = |cells: &[Estimate; 4]| Rate::of(cells, denominators, numerators, table.cluster);
         groups.iter().map(rate).collect()
     };
     // Cells of a group: negative then positive truth, each with negative then positive answers.

@@ -210,8 +210,8 @@ fn is_prefix(digits: &str) -> bool {
 
 /// The whole bytes in the start of an id or key; `None` if the text is too short or not hex.
 pub(crate) fn prefix_bytes(digits: &str) -> Option<Vec<u8>> {
-    let byte = |pair: &[u8]| u8::from_str_radix(&String::from_utf8_lossy(pair), 16).ok();
-    is_prefix(digits).then(|| digits.as_bytes().chunks_exact(2).map(byte).collect())?
+    let byte = |pair: &[u8; 2]| u8::from_str_radix(&String::from_utf8_lossy(pair), 16).ok();
+    is_prefix(digits).then(|| digits.as_bytes().as_chunks().0.iter().map(byte).collect())?
 }
 
 /// Words for a release, taken apart.

@@ -4,10 +4,10 @@
 
 use std::io::{Cursor, ErrorKind};
 
-use symphonia::core::audio::SampleBuffer;
-use symphonia::core::codecs::DecoderOptions;
+use symphonia::core::codecs::CodecParameters;
+use symphonia::core::codecs::audio::AudioDecoderOptions;
 use symphonia::core::errors::Error;
-use symphonia::core::formats::{FormatOptions, FormatReader};
+use symphonia::core::formats::{FormatOptions, FormatReader, TrackType};
 use symphonia::core::io::{MediaSourceStream, MediaSourceStreamOptions, ReadOnlySource};
 use symphonia::default::formats::{FlacReader, MpaReader, WavReader};
 
@@ -88,14 +88,14 @@ pub fn decode_audio_within(bytes: &[u8], seconds_max: u32) -> Result<Audio, Audi
             b'V',
             b'E',
             chunks @ ..,
-        ] => samples(&mut reader::<WavReader>(plain_wav(chunks)?)?, seconds_max, None),
+        ] => samples(&mut reader(WavReader::try_new, plain_wav(chunks)?)?, seconds_max, None),
         [b'f', b'L', b'a', b'C', blocks @ ..] => samples(
-            &mut reader::<FlacReader>(plain_flac(blocks).ok_or(AudioError::Truncated)?)?,
+            &mut reader(FlacReader::try_new, plain_flac(blocks).ok_or(AudioError::Truncated)?)?,
             seconds_max,
             None,
         ),
         frames @ [0xff, 0xe0..=0xff, ..] => samples(
-            &mut reader::<MpaReader>(frames.to_vec())?,
+            &mut reader(MpaReader::try_new, frames.to_vec())?,
             seconds_max,
             Some(frames),
         ),
@@ -158,70 +158,62 @@ fn failed(error: Error) -> AudioError {
 }
 
 /// The source cannot seek, so that the length of an MP3 file is never estimated.
-fn reader<R: FormatReader>(file: Vec<u8>) -> Result<R, AudioError> {
+fn reader<R>(open: fn(MediaSourceStream<'static>, FormatOptions) -> Result<R, Error>, file: Vec<u8>) -> Result<R, AudioError> {
     let source = MediaSourceStream::new(
         Box::new(ReadOnlySource::new(Cursor::new(file))),
         MediaSourceStreamOptions::default(),
     );
-    R::try_new(
-        source,
-        &FormatOptions {
-            enable_gapless: true,
-            ..FormatOptions::default()
-        },
-    )
-    .map_err(failed)
+    open(source, FormatOptions::default()).map_err(failed)
 }
 
 fn samples(reader: &mut dyn FormatReader, seconds_max: u32, mp3: Option<&[u8]>) -> Result<Audio, AudioError> {
-    let track = reader
-        .default_track()
-        .ok_or(AudioError::Format)?
-        .codec_params
-        .clone();
-    let rate = track
+    let track = reader.default_track(TrackType::Audio).ok_or(AudioError::Format)?;
+    let stated = track.num_frames;
+    let codec = track.codec_params.as_ref().and_then(CodecParameters::audio).ok_or(AudioError::Format)?;
+    let rate = codec
         .sample_rate
         .filter(|rate| RATES.contains(rate))
         .ok_or(AudioError::Format)?;
     let mut decoder = symphonia::default::get_codecs()
-        .make(&track, &DecoderOptions::default())
+        .make_audio_decoder(codec, &AudioDecoderOptions::default())
         .map_err(failed)?;
     let (limit, mut samples, mut consumed, mut trimmed) = (samples_max(seconds_max, rate), Vec::new(), 0, 0);
+    let mut buffer = Vec::<f32>::new();
     loop {
         let packet = match reader.next_packet() {
             Err(Error::IoError(error)) if error.kind() == ErrorKind::UnexpectedEof => break,
-            packet => packet.map_err(failed)?,
+            Ok(None) => break,
+            Ok(Some(packet)) => packet,
+            Err(error) => return Err(failed(error)),
         };
         consumed += packet.data.len();
-        trimmed += u64::from(packet.trim_end);
+        trimmed += packet.trim_end.get();
         if trimmed > 4 * MP3_FRAME_SAMPLES {
             return Err(AudioError::Damaged(
                 "it is longer than its header states".to_owned(),
             ));
         }
         let decoded = decoder.decode(&packet).map_err(failed)?;
-        let (frames, spec) = (decoded.frames(), *decoded.spec());
-        if track.n_frames > Some(limit as u64) || samples.len() + frames > limit {
+        let (frames, channels) = (decoded.frames(), decoded.num_planes());
+        if stated > Some(limit as u64) || samples.len() + frames > limit {
             return Err(AudioError::TooLong {
                 seconds_max: limit / rate as usize,
                 rate,
             });
         }
         if frames > 0 {
-            let mut buffer = SampleBuffer::<f32>::new(frames as u64, spec);
-            buffer.copy_interleaved_ref(decoded);
+            decoded.copy_to_vec_interleaved(&mut buffer);
             if !buffer
-                .samples()
                 .iter()
                 .all(|sample| sample.abs() <= AMPLITUDE_MAX)
             {
                 return Err(AudioError::Scale);
             }
             let mixed = |frame: &[f32]| (frame.iter().sum::<f32>() / frame.len() as f32).clamp(-1.0, 1.0);
-            samples.extend(buffer.samples().chunks_exact(spec.channels.count()).map(mixed));
+            samples.extend(buffer.chunks_exact(channels).map(mixed));
         }
     }
-    let is_truncated = match track.n_frames {
+    let is_truncated = match stated {
         // MP3 encoders disagree on whether the header is a frame.
         Some(stated) => stated > samples.len() as u64 + mp3.map_or(0, |_| MP3_FRAME_SAMPLES),
         None => {

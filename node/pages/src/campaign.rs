@@ -9,7 +9,7 @@ use fieldmark_api::per_person;
 use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use fieldmark_node_core::views::board::Board;
 use fieldmark_protocol::campaign::CampaignKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::catalogue::worse_badge;
 use crate::identity::Identities;
@@ -29,7 +29,7 @@ const MARGIN: f64 = 16.0;
 
 /// All campaigns a node knows, in the order given.
 #[must_use]
-pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Markup {
+pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Html {
     let body = html! {
         h1 { "Campaigns" }
         p.scenario {
@@ -51,7 +51,7 @@ pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Markup {
     .render()
 }
 
-fn entry(campaign: &CampaignSummary) -> Markup {
+fn entry(campaign: &CampaignSummary) -> Html {
     html! {
         li {
             div.entry-head {
@@ -69,7 +69,7 @@ fn entry(campaign: &CampaignSummary) -> Markup {
     }
 }
 
-fn purpose(campaign: &CampaignSummary, improves: &str) -> Markup {
+fn purpose(campaign: &CampaignSummary, improves: &str) -> Html {
     html! {
         @match campaign.method() {
             CampaignKind::Statistics => { "Joint statistics of a table" },
@@ -88,7 +88,7 @@ fn companies(campaign: &CampaignSummary) -> String {
     }
 }
 
-fn badge(campaign: &CampaignSummary) -> Markup {
+fn badge(campaign: &CampaignSummary) -> Html {
     let (class, sign) = match campaign.stage.as_str() {
         "finished" => ("good", "●"),
         "stopped" => ("bad", "✕"),
@@ -103,7 +103,7 @@ fn badge(campaign: &CampaignSummary) -> Markup {
 }
 
 /// The warning at the top of a page about a result that is significantly worse than its parent.
-pub(crate) fn worse_banner(verdict: Option<&Verdict>) -> Markup {
+pub(crate) fn worse_banner(verdict: Option<&Verdict>) -> Html {
     html! {
         @if let Some(verdict) = verdict.filter(|verdict| verdict.outcome == Outcome::Worse) {
             p.banner.bad.typed {
@@ -116,7 +116,7 @@ pub(crate) fn worse_banner(verdict: Option<&Verdict>) -> Markup {
 }
 
 /// The result of the held-out comparison, in one sentence.
-pub(crate) fn verdict(verdict: Option<&Verdict>) -> Markup {
+pub(crate) fn verdict(verdict: Option<&Verdict>) -> Html {
     html! {
         @if let Some(verdict) = verdict {
             p {
@@ -129,13 +129,13 @@ pub(crate) fn verdict(verdict: Option<&Verdict>) -> Markup {
     }
 }
 
-fn difference(verdict: &Verdict) -> Markup {
+fn difference(verdict: &Verdict) -> Html {
     let found = verdict.difference;
     let [value, lo, hi] = [found.value, found.lo, found.hi].map(|end| text::change(end.to_f64()));
     html! { span.nobreak { (value) " [" (lo) ", " (hi) "]" } }
 }
 
-fn release(named: Option<&NamedRelease>) -> Markup {
+fn release(named: Option<&NamedRelease>) -> Html {
     html! {
         @if let Some(named) = named {
             a href={ "/models/" (named.release) } {
@@ -156,7 +156,7 @@ pub fn campaign(
     joint: Option<&JointTable>,
     board: Option<&Board>,
     identities: &Identities,
-) -> Markup {
+) -> Html {
     let speeds = BTreeMap::new();
     let setting = Setting {
         host: PageHost::Site(site, Section::Campaigns),
@@ -198,7 +198,7 @@ pub fn campaign(
     .render()
 }
 
-fn standing(campaign: &CampaignSummary) -> Markup {
+fn standing(campaign: &CampaignSummary) -> Html {
     html! {
         section.result aria-label="Status" {
             p.headline {
@@ -234,7 +234,7 @@ fn standing(campaign: &CampaignSummary) -> Markup {
     }
 }
 
-fn figures(campaign: &CampaignSummary) -> Markup {
+fn figures(campaign: &CampaignSummary) -> Html {
     html! {
         dl.figures {
             div { dt { "Rounds" } dd { (campaign.released) " of " (campaign.rounds) } }
@@ -251,7 +251,7 @@ fn figures(campaign: &CampaignSummary) -> Markup {
     }
 }
 
-fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) -> Markup {
+fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) -> Html {
     html! {
         section aria-labelledby="comparison" {
             h2 #comparison { "Before and after" }
@@ -267,7 +267,7 @@ fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) 
     }
 }
 
-fn selection(verdict: &HeldOutScores) -> Markup {
+fn selection(verdict: &HeldOutScores) -> Html {
     Region::new("selection", "Before and after").around(html! {
         p.note { (verdict.caption()) }
         div.scroll role="region" aria-label="Held-out scores" tabindex="0" {
@@ -279,7 +279,7 @@ fn selection(verdict: &HeldOutScores) -> Markup {
     })
 }
 
-fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
+fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Html {
     let released: Vec<(&CampaignStep, f64, f64)> = campaign
         .steps
         .iter()
@@ -310,7 +310,7 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
     })
 }
 
-fn withheld(step: &CampaignStep, identities: &Identities) -> Markup {
+fn withheld(step: &CampaignStep, identities: &Identities) -> Html {
     html! {
         p.banner {
             "In " (step.title()) ", a share was withheld by "
@@ -324,7 +324,7 @@ fn withheld(step: &CampaignStep, identities: &Identities) -> Markup {
     }
 }
 
-fn drawing(released: &[(&CampaignStep, f64, f64)], most: f64) -> Markup {
+fn drawing(released: &[(&CampaignStep, f64, f64)], most: f64) -> Html {
     let last = released.len().saturating_sub(1).max(1) as f64;
     let x = |at: usize| format!("{:.2}%", 6.0 + 90.0 * at as f64 / last);
     let y = |length: f64| format!("{:.1}", HEIGHT - MARGIN - length / most * (HEIGHT - 2.0 * MARGIN));
@@ -344,7 +344,7 @@ fn drawing(released: &[(&CampaignStep, f64, f64)], most: f64) -> Markup {
     }
 }
 
-fn table(campaign: &CampaignSummary) -> Markup {
+fn table(campaign: &CampaignSummary) -> Html {
     let length = |length: Option<f64>| length.map_or_else(String::new, |length| format!("{length:.4}"));
     html! {
         div.scroll role="region" aria-label="Steps" tabindex="0" {
@@ -387,7 +387,7 @@ fn table(campaign: &CampaignSummary) -> Markup {
     }
 }
 
-fn privacy(campaign: &CampaignSummary) -> Markup {
+fn privacy(campaign: &CampaignSummary) -> Html {
     Region::new("privacy", "Guarantees and limitations").around(html! {
         ul {
             li {
@@ -428,7 +428,7 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
     })
 }
 
-fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
+fn people(campaign: &CampaignSummary, identities: &Identities) -> Html {
     let names = |all: &[Participant]| {
         html! {
             ul.tags {

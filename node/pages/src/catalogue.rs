@@ -4,7 +4,7 @@ use fieldmark_api::boards::Estimate;
 use fieldmark_api::campaigns::{WORSE_LABEL, worse_warning};
 use fieldmark_api::releases::{ReleaseRow, Releases, Search, Sort};
 use fieldmark_protocol::release::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::{Document, PageHost, Section};
 use crate::view::{CataloguePage, Site};
@@ -23,7 +23,7 @@ const SUMMARY_CHARS_MAX: usize = 240;
 
 /// One page of search results.
 #[must_use]
-pub fn catalogue(site: Site, page: &CataloguePage) -> Markup {
+pub fn catalogue(site: Site, page: &CataloguePage) -> Html {
     let body = html! {
         h1 { "Models" }
         p.scenario { "Find the model that does best in the field, and run it on your own machine." }
@@ -37,7 +37,7 @@ pub fn catalogue(site: Site, page: &CataloguePage) -> Markup {
     Document::fixed("Models", PageHost::Site(site, Section::Models), body)
 }
 
-fn results(search: &Search, found: &Releases) -> Markup {
+fn results(search: &Search, found: &Releases) -> Html {
     let last = search.offset.saturating_add(found.releases.len());
     html! {
         @if found.releases.is_empty() { (empty(search, found)) } @else {
@@ -60,7 +60,7 @@ fn results(search: &Search, found: &Releases) -> Markup {
     }
 }
 
-fn groups(found: &Releases) -> Markup {
+fn groups(found: &Releases) -> Html {
     let mut rest = found.releases.as_slice();
     let groups = found.groups.iter().map(|group| {
         let rows;
@@ -89,7 +89,7 @@ fn groups(found: &Releases) -> Markup {
 }
 
 /// A list of releases with their field evidence.
-pub(crate) fn entries(rows: &[ReleaseRow], shows_publisher: bool) -> Markup {
+pub(crate) fn entries(rows: &[ReleaseRow], shows_publisher: bool) -> Html {
     html! {
         @if !rows.is_empty() {
             ul.entries {
@@ -110,7 +110,7 @@ pub(crate) fn entries(rows: &[ReleaseRow], shows_publisher: bool) -> Markup {
     }
 }
 
-fn title(row: &ReleaseRow) -> Markup {
+fn title(row: &ReleaseRow) -> Html {
     html! {
         a href={ "/models/" (row.id) } { (row.name) wbr; span.version { "@" (row.version) } }
         " " (access_badge(row.access))
@@ -120,7 +120,7 @@ fn title(row: &ReleaseRow) -> Markup {
 }
 
 /// Never shows `held_bytes` or `whole`: holding a restricted release reveals a grant.
-fn description(row: &ReleaseRow, shows_publisher: bool) -> Markup {
+fn description(row: &ReleaseRow, shows_publisher: bool) -> Html {
     html! {
         @if shows_publisher { p.meta { (publisher(row)) } }
         (summary(row))
@@ -135,29 +135,29 @@ fn description(row: &ReleaseRow, shows_publisher: bool) -> Markup {
 }
 
 /// The first paragraph of the card as plain text.
-pub(crate) fn summary(row: &ReleaseRow) -> Markup {
+pub(crate) fn summary(row: &ReleaseRow) -> Html {
     let text = fieldmark_card::plain_text(&row.summary);
     let is_cut = row.summary.chars().count() == SUMMARY_CHARS_MAX && !text.ends_with(['.', '…']);
     html! { @if !text.is_empty() { p.summary { (text) @if is_cut { "…" } } } }
 }
 
-fn publisher(row: &ReleaseRow) -> Markup {
+fn publisher(row: &ReleaseRow) -> Html {
     match &row.publisher {
         Some(publisher) => identity::byline(publisher),
         None => identity::link(&row.author, row.author_name.as_deref()),
     }
 }
 
-pub(crate) fn license(row: &ReleaseRow) -> Markup {
+pub(crate) fn license(row: &ReleaseRow) -> Html {
     html! { @if ["", fieldmark_protocol::card::UNSTATED].contains(&row.license.as_str()) { "no licence stated" } @else { bdi { (row.license) } } }
 }
 
-pub(crate) fn task_link(task: &str) -> Markup {
+pub(crate) fn task_link(task: &str) -> Html {
     html! { a href={ "/tasks/" (text::query_value(task)) } { bdi { (task) } } }
 }
 
 /// Marks a restricted release.
-pub(crate) fn access_badge(access: Access) -> Markup {
+pub(crate) fn access_badge(access: Access) -> Html {
     html! { @if access != Access::Public { span.badge.warn { (access_label(access)) } } }
 }
 
@@ -169,12 +169,12 @@ pub(crate) fn access_label(access: Access) -> &'static str {
     }
 }
 
-pub(crate) fn withdrawn_badge() -> Markup {
+pub(crate) fn withdrawn_badge() -> Html {
     html! { span.badge.bad { span aria-hidden="true" { "✕" } " withdrawn" } }
 }
 
 /// Marks a campaign's result that is significantly worse than its parent; empty for other releases.
-pub(crate) fn worse_badge(difference: Option<Estimate>) -> Markup {
+pub(crate) fn worse_badge(difference: Option<Estimate>) -> Html {
     html! {
         @if let Some(difference) = difference {
             " "
@@ -186,7 +186,7 @@ pub(crate) fn worse_badge(difference: Option<Estimate>) -> Markup {
 }
 
 /// Tags as links into the catalogue.
-pub(crate) fn tags(tags: &[String]) -> Markup {
+pub(crate) fn tags(tags: &[String]) -> Html {
     html! {
         @if !tags.is_empty() {
             ul.tags aria-label="Tags" {
@@ -196,7 +196,7 @@ pub(crate) fn tags(tags: &[String]) -> Markup {
     }
 }
 
-fn empty(search: &Search, found: &Releases) -> Markup {
+fn empty(search: &Search, found: &Releases) -> Html {
     let conditions = form::conditions(search);
     html! {
         div.empty role="status" {
@@ -218,7 +218,7 @@ fn empty(search: &Search, found: &Releases) -> Markup {
     }
 }
 
-fn paging(search: &Search, found: &Releases) -> Markup {
+fn paging(search: &Search, found: &Releases) -> Html {
     let size = search.limit.unwrap_or(CataloguePage::RESULTS_DEFAULT);
     let next = search.offset.saturating_add(found.releases.len());
     html! {

@@ -8,7 +8,7 @@ use fieldmark_api::challenges::Speed;
 use fieldmark_node_core::registry::lifecycle::Stage;
 use fieldmark_node_core::views::board::Board;
 use fieldmark_protocol::RecordId;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Section};
@@ -19,7 +19,7 @@ use crate::view::{ChallengePage, Site};
 
 /// The page of one challenge, in any phase.
 #[must_use]
-pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Markup {
+pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Html {
     let board = with_distinct_names(page.board);
     let mut trend = page.trend.cloned();
     for model in trend.iter_mut().flat_map(|trend| &mut trend.models) {
@@ -73,7 +73,7 @@ pub(crate) fn standalone_body(
     board: &Board,
     disclosures: &Disclosures,
     speeds: &BTreeMap<RecordId, Speed>,
-) -> Markup {
+) -> Html {
     let setting = Setting {
         host: PageHost::File,
         slices: &[],
@@ -122,7 +122,7 @@ fn reports(page: &ChallengePage<'_>) -> u64 {
     page.reports.unwrap_or(page.board.contributors)
 }
 
-fn head(board: &Board, badge: Markup) -> Markup {
+fn head(board: &Board, badge: Html) -> Html {
     html! {
         p.eyebrow { "Challenge " (badge) }
         h1 { (board.name) }
@@ -132,7 +132,7 @@ fn head(board: &Board, badge: Markup) -> Markup {
 }
 
 /// The number of reports is all that is visible before the close.
-fn progress(page: &ChallengePage<'_>) -> Markup {
+fn progress(page: &ChallengePage<'_>) -> Html {
     let (count, least) = (reports(page), u64::from(page.board.min_batch));
     let goal = u64::from(page.board.publication.reports_expected)
         .max(least)

@@ -1,7 +1,7 @@
 //! The list of challenges.
 
 use fieldmark_node_core::registry::lifecycle::Stage;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Section};
@@ -11,7 +11,7 @@ use crate::view::{ChallengeSummary, ChallengesPage, Site};
 
 /// All challenges a node knows, in the order given.
 #[must_use]
-pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
+pub fn challenges(site: Site, page: &ChallengesPage) -> Html {
     let refreshes = page.challenges.iter().any(|c| phase::under_way(&c.row.phase));
     let title = if site.is_static {
         "Leaderboards"
@@ -42,7 +42,7 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
     )
 }
 
-fn entry(summary: &ChallengeSummary, identities: &Identities) -> Markup {
+fn entry(summary: &ChallengeSummary, identities: &Identities) -> Html {
     let challenge = &summary.row;
     html! {
         li {

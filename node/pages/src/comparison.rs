@@ -7,7 +7,7 @@ use std::path::Path;
 
 use fieldmark_eval::{Samples, conclusion};
 use fieldmark_results::{Conclusion, Evaluated, LocalScores, MetricInfo};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::{Document, PageHost};
 use crate::{leaderboard, metrics, text};
@@ -62,7 +62,7 @@ pub fn comparison(found: &Evaluated, samples: &Samples, disagreements_file: Opti
     Document::fixed(&found.dataset, PageHost::Comparison, body).into_string()
 }
 
-fn verdict(conclusion: &Conclusion) -> Markup {
+fn verdict(conclusion: &Conclusion) -> Html {
     let sentences = Vec::from_iter(conclusion.headlines.iter().chain(&conclusion.statements));
     html! {
         @for warning in &conclusion.warnings { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } bdi { (warning) } } }
@@ -87,7 +87,7 @@ fn metric(found: &Evaluated) -> &str {
     }
 }
 
-fn facts(found: &Evaluated) -> Markup {
+fn facts(found: &Evaluated) -> Html {
     html! {
         dl.facts {
             div { dt { "Records" } dd { (text::count(found.records)) } }
@@ -108,7 +108,7 @@ fn facts(found: &Evaluated) -> Markup {
     }
 }
 
-fn persons(found: &Evaluated, models: &[&LocalScores], metric: &MetricInfo) -> Markup {
+fn persons(found: &Evaluated, models: &[&LocalScores], metric: &MetricInfo) -> Html {
     html! {
         @if let Some(note) = metrics::persons_note(found) {
             section aria-labelledby="persons" {
@@ -124,7 +124,7 @@ fn persons(found: &Evaluated, models: &[&LocalScores], metric: &MetricInfo) -> M
     }
 }
 
-fn notes(notes: &[String]) -> Markup {
+fn notes(notes: &[String]) -> Html {
     html! {
         @if !notes.is_empty() {
             aside.notices aria-label="Notes" { ul { @for note in notes { li { (note) } } } }

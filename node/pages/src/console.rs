@@ -10,7 +10,7 @@ mod vendor;
 
 use fieldmark_api::campaigns::Participant;
 use fieldmark_api::series::JoinKind;
-use maud::{Markup, PreEscaped, Render, html};
+use maud::{Html, ToHtml, html};
 use serde::Deserialize;
 
 use crate::layout::{self, Document, PageHost};
@@ -129,17 +129,17 @@ pub struct Page {
     section: &'static str,
     title: String,
     /// The sentence below the title; `None` if the body has its own header.
-    lead: Option<Markup>,
+    lead: Option<Html>,
     notice: Option<Notice>,
-    body: Markup,
+    body: Html,
 }
 
 impl Page {
-    fn new(section: &'static str, title: &str, lead: impl Render, body: Markup) -> Self {
+    fn new(section: &'static str, title: &str, lead: impl ToHtml, body: Html) -> Self {
         Self {
             section,
             title: title.to_owned(),
-            lead: Some(lead.render()),
+            lead: Some(lead.to_html()),
             notice: None,
             body,
         }
@@ -245,22 +245,22 @@ pub fn content_security_policy() -> String {
     )
 }
 
-fn document(title: &str, body: &Markup) -> String {
+fn document(title: &str, body: &Html) -> String {
     Document::fixed(
         title,
         PageHost::Console,
-        html! { (body) script { (PreEscaped(SCRIPT)) } },
+        html! { (body) script { (Html::from_already_escaped_const(SCRIPT)) } },
     )
     .into_string()
 }
 
 /// A name with its fingerprint.
-fn party(party: &Participant) -> Markup {
+fn party(party: &Participant) -> Html {
     identity::link(&party.identity, party.name.as_deref())
 }
 
 /// A state, in the colour of its meaning.
-fn badge(state: &str) -> Markup {
+fn badge(state: &str) -> Html {
     let class = match state {
         "approved" | "granted" | "redeemed" | "reported" | "trusted" | "counted" | "uploaded"
         | "finished" => "good",
@@ -284,7 +284,7 @@ fn kind_name(kind: JoinKind) -> &'static str {
 }
 
 /// A table whose rows become cards on a narrow screen, or the text `empty`.
-fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [Markup; N]>, empty: &str) -> Markup {
+fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [Html; N]>, empty: &str) -> Html {
     let rows = Vec::from_iter(rows);
     html! {
         @if !rows.is_empty() {
@@ -297,6 +297,6 @@ fn table<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [Markup; 
 }
 
 /// Key figures, each with its label.
-fn figures(all: &[(&str, Markup)]) -> Markup {
+fn figures(all: &[(&str, Html)]) -> Html {
     html! { dl.stats { @for (label, value) in all { div { dt { (label) } dd { (value) } } } } }
 }

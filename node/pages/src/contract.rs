@@ -3,10 +3,10 @@
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_protocol::manifest::Manifest;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The contract of the task called `name`; nothing without one.
-pub(crate) fn section(name: &str, contract: Option<&DataContract>) -> Markup {
+pub(crate) fn section(name: &str, contract: Option<&DataContract>) -> Html {
     html! {
         @if let Some(contract) = contract {
             section aria-labelledby="contract" {
@@ -25,7 +25,7 @@ pub(crate) fn section(name: &str, contract: Option<&DataContract>) -> Markup {
 }
 
 /// The columns that a release's manifest names; nothing without any.
-pub(crate) fn inputs(release: &ReleaseDetail) -> Markup {
+pub(crate) fn inputs(release: &ReleaseDetail) -> Html {
     let row = |column: ColumnSpec| match column.categories.as_slice() {
         [] => vec![column.name, column.r#type],
         categories => vec![column.name, format!("one of {}", categories.join(", "))],
@@ -42,7 +42,7 @@ pub(crate) fn inputs(release: &ReleaseDetail) -> Markup {
 }
 
 /// What a classifier or a regressor predicts from what, by its signature rather than its card.
-pub(crate) fn purpose(release: &ReleaseDetail) -> Markup {
+pub(crate) fn purpose(release: &ReleaseDetail) -> Html {
     const CLASSES_MAX: usize = 6;
     let (data, kind) = release.row.task.split_once('-').unwrap_or_default();
     let source = match (data, input_columns(release).len()) {
@@ -76,7 +76,7 @@ fn input_columns(release: &ReleaseDetail) -> Vec<ColumnSpec> {
         .unwrap_or_default()
 }
 
-fn table(title: &str, header: &[&str], rows: &[Vec<String>]) -> Markup {
+fn table(title: &str, header: &[&str], rows: &[Vec<String>]) -> Html {
     html! {
         @if !rows.is_empty() {
             div.scroll role="region" aria-label=(title) tabindex="0" {

@@ -1,7 +1,7 @@
 //! ROC, precision-recall and calibration curves of several models, as inline SVG.
 
 use fieldmark_results::Curves;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The side of a plot, in SVG units.
 const SIDE: f64 = 220.0;
@@ -43,7 +43,7 @@ const PLOTS: [Plot; 3] = [
 ];
 
 /// A legend, and the plots for which some model has points.
-pub(crate) fn curves(models: &[(&str, &Curves)]) -> Markup {
+pub(crate) fn curves(models: &[(&str, &Curves)]) -> Html {
     html! {
         ul.legend {
             @for (at, (name, _)) in models.iter().enumerate() {
@@ -59,7 +59,7 @@ pub(crate) fn curves(models: &[(&str, &Curves)]) -> Markup {
 }
 
 impl Plot {
-    fn draw(&self, models: &[(&str, &Curves)]) -> Markup {
+    fn draw(&self, models: &[(&str, &Curves)]) -> Html {
         let [horizontal, vertical] = self.axes;
         html! {
             figure {
@@ -107,7 +107,7 @@ fn place([x, y]: [f64; 2]) -> (f64, f64) {
         .into()
 }
 
-fn line(model: usize, name: &str, path: &str, marks: &[[f64; 2]]) -> Markup {
+fn line(model: usize, name: &str, path: &str, marks: &[[f64; 2]]) -> Html {
     html! {
         g class={ "model-curve colour-" (model % COLOURS) } {
             title { (name) }

@@ -4,7 +4,7 @@
 
 use fieldmark_api::boards::{Cell, Estimate};
 use fieldmark_api::marketplace::{FieldEvidence, LeaderboardSummary, OpenChallenge, UntrustedLeaderboards};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::by_host;
 use crate::leaderboard::{Scale, axis, banners, cell_values, interval};
@@ -26,7 +26,7 @@ pub(crate) fn cell(estimate: &Estimate) -> Cell {
 }
 
 /// `0.87 [0.84, 0.90]`
-fn score(cell: &Cell) -> Markup {
+fn score(cell: &Cell) -> Html {
     html! {
         @if let (Some(score), Some(lo), Some(hi)) = (cell.score, cell.lo, cell.hi) {
             span.score { strong { (score) } " " span.interval { (text::interval(lo, hi)) } }
@@ -36,7 +36,7 @@ fn score(cell: &Cell) -> Markup {
 }
 
 /// A release's result on one leaderboard. It names the leaderboard unless a heading above does.
-pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Markup {
+pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Html {
     let (board, field) = (&evidence.leaderboard, cell(&evidence.score));
     html! {
         div.evidence {
@@ -58,7 +58,7 @@ pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Marku
 }
 
 /// Who contributed, and when.
-fn basis(board: &LeaderboardSummary) -> Markup {
+fn basis(board: &LeaderboardSummary) -> Html {
     html! {
         (text::plural(board.contributors, "company"))
         @if board.open_to_anyone {
@@ -71,7 +71,7 @@ fn basis(board: &LeaderboardSummary) -> Markup {
 }
 
 /// The lines below a leaderboard's heading.
-pub(crate) fn about(board: &LeaderboardSummary) -> Markup {
+pub(crate) fn about(board: &LeaderboardSummary) -> Html {
     html! {
         p.meta {
             (board.metric_label) " · " (text::plural(board.models as u64, "model")) " · " (basis(board))
@@ -83,7 +83,7 @@ pub(crate) fn about(board: &LeaderboardSummary) -> Markup {
 }
 
 /// Labelled scores with their confidence intervals, on a common axis.
-pub(crate) fn plot(rows: &[(Markup, Cell)]) -> Markup {
+pub(crate) fn plot(rows: &[(Html, Cell)]) -> Html {
     let cells = || rows.iter().map(|(_, cell)| cell);
     let scale = Scale::over(cells().flat_map(cell_values));
     html! {
@@ -108,7 +108,7 @@ pub(crate) fn plot(rows: &[(Markup, Cell)]) -> Markup {
 }
 
 /// The link to the unfiltered page at `path`. It does not reveal whether anything was left out, because strangers decide that.
-pub(crate) fn include_unvetted(path: &str) -> Markup {
+pub(crate) fn include_unvetted(path: &str) -> Html {
     html! {
         p.note {
             "This page leaves out what unendorsed identities could have produced. "
@@ -118,7 +118,7 @@ pub(crate) fn include_unvetted(path: &str) -> Markup {
 }
 
 /// Says how many leaderboards were left out, and whose aggregators the node does not trust.
-pub(crate) fn untrusted(untrusted: &UntrustedLeaderboards) -> Markup {
+pub(crate) fn untrusted(untrusted: &UntrustedLeaderboards) -> Html {
     let on_node =
         html! { "that this node does not trust. See " a href="/challenges" { "all challenges" } "." };
     html! {
@@ -136,7 +136,7 @@ pub(crate) fn untrusted(untrusted: &UntrustedLeaderboards) -> Markup {
 }
 
 /// Challenges that accept reports now or will later.
-pub(crate) fn open_challenges(challenges: &[OpenChallenge]) -> Markup {
+pub(crate) fn open_challenges(challenges: &[OpenChallenge]) -> Html {
     html! {
         ul.challenges {
             @for OpenChallenge { challenge, operator, trusted } in challenges {

@@ -4,7 +4,7 @@
 //! It opens from a disk, has no script and asks nobody. Colours repeat what signs and numbers say.
 
 use fieldmark_explain::{Explanation, Overview, PartKind, Rate, Report, Shuffled};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::figures::{Bar, bars, key, map, words};
 use crate::layout::{Document, PageHost};
@@ -49,7 +49,7 @@ pub fn explanation(report: &Report) -> String {
     .into_string()
 }
 
-fn importance(report: &Report, overview: &Overview, shuffled: &Shuffled) -> Markup {
+fn importance(report: &Report, overview: &Overview, shuffled: &Shuffled) -> Html {
     let shown = shuffled.strongest(if shuffled.map.is_some() {
         BARS_BESIDE_MAX
     } else {
@@ -91,11 +91,11 @@ fn importance(report: &Report, overview: &Overview, shuffled: &Shuffled) -> Mark
     }
 }
 
-fn correlated(report: &Report) -> Markup {
+fn correlated(report: &Report) -> Html {
     html! { @for group in &report.correlated { p.note.correlated { (group.summary()) } } }
 }
 
-fn suspects(overview: &Overview) -> Markup {
+fn suspects(overview: &Overview) -> Html {
     let suspects = &overview.suspects;
     let rate = |rate: &Rate| {
         html! {
@@ -137,7 +137,7 @@ fn suspects(overview: &Overview) -> Markup {
     }
 }
 
-fn record(record: &Explanation) -> Markup {
+fn record(record: &Explanation) -> Html {
     let (parts, others, rest) = record.strongest(if record.kind == PartKind::Columns {
         BARS_MAX
     } else {
@@ -193,7 +193,7 @@ fn record(record: &Explanation) -> Markup {
     }
 }
 
-fn notes(report: &Report) -> Markup {
+fn notes(report: &Report) -> Html {
     html! {
         aside.notices aria-label="Notes" {
             ul {

@@ -3,7 +3,7 @@
 use fieldmark_api::boards::{Board, Fixed, Weaknesses};
 use fieldmark_api::marketplace::{LeaderboardSummary, ModelOverview};
 use fieldmark_results::{Conclusion, ConditionsTested, Finding, LocalScores, ScoredCondition, score_text};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::evidence;
 use crate::forest::{MIDDLE, drawing, ruler};
@@ -23,7 +23,7 @@ const METHOD: &str = "A finding is significant after correction for the number o
                       intervals. A condition can accompany errors without causing them.";
 
 /// The findings of every model on a leaderboard; nothing if it has no conditions.
-pub(crate) fn of_board(board: &Board) -> Markup {
+pub(crate) fn of_board(board: &Board) -> Html {
     if board.models.iter().all(|row| row.weaknesses.is_none()) {
         return html! {};
     }
@@ -40,7 +40,7 @@ pub(crate) fn of_board(board: &Board) -> Markup {
 }
 
 /// The findings of a release's most important result, with their source and its warnings.
-pub(crate) fn of_model(overview: &ModelOverview) -> Markup {
+pub(crate) fn of_model(overview: &ModelOverview) -> Html {
     let Some((result, weaknesses)) = overview.leading_findings() else {
         return html! {};
     };
@@ -55,7 +55,7 @@ pub(crate) fn of_model(overview: &ModelOverview) -> Markup {
 }
 
 /// The verdict of the campaign that trained a release, with its warnings, and the campaigns that companies can join now.
-pub(crate) fn campaigns(overview: &ModelOverview) -> Markup {
+pub(crate) fn campaigns(overview: &ModelOverview) -> Html {
     html! {
         @if let Some((verdict, origin)) = overview.verdict().zip(overview.release.campaign.as_ref()) {
             @if let [first, others @ ..] = verdict.statements.as_slice() {
@@ -73,7 +73,7 @@ pub(crate) fn campaigns(overview: &ModelOverview) -> Markup {
 }
 
 /// All findings of a local evaluation; nothing if it tested no conditions.
-pub(crate) fn of_evaluation(models: &[&LocalScores], conclusion: &Conclusion) -> Markup {
+pub(crate) fn of_evaluation(models: &[&LocalScores], conclusion: &Conclusion) -> Html {
     if models.iter().all(|model| model.conditions_scored.is_none()) {
         return html! {};
     }
@@ -107,7 +107,7 @@ pub(crate) fn of_evaluation(models: &[&LocalScores], conclusion: &Conclusion) ->
 }
 
 /// The sentences and the chart of a model that is shown alone.
-pub(crate) fn list(weaknesses: &Weaknesses, model: &str, board: &LeaderboardSummary) -> Markup {
+pub(crate) fn list(weaknesses: &Weaknesses, model: &str, board: &LeaderboardSummary) -> Html {
     html! {
         (statements(weaknesses.summary(model, &board.metric, board.in_production, Weaknesses::BRIEF_MAX)))
         (chart(model, &weaknesses.findings, weaknesses.tested.as_ref()))
@@ -115,7 +115,7 @@ pub(crate) fn list(weaknesses: &Weaknesses, model: &str, board: &LeaderboardSumm
 }
 
 /// What comes before the scores; usually nothing.
-pub(crate) fn headlines(conclusion: &Conclusion) -> Markup {
+pub(crate) fn headlines(conclusion: &Conclusion) -> Html {
     html! {
         @if let [first, others @ ..] = conclusion.headlines.as_slice() {
             section.result aria-label="Summary" { p.headline.typed { bdi { (first) } } (statements(others.to_vec())) }
@@ -124,12 +124,12 @@ pub(crate) fn headlines(conclusion: &Conclusion) -> Markup {
 }
 
 /// Sentences contain names of classes, columns and topics, which an operator chose.
-pub(crate) fn statements(sentences: impl IntoIterator<Item = String>) -> Markup {
+pub(crate) fn statements(sentences: impl IntoIterator<Item = String>) -> Html {
     html! { @for sentence in sentences { p.statement.typed { bdi { (sentence) } } } }
 }
 
 /// The findings against the overall score, and the other conditions folded away. Earlier tasks have only findings.
-fn chart(model: &str, findings: &[Finding], tested: Option<&ConditionsTested>) -> Markup {
+fn chart(model: &str, findings: &[Finding], tested: Option<&ConditionsTested>) -> Html {
     let implied = findings.first().map(|first| ConditionsTested {
         metric: first.metric.clone(),
         overall: first.overall,
@@ -190,7 +190,7 @@ struct Row {
 }
 
 /// Each row has its numbers as text, so the drawings are hidden from screen readers.
-fn plot(rows: &[Row], tested: &ConditionsTested) -> Markup {
+fn plot(rows: &[Row], tested: &ConditionsTested) -> Html {
     let shown = || rows.iter().take(ROWS_MAX);
     let overall = Fixed::from_f64(tested.overall);
     let ends = shown().flat_map(|row| [row.score.lo, row.score.hi]);

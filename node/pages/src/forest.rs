@@ -4,7 +4,7 @@
 
 use fieldmark_api::boards::Fixed;
 use fieldmark_results::sites::{AcrossSites, SiteAnalysis, SiteEstimate, SiteRow, SiteValue};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::Region;
 use crate::leaderboard::Scale;
@@ -19,7 +19,7 @@ const SIDES: (f64, f64) = (4.0, 14.0);
 const LABELS_MAX: usize = 6;
 
 /// The plots, the leave-one-out table and their conclusions. `metric` is the display name of the score.
-pub(crate) fn section(analysis: &SiteAnalysis, metric: &str) -> Markup {
+pub(crate) fn section(analysis: &SiteAnalysis, metric: &str) -> Html {
     let [shown, folded] = analysis.plots();
     let figure = |across: &AcrossSites| Plot::new(across).figure(&analysis.sites, metric);
     Region::new("sites", "Results by site").around(html! {
@@ -42,7 +42,7 @@ pub(crate) fn section(analysis: &SiteAnalysis, metric: &str) -> Markup {
 }
 
 /// A row's marks over the grid, with a line at the value that they are compared with.
-pub(crate) fn drawing(scale: &Scale, reference: Option<Fixed>, marks: &Markup) -> Markup {
+pub(crate) fn drawing(scale: &Scale, reference: Option<Fixed>, marks: &Html) -> Html {
     let ticks = scale.ticks().into_iter().filter(|tick| Some(*tick) != reference);
     html! {
         div.plot {
@@ -59,7 +59,7 @@ pub(crate) fn drawing(scale: &Scale, reference: Option<Fixed>, marks: &Markup) -
 }
 
 /// The last row of a plot: its axis.
-pub(crate) fn ruler(scale: &Scale, label: impl Fn(Fixed) -> String) -> Markup {
+pub(crate) fn ruler(scale: &Scale, label: impl Fn(Fixed) -> String) -> Html {
     let ticks = scale.ticks();
     let every = if ticks.len() > LABELS_MAX { 2 } else { 1 };
     let zero = ticks.iter().position(|tick| *tick == Fixed(0)).unwrap_or(0);
@@ -77,7 +77,7 @@ pub(crate) fn ruler(scale: &Scale, label: impl Fn(Fixed) -> String) -> Markup {
     }
 }
 
-fn leave_one_out(analysis: &SiteAnalysis) -> Markup {
+fn leave_one_out(analysis: &SiteAnalysis) -> Html {
     let Some(leading) = analysis.leading().filter(|_| analysis.has_leave_one_out()) else {
         return html! {};
     };
@@ -105,7 +105,7 @@ fn leave_one_out(analysis: &SiteAnalysis) -> Markup {
     }
 }
 
-fn numbers(across: &AcrossSites, estimate: Option<&SiteEstimate>, absent: &str) -> Markup {
+fn numbers(across: &AcrossSites, estimate: Option<&SiteEstimate>, absent: &str) -> Html {
     html! {
         @if let Some(estimate) = estimate {
             span.score {
@@ -128,7 +128,7 @@ impl<'a> Plot<'a> {
         Self { across, scale }
     }
 
-    fn figure(&self, sites: &[SiteRow], metric: &str) -> Markup {
+    fn figure(&self, sites: &[SiteRow], metric: &str) -> Html {
         let across = self.across;
         html! {
             figure.by-site {
@@ -148,7 +148,7 @@ impl<'a> Plot<'a> {
         }
     }
 
-    fn site(&self, site: &SiteRow, value: Option<&SiteValue>) -> Markup {
+    fn site(&self, site: &SiteRow, value: Option<&SiteValue>) -> Html {
         let estimate = value.map(|value| &value.estimate);
         html! {
             li.contradicts[site.contradicts] {
@@ -166,7 +166,7 @@ impl<'a> Plot<'a> {
         }
     }
 
-    fn square(&self, value: &SiteValue) -> Markup {
+    fn square(&self, value: &SiteValue) -> Html {
         let weights = self.across.sites.iter().flatten().map(|site| site.weight);
         let heaviest = weights.fold(f64::MIN_POSITIVE, f64::max);
         let side = (SIDES.1 * (value.weight / heaviest).sqrt()).max(SIDES.0);
@@ -181,7 +181,7 @@ impl<'a> Plot<'a> {
         }
     }
 
-    fn mean(&self) -> Markup {
+    fn mean(&self) -> Html {
         let mean = self.across.mean.as_ref();
         html! {
             li.mean {
@@ -193,7 +193,7 @@ impl<'a> Plot<'a> {
     }
 
     /// A polygon's points cannot be percentages, so a viewport of 100 units is stretched over the row.
-    fn diamond(&self, mean: &SiteEstimate) -> Markup {
+    fn diamond(&self, mean: &SiteEstimate) -> Html {
         let place = |value: f64| 100.0 * self.scale.place(Fixed::from_f64(value));
         let [lo, value, hi] = [mean.lo, mean.value, mean.hi].map(place);
         let (top, bottom) = (MIDDLE - 8, MIDDLE + 8);
@@ -206,7 +206,7 @@ impl<'a> Plot<'a> {
         }
     }
 
-    fn prediction(&self) -> Markup {
+    fn prediction(&self) -> Html {
         let prediction = self.across.prediction;
         let bar = html! {
             @if let Some([lo, hi]) = prediction {
@@ -227,7 +227,7 @@ impl<'a> Plot<'a> {
     }
 
     /// Marks the ends of an interval that the axis cuts off.
-    fn arrows(&self, [lo, hi]: [f64; 2]) -> Markup {
+    fn arrows(&self, [lo, hi]: [f64; 2]) -> Html {
         let ticks = self.scale.ticks();
         let is_below = ticks.first().is_some_and(|first| Fixed::from_f64(lo) < *first);
         let is_above = ticks.last().is_some_and(|last| Fixed::from_f64(hi) > *last);
@@ -238,7 +238,7 @@ impl<'a> Plot<'a> {
     }
 
     /// A row's marks over the grid, with the zero line of a difference.
-    fn drawing(&self, marks: &Markup) -> Markup {
+    fn drawing(&self, marks: &Html) -> Html {
         drawing(&self.scale, self.across.minus.as_ref().map(|_| Fixed(0)), marks)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_api::marketplace::{Endorser, Publisher, fingerprinted, without_fingerprint};
 use fieldmark_protocol::PublicKey;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::{by_host, on_node};
 use crate::text;
@@ -28,7 +28,7 @@ impl Identities {
     }
 
     /// The [`byline`] of an identity; `name` is used if the identity is not known.
-    pub(crate) fn byline(&self, identity: PublicKey, name: Option<&str>) -> Markup {
+    pub(crate) fn byline(&self, identity: PublicKey, name: Option<&str>) -> Html {
         match self.get(&identity) {
             Some(publisher) => byline(publisher),
             None => byline(&Publisher::unknown(identity, name.map(str::to_owned))),
@@ -37,7 +37,7 @@ impl Identities {
 }
 
 /// Name, fingerprint, standing and first sighting, with a link to the publisher's page.
-pub(crate) fn byline(publisher: &Publisher) -> Markup {
+pub(crate) fn byline(publisher: &Publisher) -> Html {
     html! {
         span.identity {
             (link(&publisher.identity, publisher.name.as_deref())) " " (standing(publisher))
@@ -54,7 +54,7 @@ pub(crate) fn neutral_label(publisher: &Publisher) -> String {
 }
 
 /// A linked name with its fingerprint.
-pub(crate) fn link(identity: &PublicKey, name: Option<&str>) -> Markup {
+pub(crate) fn link(identity: &PublicKey, name: Option<&str>) -> Html {
     html! {
         a.who href={ "/publishers/" (identity) } {
             @if let Some(name) = name.filter(|name| !name.is_empty()) { bdi { (without_fingerprint(name, identity)) } " " }
@@ -64,7 +64,7 @@ pub(crate) fn link(identity: &PublicKey, name: Option<&str>) -> Markup {
 }
 
 /// Badges for the best reason to trust an identity, and for a shared name. A stranger's endorsement earns no badge.
-pub(crate) fn standing(publisher: &Publisher) -> Markup {
+pub(crate) fn standing(publisher: &Publisher) -> Html {
     let endorser = publisher.endorsed_by.iter().find(|endorser| endorser.trusted);
     let trust = html! {
         @if publisher.is_you { span.badge.good { "owner of this node" } }
@@ -81,19 +81,19 @@ pub(crate) fn standing(publisher: &Publisher) -> Markup {
     }
 }
 
-pub(crate) fn endorser_name(endorser: &Endorser) -> Markup {
+pub(crate) fn endorser_name(endorser: &Endorser) -> Html {
     by_host(
         endorser_on_node(endorser),
         link(&endorser.identity, endorser.name.as_deref()),
     )
 }
 
-fn endorser_on_node(endorser: &Endorser) -> Markup {
+fn endorser_on_node(endorser: &Endorser) -> Html {
     html! { @if endorser.is_you { "this node" } @else { (link(&endorser.identity, endorser.name.as_deref())) } }
 }
 
 /// The day on which the node first saw the identity.
-pub(crate) fn first_seen(publisher: &Publisher) -> Markup {
+pub(crate) fn first_seen(publisher: &Publisher) -> Html {
     html! {
         @if let Some(at_ms) = publisher.first_seen_ms {
             (text::day(at_ms)) @if publisher.seniority == Some(0) { " or earlier" }

@@ -3,7 +3,7 @@
 use fieldmark_api::issues::{CollapsedRow, CommentRow, IssueDetail, IssueRow};
 use fieldmark_card::markdown;
 use fieldmark_protocol::issue::Environment;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Region, Section};
@@ -11,7 +11,7 @@ use crate::text;
 use crate::view::{IssueList, Site};
 
 /// The issues of a model as a section of its page.
-pub(crate) fn section(list: &IssueList, identities: &Identities) -> Markup {
+pub(crate) fn section(list: &IssueList, identities: &Identities) -> Html {
     let (open, closed): (Vec<_>, Vec<_>) = list.issues.iter().partition(|issue| issue.open);
     let rows =
         |issues: &[&IssueRow]| html! { ul.issues { @for issue in issues { (row(issue, identities)) } } };
@@ -27,7 +27,7 @@ pub(crate) fn section(list: &IssueList, identities: &Identities) -> Markup {
     })
 }
 
-fn row(issue: &IssueRow, identities: &Identities) -> Markup {
+fn row(issue: &IssueRow, identities: &Identities) -> Html {
     html! {
         li {
             (badge(issue.open)) " "
@@ -41,12 +41,12 @@ fn row(issue: &IssueRow, identities: &Identities) -> Markup {
     }
 }
 
-fn badge(open: bool) -> Markup {
+fn badge(open: bool) -> Html {
     html! { @if open { span.badge.live { "open" } } @else { span.badge.good { "closed" } } }
 }
 
 /// What a flood was cut down by.
-fn hidden(hidden: &[CollapsedRow], what: &str, identities: &Identities) -> Markup {
+fn hidden(hidden: &[CollapsedRow], what: &str, identities: &Identities) -> Html {
     html! {
         @for one in hidden {
             p.note.collapsed {
@@ -59,7 +59,7 @@ fn hidden(hidden: &[CollapsedRow], what: &str, identities: &Identities) -> Marku
 
 /// The page of one issue.
 #[must_use]
-pub fn issue(site: Site, page: &IssueDetail, identities: &Identities) -> Markup {
+pub fn issue(site: Site, page: &IssueDetail, identities: &Identities) -> Html {
     let issue = &page.row;
     let body = html! {
         p.eyebrow {
@@ -87,11 +87,11 @@ pub fn issue(site: Site, page: &IssueDetail, identities: &Identities) -> Markup 
     .render()
 }
 
-fn release(issue: &IssueRow) -> Markup {
+fn release(issue: &IssueRow) -> Html {
     text::reference(&format!("{}@{}", issue.model, issue.version))
 }
 
-fn facts(page: &IssueDetail) -> Markup {
+fn facts(page: &IssueDetail) -> Html {
     let value = |name: &str| page.environment.as_ref()?.get(&name.replace(' ', "_"));
     let names = Environment::default().values().map(|(name, _)| name);
     html! {
@@ -106,7 +106,7 @@ fn facts(page: &IssueDetail) -> Markup {
     }
 }
 
-fn comments(page: &IssueDetail, identities: &Identities) -> Markup {
+fn comments(page: &IssueDetail, identities: &Identities) -> Html {
     Region::new("comments", "Comments").around(html! {
         @if page.comments.is_empty() { p.note { "No comments." } }
         ol.comments { @for comment in &page.comments { (entry(comment, identities)) } }
@@ -114,7 +114,7 @@ fn comments(page: &IssueDetail, identities: &Identities) -> Markup {
     })
 }
 
-fn entry(comment: &CommentRow, identities: &Identities) -> Markup {
+fn entry(comment: &CommentRow, identities: &Identities) -> Html {
     html! {
         li {
             p.meta {

@@ -4,7 +4,7 @@
 //! be in an address a server sees: `fieldmark label` opens it with the token behind the `#`. The page itself
 //! holds no data, so it is served without the token. Script and style are known by their hashes.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::layout::{EXPLANATION_STYLE, STYLE, csp_hash};
 
@@ -13,7 +13,7 @@ const LABEL_STYLE: &str = include_str!("label.css");
 
 /// The page.
 #[must_use]
-pub fn label() -> Markup {
+pub fn label() -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -23,9 +23,9 @@ pub fn label() -> Markup {
                 meta name="color-scheme" content="light dark";
                 meta name="referrer" content="no-referrer";
                 title { "Label · Fieldmark" }
-                style { (PreEscaped(STYLE)) }
-                style { (PreEscaped(EXPLANATION_STYLE)) }
-                style { (PreEscaped(LABEL_STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
+                style { (Html::from_already_escaped_const(EXPLANATION_STYLE)) }
+                style { (Html::from_already_escaped_const(LABEL_STYLE)) }
             }
             body {
                 main #main.labelling {
@@ -72,7 +72,7 @@ pub fn label() -> Markup {
                             " Lowest confidence first (local only, never reported)" }
                     }
                 }
-                script { (PreEscaped(SCRIPT)) }
+                script { (Html::from_already_escaped_const(SCRIPT)) }
             }
         }
     }

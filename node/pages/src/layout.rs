@@ -2,7 +2,7 @@
 //! but the project's own.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use maud::{DOCTYPE, Markup, PreEscaped, Render, html};
+use maud::{DOCTYPE, Html, ToHtml, html};
 use sha2::{Digest, Sha256};
 
 use fieldmark_protocol::text;
@@ -66,19 +66,19 @@ const ON_NODE: [&str; 2] = ["<!--node-->", "<!--/node-->"];
 const OFF_NODE: [&str; 2] = ["<!--file-->", "<!--/file-->"];
 
 /// A passage that only a running node shows, such as one about its owner's trust. Passages must not be nested.
-pub(crate) fn on_node(passage: impl Render) -> Markup {
-    let [start, end] = ON_NODE.map(PreEscaped);
+pub(crate) fn on_node(passage: impl ToHtml) -> Html {
+    let [start, end] = ON_NODE.map(Html::from_already_escaped_const);
     html! { (start) (passage) (end) }
 }
 
 /// A passage with one version for a running node and one for files.
-pub(crate) fn by_host(node: impl Render, file: impl Render) -> Markup {
-    let [start, end] = OFF_NODE.map(PreEscaped);
+pub(crate) fn by_host(node: impl ToHtml, file: impl ToHtml) -> Html {
+    let [start, end] = OFF_NODE.map(Html::from_already_escaped_const);
     html! { (on_node(node)) (start) (file) (end) }
 }
 
 /// Names the policy under which a page was computed.
-pub(crate) fn trust_policy() -> Markup {
+pub(crate) fn trust_policy() -> Html {
     by_host("your trust policy", "this page's trust policy")
 }
 
@@ -117,7 +117,7 @@ impl<'a> Region<'a> {
         Self { id, title }
     }
 
-    pub(crate) fn around(self, body: Markup) -> Markup {
+    pub(crate) fn around(self, body: Html) -> Html {
         html! { section aria-labelledby=(self.id) { h2 id=(self.id) { (self.title) } (body) } }
     }
 }
@@ -130,12 +130,12 @@ pub(crate) struct Document<'a> {
     pub(crate) refreshes: bool,
     /// Where the node says by server-sent events that the page has changed.
     pub(crate) live: Option<&'a str>,
-    pub(crate) body: Markup,
+    pub(crate) body: Html,
 }
 
 impl Document<'_> {
     /// Renders a page that does not update itself.
-    pub(crate) fn fixed(title: &str, host: PageHost, body: Markup) -> Markup {
+    pub(crate) fn fixed(title: &str, host: PageHost, body: Html) -> Html {
         Document {
             title,
             host,
@@ -147,17 +147,17 @@ impl Document<'_> {
     }
 
     /// The document. Characters that turn the direction of text are left out: in a name they make it look like another.
-    pub(crate) fn render(&self) -> Markup {
+    pub(crate) fn render(&self) -> Html {
         self.render_described("")
     }
 
     /// The document with a description for link previews.
-    pub(crate) fn render_described(&self, description: &str) -> Markup {
+    pub(crate) fn render_described(&self, description: &str) -> Html {
         let page = select_passages(&self.page(description).into_string(), self.host);
-        PreEscaped(page.replace(|c: char| text::is_obeyed(c) && !c.is_control(), ""))
+        Html::from_already_escaped(page.replace(|c: char| text::is_obeyed(c) && !c.is_control(), ""))
     }
 
-    fn page(&self, description: &str) -> Markup {
+    fn page(&self, description: &str) -> Html {
         let live = self.live.filter(|_| self.host.is_node());
         html! {
             (DOCTYPE)
@@ -172,14 +172,14 @@ impl Document<'_> {
                     }
                     main #main data-live=[live] { (self.body) }
                     (footer(self.host))
-                    @if live.is_some() { script { (PreEscaped(LIVE)) } }
-                    @if self.host == PageHost::Comparison { script { (PreEscaped(COMPARISON)) } }
+                    @if live.is_some() { script { (Html::from_already_escaped_const(LIVE)) } }
+                    @if self.host == PageHost::Comparison { script { (Html::from_already_escaped_const(COMPARISON)) } }
                 } }
             }
         }
     }
 
-    fn head(&self, description: &str) -> Markup {
+    fn head(&self, description: &str) -> Html {
         let is_static = matches!(self.host, PageHost::Site(site, _) if site.is_static);
         html! {
             meta charset="utf-8";
@@ -208,15 +208,15 @@ impl Document<'_> {
                 meta name="twitter:card" content="summary";
             }
             title { (self.title) " · Fieldmark" }
-            link rel="icon" href=(PreEscaped(ICON));
-            style { (PreEscaped(STYLE)) }
-            @if self.host == PageHost::Console { style { (PreEscaped(crate::console::STYLE)) } }
-            @if self.host == PageHost::Explanation { style { (PreEscaped(EXPLANATION_STYLE)) } }
+            link rel="icon" href=(Html::from_already_escaped_const(ICON));
+            style { (Html::from_already_escaped_const(STYLE)) }
+            @if self.host == PageHost::Console { style { (Html::from_already_escaped_const(crate::console::STYLE)) } }
+            @if self.host == PageHost::Explanation { style { (Html::from_already_escaped_const(EXPLANATION_STYLE)) } }
         }
     }
 }
 
-fn header(host: PageHost) -> Markup {
+fn header(host: PageHost) -> Html {
     let current = |section| matches!(host, PageHost::Site(_, at) if at == section).then_some("page");
     html! {
         header.site {
@@ -241,11 +241,11 @@ fn header(host: PageHost) -> Markup {
 }
 
 /// Said wherever models run without isolation.
-pub(crate) fn isolation_off(what_follows: &str) -> Markup {
+pub(crate) fn isolation_off(what_follows: &str) -> Html {
     html! { p.banner.bad role="alert" { strong { "The sandbox is disabled." } " " (what_follows) } }
 }
 
-pub(crate) fn mark() -> Markup {
+pub(crate) fn mark() -> Html {
     html! {
         svg.mark viewBox="0 0 32 32" width="28" height="28" aria-hidden="true" {
             path.mark-line d="M2 21h22" {}
@@ -255,7 +255,7 @@ pub(crate) fn mark() -> Markup {
     }
 }
 
-fn footer(host: PageHost) -> Markup {
+fn footer(host: PageHost) -> Html {
     html! {
         footer.site {
             div.bar {

@@ -11,7 +11,7 @@ use fieldmark_node_core::views::board::{Board, Cell, Estimate, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Slice;
 use fieldmark_protocol::task::ExternalModel;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::identity::Identities;
 use crate::layout::{PageHost, on_node, trust_policy};
@@ -60,7 +60,7 @@ impl Setting<'_> {
     }
 
     /// A model's name, as a link where there is a page behind it.
-    fn model(&self, row: &ModelRow) -> Markup {
+    fn model(&self, row: &ModelRow) -> Html {
         let name = text::reference(&row.name);
         html! {
             @if self.has_page(&row.name) { a href={ "/models/" (row.release) } { (name) } } @else { (name) }
@@ -68,7 +68,7 @@ impl Setting<'_> {
     }
 
     /// An identity with its name and fingerprint, linked where there are publishers' pages.
-    fn party(&self, party: &Party) -> Markup {
+    fn party(&self, party: &Party) -> Html {
         match self.host {
             PageHost::File => html! {
                 span.identity title=(party.identity) {
@@ -81,7 +81,7 @@ impl Setting<'_> {
     }
 
     /// A model's publisher.
-    fn publisher(&self, board: &Board, row: &ModelRow) -> Markup {
+    fn publisher(&self, board: &Board, row: &ModelRow) -> Html {
         let Some(identity) = row.author else {
             return html! {};
         };
@@ -99,7 +99,7 @@ pub(crate) fn sections(
     submissions: &[SubmissionRow],
     setting: &Setting<'_>,
     reports: u64,
-) -> Markup {
+) -> Html {
     let is_released = board.phase == "released";
     html! {
         (overview::alerts(board, disclosures, setting))
@@ -125,7 +125,7 @@ pub(crate) fn sections(
     }
 }
 
-fn results_in_detail(board: &Board, setting: &Setting<'_>) -> Markup {
+fn results_in_detail(board: &Board, setting: &Setting<'_>) -> Html {
     html! {
         (fold(if board.has_slices() { "Scores by slice" } else { "Calibration" }, slices::section(board, setting)))
         (fold("Lab vs. field ranking", moves::section(board)))
@@ -140,12 +140,13 @@ fn results_in_detail(board: &Board, setting: &Setting<'_>) -> Markup {
 }
 
 /// A collapsed section; nothing if it is empty.
-fn fold(title: &str, content: Markup) -> Markup {
-    html! { @if !content.0.is_empty() { details.fold { summary { (title) } (content) } } }
+fn fold(title: &str, content: Html) -> Html {
+    let content = content.into_string();
+    html! { @if !content.is_empty() { details.fold { summary { (title) } (Html::from_already_escaped(content)) } } }
 }
 
 /// The scores of a simulated board and their trend, without what is said of records, committee and machines.
-pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Html {
     html! {
         @if board.phase == "released" {
             (warnings(board))
@@ -169,7 +170,7 @@ pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
 }
 
 /// The scores of a released board alone, without its warnings.
-pub(crate) fn scores(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(crate) fn scores(board: &Board, setting: &Setting<'_>) -> Html {
     html! {
         (crate::findings::headlines(&board.conclusion()))
         (field::section(board, setting))
@@ -179,16 +180,16 @@ pub(crate) fn scores(board: &Board, setting: &Setting<'_>) -> Markup {
     }
 }
 
-fn sites(board: &Board) -> Markup {
+fn sites(board: &Board) -> Html {
     html! { @if let Some(sites) = &board.sites { (crate::forest::section(sites, board.metric_label())) } }
 }
 
-fn shares(board: &Board) -> Markup {
+fn shares(board: &Board) -> Html {
     class_shares::section(&board.class_shares, "records")
 }
 
 /// Why there is no result.
-fn status(board: &Board, reports: u64) -> Markup {
+fn status(board: &Board, reports: u64) -> Html {
     html! {
         section.result aria-label="Result" {
             p.headline { (phase::sentence(board, reports)) }
@@ -198,7 +199,7 @@ fn status(board: &Board, reports: u64) -> Markup {
 }
 
 /// Before the release, or without one: what was pre-registered, and no number.
-fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
+fn entered(board: &Board, setting: &Setting<'_>) -> Html {
     html! {
         section aria-labelledby="entered" {
             h2 #entered { "Models entered" }
@@ -220,7 +221,7 @@ fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
 }
 
 /// The warnings for the top of a page, and how to accept a committee.
-pub(crate) fn warnings(board: &Board) -> Markup {
+pub(crate) fn warnings(board: &Board) -> Html {
     let committee = board.committee.iter().map(|seat| seat.identity);
     html! {
         (banners(board.conclusion().warnings))
@@ -234,12 +235,12 @@ pub(crate) fn warnings(board: &Board) -> Markup {
 }
 
 /// A banner for each warning.
-pub(crate) fn banners(warnings: impl IntoIterator<Item = impl ToString>) -> Markup {
+pub(crate) fn banners(warnings: impl IntoIterator<Item = impl ToString>) -> Html {
     html! { @for warning in warnings { p.banner.warn.typed { span aria-hidden="true" { "⚠ " } (warning.to_string()) } } }
 }
 
 /// Notices are expanded if they change how the scores are to be read.
-fn notices(board: &Board) -> Markup {
+fn notices(board: &Board) -> Html {
     let is_open = board.weights.is_some()
         || board.ranking.is_some()
         || board.committee.iter().any(|seat| seat.key_invalid);
@@ -256,7 +257,7 @@ fn notices(board: &Board) -> Markup {
     }
 }
 
-fn figures(board: &Board) -> Markup {
+fn figures(board: &Board) -> Html {
     html! {
         dl.figures {
             div { dt { "Companies" } dd { (text::count(board.contributors)) } }
@@ -277,7 +278,7 @@ fn figures(board: &Board) -> Markup {
     }
 }
 
-fn noisy_count(name: &str, count: Option<&Estimate>) -> Markup {
+fn noisy_count(name: &str, count: Option<&Estimate>) -> Html {
     let value = match count {
         Some(count) => html! {
             "≈ " (text::whole(count.value))

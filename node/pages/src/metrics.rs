@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_eval::conclusion::ranked;
 pub use fieldmark_results::number::{estimate, number};
 use fieldmark_results::{Curves, Evaluated, MetricInfo, MetricSummary, MetricValue};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::text;
 
@@ -161,7 +161,7 @@ pub fn breakdown(found: &Evaluated, types_max: usize) -> Vec<BreakdownTable> {
 pub(crate) type Column<'a> = (&'a str, &'a BTreeMap<String, MetricValue>, Option<&'a Curves>);
 
 /// A table of all metrics, and the curves.
-pub(crate) fn section(scoring: &MetricSummary, models: &[Column<'_>]) -> Markup {
+pub(crate) fn section(scoring: &MetricSummary, models: &[Column<'_>]) -> Html {
     let curves = Vec::from_iter(
         models
             .iter()

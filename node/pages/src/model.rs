@@ -5,7 +5,7 @@
 use fieldmark_api::marketplace::{ModelOverview, VersionRow};
 use fieldmark_protocol::card::ADDITIVE_TAG;
 use fieldmark_protocol::release::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::catalogue::{
     access_badge, access_label, license, summary, tags, task_link, withdrawn_badge, worse_badge,
@@ -32,7 +32,7 @@ const SECTIONS: [(&str, &str); 7] = [
 
 /// The page of one release.
 #[must_use]
-pub fn model(site: Site, page: &ModelPage) -> Markup {
+pub fn model(site: Site, page: &ModelPage) -> Html {
     let overview = &page.overview;
     let row = &overview.release.row;
     let body = html! {
@@ -59,7 +59,7 @@ pub fn model(site: Site, page: &ModelPage) -> Markup {
     .render_described(&fieldmark_card::plain_text(&row.summary))
 }
 
-fn head(overview: &ModelOverview) -> Markup {
+fn head(overview: &ModelOverview) -> Html {
     let (release, row) = (&overview.release, &overview.release.row);
     let latest = overview.versions.iter().find(|version| version.is_latest);
     let own = overview.versions.iter().find(|version| version.id == row.id);
@@ -93,7 +93,7 @@ fn head(overview: &ModelOverview) -> Markup {
     }
 }
 
-fn card(overview: &ModelOverview) -> Markup {
+fn card(overview: &ModelOverview) -> Html {
     let release = &overview.release;
     html! {
         section.sheet aria-labelledby="card" {
@@ -113,7 +113,7 @@ fn card(overview: &ModelOverview) -> Markup {
     }
 }
 
-fn facts(overview: &ModelOverview) -> Markup {
+fn facts(overview: &ModelOverview) -> Html {
     let (release, row) = (&overview.release, &overview.release.row);
     html! {
         aside aria-label="Summary" {
@@ -145,7 +145,7 @@ fn facts(overview: &ModelOverview) -> Markup {
     }
 }
 
-fn terms(overview: &ModelOverview) -> Markup {
+fn terms(overview: &ModelOverview) -> Html {
     let (terms, row) = (&overview.terms, &overview.release.row);
     Region::new("access", "Access and licence").around(html! {
         p.statement { (access_badge(terms.access)) " " (terms.description) }
@@ -169,7 +169,7 @@ fn terms(overview: &ModelOverview) -> Markup {
     })
 }
 
-fn download(overview: &ModelOverview) -> Markup {
+fn download(overview: &ModelOverview) -> Html {
     Region::new("use", "Use it").around(html! {
         @if overview.fetch.steps.iter().all(|step| step.kind != "join") {
             p.note { (on_node("This node has no address that other machines can reach. ")) "Ask a member of the network for an invite." }
@@ -181,7 +181,7 @@ fn download(overview: &ModelOverview) -> Markup {
     })
 }
 
-fn versions(overview: &ModelOverview) -> Markup {
+fn versions(overview: &ModelOverview) -> Html {
     let release = &overview.release;
     Region::new("lineage", "Versions and variants").around(html! {
         ul.versions { @for row in &overview.versions { (version(row, row.id == release.row.id)) } }
@@ -199,7 +199,7 @@ fn versions(overview: &ModelOverview) -> Markup {
     })
 }
 
-fn version(row: &VersionRow, is_current: bool) -> Markup {
+fn version(row: &VersionRow, is_current: bool) -> Html {
     html! {
         li.variant[row.variant_of.is_some()] {
             span {

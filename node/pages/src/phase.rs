@@ -2,7 +2,7 @@
 
 use fieldmark_node_core::registry::lifecycle::Stage;
 use fieldmark_node_core::views::board::Board;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::text::plural;
 
@@ -21,7 +21,7 @@ pub(crate) fn under_way(phase: &str) -> bool {
 }
 
 /// Name and sign of a phase; the sign differs too, so that colour is not needed.
-pub(crate) fn badge(phase: &str) -> Markup {
+pub(crate) fn badge(phase: &str) -> Html {
     let (class, sign) = match phase {
         "released" => ("good", "●"),
         "aborted" | "disagreement" | "refused" => ("bad", "✕"),
@@ -32,7 +32,7 @@ pub(crate) fn badge(phase: &str) -> Markup {
 }
 
 /// The word of a challenge's life, with its batch's phase where that says more.
-pub(crate) fn stage(stage: Stage, phase: &str) -> Markup {
+pub(crate) fn stage(stage: Stage, phase: &str) -> Html {
     let (class, sign) = match stage {
         Stage::Draft | Stage::Registered => ("", "◌"),
         Stage::Open => ("live", "○"),
@@ -53,7 +53,7 @@ pub(crate) fn stage(stage: Stage, phase: &str) -> Markup {
 }
 
 /// Where the batch stands among the steps, for phases that are under way.
-pub(crate) fn steps(phase: &str) -> Markup {
+pub(crate) fn steps(phase: &str) -> Html {
     let here = WAY.iter().position(|(name, _)| *name == phase);
     html! {
         ol.steps aria-label="Challenge phases" {

@@ -2,7 +2,7 @@
 
 use fieldmark_api::marketplace::{Publisher, PublisherOverview};
 use fieldmark_api::releases::Search;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::{Document, PageHost, Section, by_host, on_node};
 use crate::view::Site;
@@ -10,7 +10,7 @@ use crate::{catalogue, evidence, identity, text};
 
 /// The page of one identity.
 #[must_use]
-pub fn publisher(site: Site, page: &PublisherOverview) -> Markup {
+pub fn publisher(site: Site, page: &PublisherOverview) -> Html {
     let publisher = &page.publisher;
     let name = publisher.name.as_deref().filter(|name| !name.is_empty());
     let releases = catalogue::address(&Search {
@@ -49,7 +49,7 @@ pub fn publisher(site: Site, page: &PublisherOverview) -> Markup {
     Document::fixed(&title, PageHost::Site(site, Section::Models), body)
 }
 
-fn facts(publisher: &Publisher) -> Markup {
+fn facts(publisher: &Publisher) -> Html {
     html! {
         dl.facts {
             (on_node(html! { div { dt { "First seen by this node" } dd { (identity::first_seen(publisher)) } } }))

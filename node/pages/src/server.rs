@@ -2,7 +2,7 @@
 //! drifted. It is for the server's owner alone, because live inputs are the owner's data.
 
 use fieldmark_api::node::{FeatureDrift, feature_title};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::{Document, PageHost, isolation_off};
 use crate::text;
@@ -58,7 +58,7 @@ pub struct ServedModel {
 
 /// The page. It loads itself again every ten seconds.
 #[must_use]
-pub fn server(page: &ServerPage) -> Markup {
+pub fn server(page: &ServerPage) -> Html {
     let body = html! {
         p.eyebrow { "Server" }
         h1 { "Served models" }
@@ -83,7 +83,7 @@ pub fn server(page: &ServerPage) -> Markup {
     .render()
 }
 
-fn models(models: &[ServedModel]) -> Markup {
+fn models(models: &[ServedModel]) -> Html {
     html! {
         table.plain {
             thead {
@@ -104,7 +104,7 @@ fn models(models: &[ServedModel]) -> Markup {
     }
 }
 
-fn row(model: &ServedModel) -> Markup {
+fn row(model: &ServedModel) -> Html {
     let tone = if model.state == "READY" { "good" } else { "warn" };
     let (waiting, may_wait) = model.queue;
     html! {
@@ -134,7 +134,7 @@ fn row(model: &ServedModel) -> Markup {
     }
 }
 
-fn drift(model: &ServedModel) -> Markup {
+fn drift(model: &ServedModel) -> Html {
     html! {
         section {
         h2 { "Drift of " bdi { (model.title) } }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_node_core::views::board::{Board, Trend};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Region};
@@ -72,7 +72,7 @@ pub fn simulation(page: &SimulationPage<'_>) -> String {
     Document::fixed(&format!("Simulation: {}", page.title), PageHost::Simulation, body).into_string()
 }
 
-fn run(board: &Board, trend: &Trend) -> Markup {
+fn run(board: &Board, trend: &Trend) -> Html {
     let setting = Setting {
         host: PageHost::File,
         slices: &[],
@@ -83,7 +83,7 @@ fn run(board: &Board, trend: &Trend) -> Markup {
     leaderboard::simulated(board, &setting)
 }
 
-fn facts(facts: &[(&str, String)]) -> Markup {
+fn facts(facts: &[(&str, String)]) -> Html {
     html! {
         @if !facts.is_empty() {
             dl.facts { @for (name, value) in facts { div { dt { (name) } dd { (value) } } } }
@@ -91,7 +91,7 @@ fn facts(facts: &[(&str, String)]) -> Markup {
     }
 }
 
-fn comparison(rows: &[Comparison]) -> Markup {
+fn comparison(rows: &[Comparison]) -> Html {
     Region::new("plan", "Planned vs. simulated").around(html! {
         div.scroll.fit role="region" aria-labelledby="plan" tabindex="0" {
             table.plain {

@@ -1,7 +1,7 @@
 //! What a node says about itself, and what it says when there is nothing.
 
 use fieldmark_api::marketplace::Publisher;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::{Document, PageHost, Section};
 use crate::view::{Site, StatusPage};
@@ -9,7 +9,7 @@ use crate::{identity, text};
 
 /// The node's public face; it names nothing that is private to its owner.
 #[must_use]
-pub fn status(site: Site, page: &StatusPage) -> Markup {
+pub fn status(site: Site, page: &StatusPage) -> Html {
     let counts = [
         ("Peers connected", page.peers),
         ("Ledger logs", page.logs),
@@ -37,7 +37,7 @@ pub fn status(site: Site, page: &StatusPage) -> Markup {
 
 /// The page for a name that several identities use.
 #[must_use]
-pub fn ambiguous(site: Site, choices: &[Publisher]) -> Markup {
+pub fn ambiguous(site: Site, choices: &[Publisher]) -> Html {
     let body = html! {
         h1 { "Which vendor?" }
         p.scenario { "The name in this address belongs to several vendors. Compare their fingerprints." }
@@ -48,7 +48,7 @@ pub fn ambiguous(site: Site, choices: &[Publisher]) -> Markup {
 
 /// The body of a 404, with the error message.
 #[must_use]
-pub fn not_found(site: Site, message: &str) -> Markup {
+pub fn not_found(site: Site, message: &str) -> Html {
     let body = html! {
         p.eyebrow { "Not found" }
         h1 { "Page not found" }

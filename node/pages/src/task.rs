@@ -2,7 +2,7 @@
 
 use fieldmark_api::marketplace::{LeaderboardEntry, TaskLeaderboard, TaskList, TaskOverview};
 use fieldmark_api::releases::{Search, Sort};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::catalogue::{address, task_link, withdrawn_badge, worse_badge};
 use crate::layout::{Document, PageHost, Section};
@@ -12,7 +12,7 @@ use crate::{evidence, identity};
 
 /// All tasks that releases are published for.
 #[must_use]
-pub fn tasks(site: Site, list: &TaskList) -> Markup {
+pub fn tasks(site: Site, list: &TaskList) -> Html {
     let body = html! {
         h1 { "Tasks" }
         p.scenario { "Leaderboards and open challenges, by the task that a model's card names." }
@@ -38,7 +38,7 @@ pub fn tasks(site: Site, list: &TaskList) -> Markup {
 
 /// The page of one task.
 #[must_use]
-pub fn task(site: Site, task: &TaskOverview) -> Markup {
+pub fn task(site: Site, task: &TaskOverview) -> Html {
     let releases = address(&Search {
         task: task.task.clone(),
         sort: Sort::Field,
@@ -68,7 +68,7 @@ pub fn task(site: Site, task: &TaskOverview) -> Markup {
     Document::fixed(&task.task, PageHost::Site(site, Section::Tasks), body)
 }
 
-fn leaderboard(board: &TaskLeaderboard) -> Markup {
+fn leaderboard(board: &TaskLeaderboard) -> Html {
     let row = |entry: &LeaderboardEntry| (label(entry), evidence::cell(&entry.evidence.score));
     let rows: Vec<_> = board.entries.iter().map(row).collect();
     html! {
@@ -81,7 +81,7 @@ fn leaderboard(board: &TaskLeaderboard) -> Markup {
     }
 }
 
-fn label(entry: &LeaderboardEntry) -> Markup {
+fn label(entry: &LeaderboardEntry) -> Html {
     let name = text::reference(&entry.name);
     html! {
         span.place { span.hidden { "Rank " } (text::ranks(entry.evidence.rank_set)) } " "

@@ -4,7 +4,7 @@ use chrono::{DateTime, Datelike as _, Timelike as _, Utc};
 use std::fmt::Write as _;
 
 use fieldmark_node_core::views::board::{Cell, Fixed};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// `[0.840, 0.900]`
 pub(crate) fn interval(lo: Fixed, hi: Fixed) -> String {
@@ -110,7 +110,7 @@ pub fn ranks<T: PartialEq + std::fmt::Display>([best, worst]: [T; 2]) -> String 
 }
 
 /// A δ as `10⁻⁶` or `2.5 × 10⁻⁶`, with real superscripts.
-pub(crate) fn power(value: f64) -> Markup {
+pub(crate) fn power(value: f64) -> Html {
     let text = format!("{value:e}");
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let exponent = exponent.replace('-', "−");
@@ -123,13 +123,13 @@ pub(crate) fn power(value: f64) -> Markup {
 }
 
 /// A point in time, to the minute.
-pub(crate) fn time(at_ms: u64) -> Markup {
+pub(crate) fn time(at_ms: u64) -> Html {
     let (date, clock) = utc(at_ms);
     html! { time datetime={ (date) "T" (clock) "Z" } { (date) " " (clock) " UTC" } }
 }
 
 /// A day.
-pub(crate) fn day(at_ms: u64) -> Markup {
+pub(crate) fn day(at_ms: u64) -> Html {
     let (date, _) = utc(at_ms);
     html! { time datetime=(date) { (date) } }
 }
@@ -148,7 +148,7 @@ pub fn utc(at_ms: u64) -> (String, String) {
 }
 
 /// `name@version`, which may break before the version.
-pub(crate) fn reference(name: &str) -> Markup {
+pub(crate) fn reference(name: &str) -> Html {
     let (name, version) = name
         .split_once('@')
         .map_or((name, None), |(name, version)| (name, Some(version)));

@@ -6,7 +6,7 @@ use fieldmark_api::traffic::{
 };
 use fieldmark_node_core::views::board::Fixed;
 use fieldmark_results::{Conclusion, MetricInfo, MetricSummary};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::{Document, PageHost};
 use crate::leaderboard::Scale;
@@ -242,7 +242,7 @@ pub fn traffic(report: &TrafficReport) -> String {
 }
 
 /// The page below its heading.
-pub(crate) fn sections(report: &TrafficReport) -> Markup {
+pub(crate) fn sections(report: &TrafficReport) -> Html {
     let storage = &report.storage;
     html! {
         p.note {
@@ -260,7 +260,7 @@ pub(crate) fn sections(report: &TrafficReport) -> Markup {
     }
 }
 
-fn section(model: &ModelTraffic) -> Markup {
+fn section(model: &ModelTraffic) -> Html {
     let overall = &model.overall;
     let requested = model.scoring.as_ref().and_then(MetricSummary::ranking);
     let periods = model
@@ -307,7 +307,7 @@ fn table<'a>(
     heading: &str,
     rows: impl Iterator<Item = (String, &'a TrafficScores)>,
     requested: Option<&MetricInfo>,
-) -> Markup {
+) -> Html {
     html! {
         div.scroll role="region" aria-label=(heading) tabindex="0" {
             table.plain {
@@ -354,7 +354,7 @@ fn time_ticks(first_ms: u64, last_ms: u64, period_seconds: u64) -> Vec<(u64, Str
 }
 
 /// A metric over time; nothing unless several periods have it.
-fn plot(model: &ModelTraffic, (name, of): Metric) -> Markup {
+fn plot(model: &ModelTraffic, (name, of): Metric) -> Html {
     let points: Vec<(u64, TrafficEstimate)> = model
         .periods
         .iter()

@@ -2,7 +2,6 @@
 //! it runs in. What is sent to one leaves the other after so long, and of a thousand packets so many are lost. Few kernels
 //! have `netem`, which does the same. It ends when its input does.
 #![expect(
-    clippy::print_stderr,
     unsafe_code,
     reason = "whoever started it reads its error output; attaching to an interface is an ioctl"
 )]

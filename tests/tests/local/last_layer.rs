@@ -1,7 +1,5 @@
 //! Campaigns on the last layers of DistilBERT and ResNet-18, with the product's trainer and selection on cached features of real shifts.
 
-#![expect(clippy::indexing_slicing, reason = "the sizes follow from the files")]
-#![expect(clippy::print_stdout, reason = "the table is in docs/reference/benchmarks.md")]
 
 mod refit;
 

@@ -24,8 +24,6 @@ mod many_cpus;
 mod refit;
 mod resume;
 #[expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
     dead_code,
     reason = "shared with the tests of providers"
 )]

@@ -10,15 +10,14 @@ use fieldmark_protocol::SecretKey;
 use fieldmark_protocol::defaults::{BYTES_MAX, NetworkDefaults};
 use fieldmark_protocol::invite::Named;
 use fieldmark_tests::{Participant, Programs};
-use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::modes::mentions;
 
 struct Authority {
-    key: KeyPair,
-    certificate: Certificate,
+    certificate: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Authority {
@@ -26,16 +25,16 @@ impl Authority {
         let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(Vec::new())?);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, name);
-        let certificate = params.self_signed(&key)?;
-        Ok(Self { key, certificate })
+        let certificate = CertifiedIssuer::self_signed(params, key)?;
+        Ok(Self { certificate })
     }
 
     /// The URL of a server that has a certificate for `name`, and sends one response.
     fn serve(&self, name: &str, head: &str, body: &[u8]) -> Result<String> {
         let key = KeyPair::generate()?;
         let certificate =
-            CertificateParams::new(vec![name.to_owned()])?.signed_by(&key, &self.certificate, &self.key)?;
-        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            CertificateParams::new(vec![name.to_owned()])?.signed_by(&key, &self.certificate)?;
+        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(

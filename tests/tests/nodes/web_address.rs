@@ -52,7 +52,7 @@ fn an_outbound_only_node_joins_at_a_url_that_every_invite_carries() -> Result<()
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     let (certificate, key) = (folder.join("cert.pem"), folder.join("key.pem"));
     fs::write(&certificate, made.cert.pem())?;
-    fs::write(&key, made.key_pair.serialize_pem())?;
+    fs::write(&key, made.signing_key.serialize_pem())?;
     let untrusting = Programs::beside_this_test()?.with_env("NO_PROXY", "127.0.0.1");
     let programs = untrusting.clone().with_env("SSL_CERT_FILE", &certificate);
     let web = TcpListener::bind("127.0.0.1:0")?.local_addr()?;

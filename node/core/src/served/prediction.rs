@@ -308,7 +308,7 @@ impl Prediction {
     pub(super) fn bytes(&self) -> u64 {
         let texts = [
             self.origin.as_ref().map(|origin| &origin.id),
-            Some(&self.answer).filter(|_| self.class().is_none()),
+            self.class().is_none().then_some(&self.answer),
             self.slice.as_ref(),
             self.truth.as_ref().map(|truth| &truth.label),
             self.comment.as_ref(),

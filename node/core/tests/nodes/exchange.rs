@@ -289,7 +289,7 @@ impl Net {
                 let (to, request) = ((inbound >> 32) as usize, inbound & 0xffff_ffff);
                 let node = &self.nodes[to];
                 let takes = TRIP_MS + data.len() as u64 * node.waiting / node.line;
-                let result = Some(data).filter(|_| takes < REQUEST_MS);
+                let result = (takes < REQUEST_MS).then_some(data);
                 let result = result.ok_or_else(|| "no answer in time".to_owned());
                 self.plan(takes.min(REQUEST_MS), to, Input::Response { request, result });
             }

@@ -159,7 +159,7 @@ fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
         ));
     }
     let is_id = input.find(options.id.as_deref().as_slice()) == Some(file);
-    let mut header = input.header(&[Some(file).filter(|_| !is_id), Some(transcript)]);
+    let mut header = input.header(&[(!is_id).then_some(file), Some(transcript)]);
     header.notes.extend(notes);
     header.notes.extend(unapplied(&table, &input));
     let clips = Some(table.with_file_name("clips")).filter(|clips| is_common_voice(&table) && clips.is_dir());

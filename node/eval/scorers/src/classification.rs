@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Classification {
     /// A number for each class, of which the softmax is the probabilities. Up to four need no allocation.
-    pub logits: SmallVec<[f32; 4]>,
+    pub logits: SmallVec<f32, 4>,
     /// The class, where the model says it itself.
     pub named: Option<Named>,
 }

@@ -11,7 +11,7 @@ mod writer;
 
 use fieldmark_protocol::card::{self, Card};
 use fieldmark_protocol::text::is_obeyed;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 use writer::{Element, Writer};
@@ -21,7 +21,7 @@ pub const CARD_BYTES_MAX: usize = 64 << 10;
 
 /// Renders a card below the page's own headings: the metadata in its header, then its text.
 #[must_use]
-pub fn card(source: &str) -> Markup {
+pub fn card(source: &str) -> Html {
     html! {
         @if let Ok(card) = Card::parse(source) { (metadata(&card)) }
         (markdown(&card::without_placeholders(card::body(source))))
@@ -30,7 +30,7 @@ pub fn card(source: &str) -> Markup {
 
 /// The metadata of a card's header that a release does not repeat.
 #[must_use]
-pub fn metadata(card: &Card) -> Markup {
+pub fn metadata(card: &Card) -> Html {
     /// Values of one list that are shown.
     const VALUES_MAX: usize = 12;
     let lists = [
@@ -61,7 +61,7 @@ pub fn metadata(card: &Card) -> Markup {
 
 /// Renders Markdown without a header. Its headings start at the third level.
 #[must_use]
-pub fn markdown(source: &str) -> Markup {
+pub fn markdown(source: &str) -> Html {
     let shown = source.get(..source.floor_char_boundary(CARD_BYTES_MAX));
     let options = Options::ENABLE_TABLES
         | Options::ENABLE_STRIKETHROUGH
@@ -75,7 +75,7 @@ pub fn markdown(source: &str) -> Markup {
     // The caller may have cut the source at a character boundary just below the limit.
     let is_truncated = translator.writer.is_full() || source.len() + 4 > CARD_BYTES_MAX;
     html! {
-        div.card { (PreEscaped(translator.writer.finish())) }
+        div.card { (Html::from_already_escaped(translator.writer.finish())) }
         @if is_truncated { p.note { "The text is truncated here." } }
     }
 }

@@ -203,12 +203,8 @@ fn corrected(guess: &[TensorSpec], inputs: &[Slot], words: &str) -> Option<Vec<T
         *shape = vec![-1, size];
     } else if let Some(channels) = after(words, "to have ", " channels") {
         *shape.get_mut(1)? = channels;
-    } else if let Some(size) =
-        after(words, "expected to be ", "").or_else(|| after(words, "normalized_shape=[", "]"))
-    {
-        *shape.last_mut()? = size;
     } else {
-        return None;
+        *shape.last_mut()? = after(words, "expected to be ", "").or_else(|| after(words, "normalized_shape=[", "]"))?;
     }
     (*shape != before
         && shape

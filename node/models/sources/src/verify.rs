@@ -5,7 +5,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use fieldmark_protocol::id::ContentHash;
-use sha1::{Digest as _, Sha1};
+use sha1::Sha1;
 use sha2::{Digest as _, Sha256};
 
 use crate::{Error, Progress};

@@ -5,7 +5,7 @@ use fieldmark_api::campaigns::{
 };
 use fieldmark_fl::cast::to_u64;
 use fieldmark_results::number::significant;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::{Document, PageHost, Region};
 use crate::text;
@@ -41,7 +41,7 @@ pub fn table_report(campaign: &CampaignSummary, table: &JointTable, local: Optio
 }
 
 /// The plots of the public page.
-pub(super) fn sections(campaign: &CampaignSummary, table: Option<&JointTable>) -> Markup {
+pub(super) fn sections(campaign: &CampaignSummary, table: Option<&JointTable>) -> Html {
     html! {
         @if campaign.lacks_sums(table) {
             p.banner {
@@ -54,7 +54,7 @@ pub(super) fn sections(campaign: &CampaignSummary, table: Option<&JointTable>) -
     }
 }
 
-fn statistics(campaign: &CampaignSummary, table: &JointTable, local: Option<&LocalTable>) -> Markup {
+fn statistics(campaign: &CampaignSummary, table: &JointTable, local: Option<&LocalTable>) -> Html {
     Region::new("statistics", "Joint statistics").around(html! {
         p.note {
             "Bars show the fractions of about " (text::count(to_u64(table.records.round()))) " " (campaign.counted())
@@ -85,7 +85,7 @@ fn statistics(campaign: &CampaignSummary, table: &JointTable, local: Option<&Loc
     })
 }
 
-fn effects(campaign: &CampaignSummary, table: &JointTable) -> Markup {
+fn effects(campaign: &CampaignSummary, table: &JointTable) -> Html {
     if table.effects.is_empty() {
         return html! {};
     }
@@ -110,7 +110,7 @@ fn effects(campaign: &CampaignSummary, table: &JointTable) -> Markup {
     })
 }
 
-fn caption(campaign: &CampaignSummary, column: &JointColumn) -> Markup {
+fn caption(campaign: &CampaignSummary, column: &JointColumn) -> Html {
     let mut specs = campaign.contract.iter().flat_map(|contract| &contract.columns);
     let spec = specs.find(|spec| spec.name == column.name && !spec.unit.is_empty());
     html! { bdi { (column.name) } @if let Some(spec) = spec { " " span.key { (spec.unit) } } }
@@ -125,7 +125,7 @@ struct Bar<'a> {
     tooltip: String,
 }
 
-fn histogram(column: &JointColumn, own: Option<&LocalColumn>) -> Markup {
+fn histogram(column: &JointColumn, own: Option<&LocalColumn>) -> Html {
     let bars = column.bins.iter().enumerate().map(|(at, bin)| Bar {
         name: &bin.name,
         value: bin.fraction,
@@ -136,7 +136,7 @@ fn histogram(column: &JointColumn, own: Option<&LocalColumn>) -> Markup {
     plot("Distribution", column, bars.collect(), text::percent)
 }
 
-fn effect(column: &JointColumn, effect: &ColumnEffect) -> Markup {
+fn effect(column: &JointColumn, effect: &ColumnEffect) -> Html {
     let bars = column.bins.iter().zip(&effect.values).map(|(bin, &value)| Bar {
         name: &bin.name,
         value: value.into(),
@@ -150,7 +150,7 @@ fn effect(column: &JointColumn, effect: &ColumnEffect) -> Markup {
 }
 
 /// Vertical bars for a numeric column, and horizontal ones for the largest categories.
-fn plot(what: &str, column: &JointColumn, mut bars: Vec<Bar<'_>>, format: fn(f64) -> String) -> Markup {
+fn plot(what: &str, column: &JointColumn, mut bars: Vec<Bar<'_>>, format: fn(f64) -> String) -> Html {
     let is_numeric = !column.edges.is_empty();
     if !is_numeric {
         let size = |bar: &Bar<'_>| bar.value.abs().max(bar.own.unwrap_or(0.0));
@@ -218,7 +218,7 @@ fn plot(what: &str, column: &JointColumn, mut bars: Vec<Bar<'_>>, format: fn(f64
 }
 
 /// The horizontal axis of a numeric column, whose bins are `step` wide.
-fn edge_labels(edges: &[f32], step: f64) -> Markup {
+fn edge_labels(edges: &[f32], step: f64) -> Html {
     let last = edges.len().saturating_sub(1);
     html! {
         @for (at, edge) in edges.iter().enumerate().filter(|(at, _)| [0, last / 2, last].contains(at)) {

@@ -2,7 +2,7 @@
 
 use fieldmark_api::releases::{Search, Sort};
 use fieldmark_protocol::release::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::text;
 
@@ -62,7 +62,7 @@ fn filters(search: &Search) -> [Filter<'_>; 10] {
     })
 }
 
-pub(super) fn form(search: &Search) -> Markup {
+pub(super) fn form(search: &Search) -> Html {
     let filters = filters(search);
     let active = filters.iter().filter(|filter| !filter.value.is_empty()).count();
     html! {
@@ -85,7 +85,7 @@ pub(super) fn form(search: &Search) -> Markup {
     }
 }
 
-fn control(filter: &Filter<'_>) -> Markup {
+fn control(filter: &Filter<'_>) -> Html {
     let (name, value) = (filter.parameter, filter.value);
     html! {
         @match name {

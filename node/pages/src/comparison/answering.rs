@@ -1,7 +1,7 @@
 //! How models answered: times, tokens and costs, as far as they are known.
 
 use fieldmark_results::{Answering, LocalScores};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::text;
 
@@ -26,7 +26,7 @@ const COLUMNS: [Column; 9] = [
 ];
 
 /// A column for everything that is known of any model.
-pub(super) fn section(models: &[&LocalScores]) -> Markup {
+pub(super) fn section(models: &[&LocalScores]) -> Html {
     let known = |(_, cell): &Column| {
         models
             .iter()
@@ -52,7 +52,7 @@ pub(super) fn section(models: &[&LocalScores]) -> Markup {
     }
 }
 
-fn line(model: &LocalScores, columns: &[Column]) -> Markup {
+fn line(model: &LocalScores, columns: &[Column]) -> Html {
     html! {
         tr {
             th scope="row" { bdi { (model.name) } }

@@ -2,7 +2,7 @@
 
 use fieldmark_results::MarkedBox;
 use image::{RgbImage, imageops};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::structured::class;
 use crate::layout::png;
@@ -10,7 +10,7 @@ use crate::layout::png;
 /// The longer side of the drawing, in pixels.
 const SIDE: u32 = 480;
 
-pub(super) fn draw((width, height, pixels): (usize, usize, Vec<u8>), boxes: &[MarkedBox]) -> Option<Markup> {
+pub(super) fn draw((width, height, pixels): (usize, usize, Vec<u8>), boxes: &[MarkedBox]) -> Option<Html> {
     let whole = RgbImage::from_raw(width.try_into().ok()?, height.try_into().ok()?, pixels)?;
     let longer = whole.width().max(whole.height()).max(1);
     let scaled = |length: f64| (length * f64::from(SIDE) / f64::from(longer)).round();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fieldmark_results::{Evaluated, LocalScores, MetricInfo};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{metrics, text};
 
@@ -22,7 +22,7 @@ struct Row<'a> {
 }
 
 /// Classes, those on which models are worst first.
-pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Markup {
+pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Html {
     let rows = found.classes.iter().map(|(class, records)| Row {
         name: class,
         records: Some(*records),
@@ -55,7 +55,7 @@ pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Markup {
 }
 
 /// Slices, where there are several.
-pub(super) fn slices(models: &[&LocalScores], metric: &MetricInfo) -> Markup {
+pub(super) fn slices(models: &[&LocalScores], metric: &MetricInfo) -> Html {
     let unshaded = (!metric.percentage || metric.lower_is_better).then_some(metric);
     let names: BTreeSet<&String> = models.iter().flat_map(|model| model.slices.keys()).collect();
     let score = |model: &&LocalScores, name| model.slices.get(name).copied().flatten();
@@ -81,7 +81,7 @@ fn mean(row: &Row<'_>) -> f64 {
     row.scores.iter().flatten().sum()
 }
 
-fn table(rows: &[Row<'_>], models: &[&LocalScores], labelled_by: &str) -> Markup {
+fn table(rows: &[Row<'_>], models: &[&LocalScores], labelled_by: &str) -> Html {
     let records = rows.iter().any(|row| row.records.is_some());
     html! {
         div.scroll.fit role="region" aria-labelledby=(labelled_by) tabindex="0" {
@@ -99,7 +99,7 @@ fn table(rows: &[Row<'_>], models: &[&LocalScores], labelled_by: &str) -> Markup
     }
 }
 
-fn line(row: &Row<'_>, records: bool) -> Markup {
+fn line(row: &Row<'_>, records: bool) -> Html {
     html! {
         tr {
             th.name scope="row" { bdi { (row.name) } }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fieldmark_eval::{Answer, Samples, Scored};
 use fieldmark_results::Evaluated;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use crate::text;
@@ -19,7 +19,7 @@ const BYTES_MAX: usize = 30 << 20;
 const RIGHT: f32 = 0.5;
 
 /// The section; nothing where no two models were compared, or their disagreements were not kept.
-pub(super) fn section(found: &Evaluated, samples: &Samples, file: Option<&Path>) -> Markup {
+pub(super) fn section(found: &Evaluated, samples: &Samples, file: Option<&Path>) -> Html {
     let disputed: Vec<&Scored> = samples
         .records
         .iter()
@@ -45,14 +45,14 @@ pub(super) fn section(found: &Evaluated, samples: &Samples, file: Option<&Path>)
                         }
                     }
                     div #records-list { @for record in disputed.iter().take(SHOWN) { (shown(samples, record)) } }
-                    script #records-data type="application/json" { (PreEscaped(data)) }
+                    script #records-data type="application/json" { (Html::from_already_escaped(data)) }
                 }
             }
         }
     }
 }
 
-fn left_out(file: Option<&Path>, held: usize) -> Markup {
+fn left_out(file: Option<&Path>, held: usize) -> Html {
     html! {
         " This page includes the first " (text::count(held as u64))
         @match file {
@@ -63,7 +63,7 @@ fn left_out(file: Option<&Path>, held: usize) -> Markup {
 }
 
 /// Shown by the script.
-fn search() -> Markup {
+fn search() -> Html {
     html! {
         form.search #records-search hidden {
             label for="records-who" { "Model with a wrong prediction" }
@@ -78,7 +78,7 @@ fn search() -> Markup {
     }
 }
 
-fn shown(samples: &Samples, record: &Scored) -> Markup {
+fn shown(samples: &Samples, record: &Scored) -> Html {
     html! {
         article.disputed {
             h3 { bdi { (record.id) } }

@@ -2,14 +2,14 @@
 
 use fieldmark_eval::{Samples, WorstRecord};
 use fieldmark_results::{Evaluated, Mark, MarkedPassage, RecordDisplay};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{metrics, text};
 
 /// Characters of a passage that are shown.
 const PASSAGE_CHARACTERS_MAX: usize = 300;
 
-pub(super) fn breakdown(found: &Evaluated) -> Markup {
+pub(super) fn breakdown(found: &Evaluated) -> Html {
     html! {
         @for table in metrics::breakdown(found, usize::MAX) {
             section {
@@ -25,7 +25,7 @@ pub(super) fn breakdown(found: &Evaluated) -> Markup {
     }
 }
 
-pub(super) fn worst(samples: &Samples) -> Markup {
+pub(super) fn worst(samples: &Samples) -> Html {
     html! {
         @if !samples.worst.is_empty() {
             section aria-labelledby="worst" {
@@ -53,7 +53,7 @@ pub(super) fn worst(samples: &Samples) -> Markup {
     }
 }
 
-fn display(record: &WorstRecord, shown: &RecordDisplay) -> Markup {
+fn display(record: &WorstRecord, shown: &RecordDisplay) -> Html {
     match shown {
         RecordDisplay::Text(lines) => html! {
             @for (caption, parts) in lines {
@@ -74,7 +74,7 @@ fn display(record: &WorstRecord, shown: &RecordDisplay) -> Markup {
     }
 }
 
-fn passage(passage: &MarkedPassage) -> Markup {
+fn passage(passage: &MarkedPassage) -> Html {
     let rank = passage
         .rank
         .map_or_else(|| "not retrieved".to_owned(), |rank| format!("rank {rank}"));
@@ -99,7 +99,7 @@ pub(super) fn class(mark: Mark) -> &'static str {
     }
 }
 
-fn marked(mark: Mark, text: &str, label: &str) -> Markup {
+fn marked(mark: Mark, text: &str, label: &str) -> Html {
     let class = class(mark);
     html! { mark class=(class) title=(class) { (text) @if !label.is_empty() { " " small { (label) } } } }
 }

@@ -11,7 +11,7 @@ use fieldmark_api::persons::Period;
 use fieldmark_api::series::JoinKind;
 use fieldmark_api::traffic::TrafficReport;
 use fieldmark_protocol::{PublicKey, RecordId};
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 
 use super::{Page, Permission, Visitor, badge, consent, figures, kind_name, party, table};
 use crate::{identity, text, traffic};
@@ -64,26 +64,26 @@ pub fn inbox(inbox: &Inbox) -> Page {
     )
 }
 
-fn problems(all: &[HealthProblem]) -> Markup {
+fn problems(all: &[HealthProblem]) -> Html {
     let rows = all.iter().map(|one| {
         let remedy = html! {
             @for (part, is_code) in one.remedy.split('`').zip([false, true].into_iter().cycle()) {
                 @if is_code { code { (part) } } @else { (part) }
             }
         };
-        [one.condition.render(), one.detail.render(), remedy]
+        [one.condition.to_html(), one.detail.to_html(), remedy]
     });
     table(["Condition", "Problem", "Remedy"], rows, "")
 }
 
-fn requests(all: &[&ApprovalRequest]) -> Markup {
+fn requests(all: &[&ApprovalRequest]) -> Html {
     let rows = all.iter().map(|request| {
         let (form, preview) = (&request.form, &request.form.preview);
         let at_ms = request.decisions.last().map_or(request.requested_at_ms, |last| last.at_ms);
         [
             html! { a href={ "/console/requests/" (request.id) } { (preview.name) } small { (kind_name(request.terms.kind)) } },
             identity::link(&form.operator, form.operator_name.as_deref()),
-            request.terms.data.name.render(),
+            request.terms.data.name.to_html(),
             html! { "ε = " (format_epsilon(preview.reveals.epsilon)) small { "per " (consent::unit(preview)) } },
             html! { (badge(request.state.name())) small { (text::time(at_ms)) } },
         ]
@@ -95,7 +95,7 @@ fn requests(all: &[&ApprovalRequest]) -> Markup {
     )
 }
 
-fn invitations(all: &[Invitation], upcoming: &[(RecordId, u64)]) -> Markup {
+fn invitations(all: &[Invitation], upcoming: &[(RecordId, u64)]) -> Html {
     let rows = all.iter().map(|one| [
         html! {
             a href={ "/console/invitations/" (one.series) } { (one.name) } small { (kind_name(one.terms.kind)) }
@@ -200,7 +200,7 @@ pub fn budgets(all: &Budgets) -> Page {
     Page::new("budgets", "Privacy budgets", lead, body)
 }
 
-fn budget(budget: &BudgetView) -> Markup {
+fn budget(budget: &BudgetView) -> Html {
     let persons = budget.population.as_ref();
     html! {
         section.panel {
@@ -238,9 +238,9 @@ fn budget(budget: &BudgetView) -> Markup {
 pub fn production(report: &TrafficReport) -> Page {
     let alerts = report.models.iter().flat_map(|model| &model.alerts).map(|alert| {
         [
-            alert.model.render(),
+            alert.model.to_html(),
             html! { span.badge.bad { (alert.signal.name()) } },
-            alert.message.render(),
+            alert.message.to_html(),
             text::time(alert.raised_at_ms),
         ]
     });
@@ -280,7 +280,7 @@ pub fn audit(page: &AuditPage, older: Option<u64>, newer: Option<u64>) -> Page {
     )
 }
 
-fn audit_row(entry: &AuditEntry) -> [Markup; 4] {
+fn audit_row(entry: &AuditEntry) -> [Html; 4] {
     let parties = entry.to.iter().map(|to| {
         to.parse::<PublicKey>()
             .map_or_else(|_| to.clone(), |key| key.fingerprint())
@@ -298,6 +298,6 @@ fn audit_row(entry: &AuditEntry) -> [Markup; 4] {
         html! { (text::time(entry.at_ms)) small { "Entry " (entry.seq) } },
         badge(&entry.action),
         html! { (entry.what) small { (Vec::from_iter(details.into_iter().flatten()).join(" · ")) } },
-        entry.user.as_ref().unwrap_or(&entry.cause).render(),
+        entry.user.as_ref().unwrap_or(&entry.cause).to_html(),
     ]
 }

@@ -8,7 +8,7 @@ use fieldmark_api::challenges::{JoinPreview, PreviewedModel};
 use fieldmark_api::clauses::{self, Chosen, ChosenData, Clause, ClauseCode, ClauseSeverity};
 use fieldmark_api::series::JoinKind;
 use fieldmark_results::isolation::IsolationLevel;
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 
 use super::{badge, figures, table};
 use crate::text;
@@ -19,7 +19,7 @@ pub(super) fn unit(preview: &JoinPreview) -> &'static str {
 }
 
 /// The warnings, the key figures and the numbered clauses. There are no `terms` until the data is chosen.
-pub(super) fn form(form: &ConsentForm, kind: JoinKind, terms: Option<&ApprovalTerms>) -> Markup {
+pub(super) fn form(form: &ConsentForm, kind: JoinKind, terms: Option<&ApprovalTerms>) -> Html {
     let chosen = terms.map_or_else(|| Chosen::unchosen(kind), Chosen::from);
     let mut form = form.clone();
     form.preview.isolation = terms.map_or(form.preview.isolation, |terms| terms.isolation);
@@ -44,7 +44,7 @@ pub(super) fn form(form: &ConsentForm, kind: JoinKind, terms: Option<&ApprovalTe
     }
 }
 
-fn clause(clause: &Clause) -> Markup {
+fn clause(clause: &Clause) -> Html {
     let code = serde_json::json!(clause.code);
     html! {
         div data-clause=(code.as_str().unwrap_or_default()) {
@@ -55,7 +55,7 @@ fn clause(clause: &Clause) -> Markup {
 }
 
 /// A clause that must not be missed, above all others.
-fn warning(clause: &Clause) -> Markup {
+fn warning(clause: &Clause) -> Html {
     let is_own_totals = clause.code == ClauseCode::OwnTotals;
     let is_danger = clause.severity == ClauseSeverity::Danger;
     html! {
@@ -67,7 +67,7 @@ fn warning(clause: &Clause) -> Markup {
 }
 
 /// The notices, and the first warning of the contract check, which is the last clause and easily missed.
-fn banners(form: &ConsentForm) -> Markup {
+fn banners(form: &ConsentForm) -> Html {
     html! {
         @for notice in &form.preview.notices { p.banner role="alert" { (notice) } }
         @if let Some(first) = form.mismatches.first() {
@@ -79,7 +79,7 @@ fn banners(form: &ConsentForm) -> Markup {
     }
 }
 
-fn key_figures(preview: &JoinPreview, chosen: &Chosen, all: &[Clause]) -> Markup {
+fn key_figures(preview: &JoinPreview, chosen: &Chosen, all: &[Clause]) -> Html {
     let trusted = preview.committee.iter().filter(|seat| seat.trusted).count();
     let recipients = html! {
         (text::plural(preview.committee.len() as u64, "aggregator"))
@@ -103,7 +103,7 @@ fn key_figures(preview: &JoinPreview, chosen: &Chosen, all: &[Clause]) -> Markup
 }
 
 /// The dataset that an approval covers.
-fn dataset(form: &ConsentForm, terms: &ApprovalTerms) -> Markup {
+fn dataset(form: &ConsentForm, terms: &ApprovalTerms) -> Html {
     let data = &terms.data;
     html! {
         p {
@@ -115,7 +115,7 @@ fn dataset(form: &ConsentForm, terms: &ApprovalTerms) -> Markup {
     }
 }
 
-fn contract(form: &ConsentForm) -> Markup {
+fn contract(form: &ConsentForm) -> Html {
     html! {
         @if form.contract.is_none() { p { "The operator has not specified the columns and labels in a data contract." } }
         @else if !form.is_checked { p { (badge("not checked")) " No dataset was compared with the contract." } }
@@ -142,7 +142,7 @@ fn contract(form: &ConsentForm) -> Markup {
                 },
             ];
             @let columns = contract.columns.iter().map(|column| [
-                column.name.render(),
+                column.name.to_html(),
                 html! { (column.r#type) @if !column.values().is_empty() { ": " (column.values()) } " " (column.unit) small { (column.description) } },
             ]);
             (table(["Column", "Values"], columns.chain([label]), ""))

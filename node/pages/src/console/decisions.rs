@@ -7,7 +7,7 @@ use fieldmark_api::approvals::{
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::invites::Invitation;
 use fieldmark_api::series::JoinKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Frame, Page, Permission, badge, consent, kind_name, party};
 use crate::text;
@@ -161,7 +161,7 @@ pub fn invitation(shown: &InvitationPage, frame: &Frame) -> Page {
 
 /// The one form for previewing and joining. A challenge is scored in trusted mode by the command line only, and a dataset in a
 /// feedback series always in isolated mode.
-fn choice(shown: &InvitationPage, path: &str) -> Markup {
+fn choice(shown: &InvitationPage, path: &str) -> Html {
     let (kind, preview) = (shown.invitation.terms.kind, &shown.form.preview);
     let is_traffic = kind == JoinKind::Feedback && shown.dataset.is_empty();
     html! {
@@ -201,7 +201,7 @@ fn choice(shown: &InvitationPage, path: &str) -> Markup {
     }
 }
 
-fn decision(decision: &ApprovalDecision) -> Markup {
+fn decision(decision: &ApprovalDecision) -> Html {
     let verb = match decision.state {
         ApprovalState::Approved => "Approved",
         ApprovalState::Declined => "Declined",
@@ -214,7 +214,7 @@ fn decision(decision: &ApprovalDecision) -> Markup {
     }
 }
 
-fn page(frame: &Frame, form: &ConsentForm, kind: JoinKind, state: &str, body: &Markup) -> Page {
+fn page(frame: &Frame, form: &ConsentForm, kind: JoinKind, state: &str, body: &Html) -> Page {
     let lead = html! {
         span { (badge(state)) " " (kind_name(kind)) " on the data of " (party(&frame.node)) }
         span.tools.screen { a href="#decision" { "Go to the decision" } button #print type="button" hidden { "Print" } }

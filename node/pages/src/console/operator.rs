@@ -9,7 +9,7 @@ use fieldmark_api::invites::InviteRow;
 use fieldmark_api::members::NetworkMember;
 use fieldmark_api::series::JoinKind;
 use fieldmark_protocol::RecordId;
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 
 use super::{Page, badge, figures, kind_name, party, table};
 use crate::{challenge, identity, text};
@@ -46,7 +46,7 @@ pub fn participants(all: &[SeriesProgress], invited: &[InviteRow], members: &[Ne
         let own = || invited.iter().filter(|invite| invite.series == Some(one.id));
         [
             html! { a href={ "/console/participants/" (one.id) } { (one.name) } },
-            kind_name(one.kind).render(),
+            kind_name(one.kind).to_html(),
             badge(&one.stage),
             html! { @if own().next().is_some() { (own().filter(|invite| invite.used_by.is_some()).count()) " of " (own().count()) " redeemed" } },
         ]
@@ -99,9 +99,9 @@ pub fn series(series: &SeriesProgress, progress: &WindowProgress, invited: &[Inv
     let body = html! {
         @for one in &progress.unreachable { p.banner role="alert" { "The aggregator " (party(one)) " is unreachable." } }
         (figures(&[
-            ("Stage", series.stage.render()),
-            ("Reports", reports.map_or_else(|| "–".to_owned(), text::count).render()),
-            ("Needed for a result", series.min_batch.render()),
+            ("Stage", series.stage.to_html()),
+            ("Reports", reports.map_or_else(|| "–".to_owned(), text::count).to_html()),
+            ("Needed for a result", series.min_batch.to_html()),
         ]))
         @if let Some(verdict) = &series.verdict { p { a href={ "/campaigns/" (series.id) } { "Verdict" } ": " (verdict) "." } }
         section #reports { h2 { "Companies" } (table(["Company", "Status"], rows, empty)) }
@@ -114,7 +114,7 @@ pub fn series(series: &SeriesProgress, progress: &WindowProgress, invited: &[Inv
     Page::new("participants", &series.name, lead, body)
 }
 
-fn invites<'a>(all: impl Iterator<Item = &'a InviteRow>) -> Markup {
+fn invites<'a>(all: impl Iterator<Item = &'a InviteRow>) -> Html {
     let rows = all.map(|invite| [
         html! { @if invite.name.is_empty() { "Unnamed" } @else { (invite.name) } },
         html! { (invite.role) @if let Some(name) = &invite.series_name { " in " (name) } },

@@ -2,7 +2,7 @@
 
 use fieldmark_api::access::{AccessRow, GRANT_DAYS, GRANT_DAYS_MAX, Standing};
 use fieldmark_api::marketplace::ModelOverview;
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 
 use super::{Page, Permission, Visitor, badge, table};
 use crate::{Identities, evidence, model, text};
@@ -21,7 +21,7 @@ pub fn access(all: &[AccessRow], identities: &Identities, visitor: &Visitor) -> 
             _ => ("ended", None),
         };
         [
-            row.model.render(),
+            row.model.to_html(),
             html! { (customer(row)) @if row.agreed_until_ms.is_some() { small { "May use it in challenges, whose companies then get access" } } },
             html! { (badge(state)) @if let Some(at_ms) = until_ms { small { "until " (text::time(at_ms)) } } },
             html! { @if can_decide && until_ms.is_some() {
@@ -41,7 +41,7 @@ pub fn access(all: &[AccessRow], identities: &Identities, visitor: &Visitor) -> 
     Page::new("access", "Model access", lead, body)
 }
 
-fn pending(row: &AccessRow, customer: &Markup, can_decide: bool) -> Markup {
+fn pending(row: &AccessRow, customer: &Html, can_decide: bool) -> Html {
     let grant = html! {
         @if let Some(name) = &row.for_challenge { input type="hidden" name="for_challenge" value=(name); }
         label { "Days" input type="number" name="days" value=(GRANT_DAYS) min="1" max=(GRANT_DAYS_MAX) required; }
@@ -59,7 +59,7 @@ fn pending(row: &AccessRow, customer: &Markup, can_decide: bool) -> Markup {
     }
 }
 
-fn form(row: &AccessRow, action: &str, fields: &Markup) -> Markup {
+fn form(row: &AccessRow, action: &str, fields: &Html) -> Html {
     html! {
         form.actions method="post" action={ "/console/access/" (row.customer) "/" (action) } {
             input type="hidden" name="model" value=(row.model);

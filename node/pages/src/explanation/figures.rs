@@ -2,7 +2,7 @@
 
 use fieldmark_explain::{Map, Part, SHADE_MAX};
 use image::RgbImage;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout;
 
@@ -31,7 +31,7 @@ fn class(shade: i8) -> Option<String> {
 }
 
 /// What the colours mean.
-pub(super) fn key(positive: &str, negative: &str) -> Markup {
+pub(super) fn key(positive: &str, negative: &str) -> Html {
     html! {
         ul.legend {
             li { span.word.(class(SHADE_MAX).unwrap_or_default()) { "+" } (positive) }
@@ -42,7 +42,7 @@ pub(super) fn key(positive: &str, negative: &str) -> Markup {
 }
 
 /// Bars to both sides of an axis, in one scale.
-pub(super) fn bars(bars: &[Bar]) -> Markup {
+pub(super) fn bars(bars: &[Bar]) -> Html {
     let ends = || bars.iter().flat_map(|bar| bar.range);
     let (low, high) = (ends().fold(0.0, f64::min), ends().fold(0.0, f64::max));
     let share = |length: f64| format!("{:.2}%", 100.0 * length / (high - low).max(f64::MIN_POSITIVE));
@@ -70,7 +70,7 @@ pub(super) fn bars(bars: &[Bar]) -> Markup {
 }
 
 /// A text whose words have their shades; `told` is what each added.
-pub(super) fn words(parts: &[Part], told: impl Fn(&Part) -> String) -> Markup {
+pub(super) fn words(parts: &[Part], told: impl Fn(&Part) -> String) -> Html {
     html! {
         div.words {
             @for column in parts.chunk_by(|one, next| one.column == next.column) {
@@ -86,7 +86,7 @@ pub(super) fn words(parts: &[Part], told: impl Fn(&Part) -> String) -> Markup {
 }
 
 /// A picture, and the same under its regions, each with its shade and title.
-pub(super) fn map(map: &Map, cells: &[(i8, String)], caption: &str) -> Markup {
+pub(super) fn map(map: &Map, cells: &[(i8, String)], caption: &str) -> Html {
     let address = png(map).unwrap_or_default();
     let is_coarse = map.width.max(map.height) <= COARSE_MAX;
     let edge = |at: usize, of: usize, all: usize| 100.0 * (at * all / of.max(1)) as f64 / all.max(1) as f64;

@@ -2,7 +2,7 @@
 
 use fieldmark_api::boards::Fixed;
 use fieldmark_results::{MetricValue, OutputFindings, score_text};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::forest::{MIDDLE, drawing, ruler};
 use crate::leaderboard::Scale;
@@ -17,7 +17,7 @@ struct Row {
 }
 
 /// The plots for which a model has rows. The calibration is folded away unless the model is over-confident.
-pub(super) fn charts(model: &str, outputs: &OutputFindings) -> Markup {
+pub(super) fn charts(model: &str, outputs: &OutputFindings) -> Html {
     let percent = |fraction| score_text(fraction, false);
     let calibration = Vec::from_iter(outputs.calibration.iter().map(|range| Row {
         name: format!("Claims {} to {}", percent(range.from), percent(range.to)),
@@ -66,7 +66,7 @@ pub(super) fn charts(model: &str, outputs: &OutputFindings) -> Markup {
 }
 
 /// Each row has its numbers as text, so the drawings are hidden from screen readers.
-fn plot(rows: &[Row]) -> Markup {
+fn plot(rows: &[Row]) -> Html {
     let ends = rows.iter().flat_map(|row| {
         [row.rate.lo, row.rate.hi]
             .into_iter()

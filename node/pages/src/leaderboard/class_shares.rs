@@ -1,13 +1,13 @@
 //! Each class's joint share beside the range that the data contract expects, on leaderboards and campaigns.
 
 use fieldmark_api::boards::ClassShare;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::Region;
 use crate::text;
 
 /// Nothing if the contract states no shares. `of` names the labelled records that were counted.
-pub(crate) fn section(shares: &[ClassShare], of: &str) -> Markup {
+pub(crate) fn section(shares: &[ClassShare], of: &str) -> Html {
     if shares.is_empty() {
         return html! {};
     }
@@ -22,7 +22,7 @@ pub(crate) fn section(shares: &[ClassShare], of: &str) -> Markup {
     })
 }
 
-fn row(share: &ClassShare) -> Markup {
+fn row(share: &ClassShare) -> Html {
     let [lo, hi] = [share.share.lo, share.share.hi].map(|end| text::percent(end.to_f64()));
     html! {
         tr {

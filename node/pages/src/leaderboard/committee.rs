@@ -1,13 +1,13 @@
 //! Who added the shares up, and whom of them the reader trusts.
 
 use fieldmark_node_core::views::board::{Board, Seat};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::identity::{self, Identities};
 use crate::layout::{Region, trust_policy};
 
 /// The committee, leader first.
-pub(super) fn section(board: &Board, identities: &Identities) -> Markup {
+pub(super) fn section(board: &Board, identities: &Identities) -> Html {
     let trusted = board.committee.iter().filter(|seat| seat.trusted).count();
     Region::new("committee", "Committee").around(html! {
         p.note {
@@ -18,7 +18,7 @@ pub(super) fn section(board: &Board, identities: &Identities) -> Markup {
     })
 }
 
-fn member(at: usize, seat: &Seat, identities: &Identities) -> Markup {
+fn member(at: usize, seat: &Seat, identities: &Identities) -> Html {
     html! {
         li {
             div.who {

@@ -2,13 +2,13 @@
 
 use fieldmark_api::boards::{PairDifference, RankingMetric};
 use fieldmark_node_core::views::board::{Board, Trend};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 use crate::layout::Region;
 
 /// Nothing if no two models can be compared.
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     let Some(best) = board.first().filter(|_| board.against_best().next().is_some()) else {
         return html! {};
     };
@@ -29,7 +29,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
 }
 
 /// Nothing before two windows have compared the same models.
-pub(super) fn pooled(trend: &Trend) -> Markup {
+pub(super) fn pooled(trend: &Trend) -> Html {
     html! {
         @if !trend.differences.is_empty() {
             div.scroll role="region" aria-label="Differences over all windows" tabindex="0" {
@@ -53,7 +53,7 @@ pub(super) fn pooled(trend: &Trend) -> Markup {
     }
 }
 
-fn cells(pair: &PairDifference, metric: Option<&RankingMetric>) -> Markup {
+fn cells(pair: &PairDifference, metric: Option<&RankingMetric>) -> Html {
     let [value, interval] = pair.behind();
     html! {
         td.cell { strong { (value) } span.interval { (interval) } }

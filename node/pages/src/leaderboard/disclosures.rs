@@ -2,7 +2,7 @@
 
 use fieldmark_api::boards::{Disclosures, OtherChallenge, Party, Role, Witness};
 use fieldmark_api::challenges::SubmissionRow;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Setting, fold};
 use crate::layout::PageHost;
@@ -12,7 +12,7 @@ use crate::{phase, text};
 const SUBMISSIONS_MAX: usize = 100;
 
 /// A collapsed section for each kind of disclosure that there is.
-pub(super) fn folds(disclosures: &Disclosures, submitted: &[SubmissionRow], setting: &Setting<'_>) -> Markup {
+pub(super) fn folds(disclosures: &Disclosures, submitted: &[SubmissionRow], setting: &Setting<'_>) -> Html {
     let eligible = html! {
         @if !disclosures.eligible.is_empty() { ul { @for party in &disclosures.eligible { li { (setting.party(party)) } } } }
     };
@@ -25,14 +25,14 @@ pub(super) fn folds(disclosures: &Disclosures, submitted: &[SubmissionRow], sett
     }
 }
 
-pub(super) fn challenge_link(other: &OtherChallenge, setting: &Setting<'_>) -> Markup {
+pub(super) fn challenge_link(other: &OtherChallenge, setting: &Setting<'_>) -> Html {
     html! {
         @if setting.host == PageHost::File { (other.name) } @else { a href={ "/challenges/" (other.challenge) } { (other.name) } }
     }
 }
 
 /// A table with a note above it; nothing if it has no rows.
-fn table(note: &str, heads: &[&str], rows: &[Markup]) -> Markup {
+fn table(note: &str, heads: &[&str], rows: &[Html]) -> Html {
     html! {
         @if !rows.is_empty() {
             p.note { (note) }
@@ -46,7 +46,7 @@ fn table(note: &str, heads: &[&str], rows: &[Markup]) -> Markup {
     }
 }
 
-fn witnesses(witnesses: &[Witness], setting: &Setting<'_>) -> Markup {
+fn witnesses(witnesses: &[Witness], setting: &Setting<'_>) -> Html {
     let row = |witness: &Witness| {
         let role = match witness.role {
             Role::Operator => "operator",
@@ -70,7 +70,7 @@ fn witnesses(witnesses: &[Witness], setting: &Setting<'_>) -> Markup {
     )
 }
 
-fn other_challenges(disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+fn other_challenges(disclosures: &Disclosures, setting: &Setting<'_>) -> Html {
     let row = |other: &OtherChallenge| {
         html! {
             th scope="row" { (challenge_link(other, setting)) }
@@ -85,11 +85,11 @@ fn other_challenges(disclosures: &Disclosures, setting: &Setting<'_>) -> Markup 
          could publicise only the most favourable one.",
         others.len()
     );
-    let rows: Vec<Markup> = others.iter().rev().map(row).collect();
+    let rows: Vec<Html> = others.iter().rev().map(row).collect();
     table(&note, &["Challenge", "Opened", "Series", "Phase"], &rows)
 }
 
-fn authors(disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+fn authors(disclosures: &Disclosures, setting: &Setting<'_>) -> Html {
     let rows = disclosures.authors.iter().map(|author| {
         html! { th scope="row" { (setting.party(&author.party)) } td { (author.here) } td { (author.overall) } }
     });
@@ -104,7 +104,7 @@ fn authors(disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
     )
 }
 
-fn submissions(submitted: &[SubmissionRow], setting: &Setting<'_>) -> Markup {
+fn submissions(submitted: &[SubmissionRow], setting: &Setting<'_>) -> Html {
     let row = |row: &SubmissionRow| {
         let author = Party {
             identity: row.author,
@@ -115,7 +115,7 @@ fn submissions(submitted: &[SubmissionRow], setting: &Setting<'_>) -> Markup {
             td { (row.state.name()) } td { bdi { (row.reason) } }
         }
     };
-    let rows: Vec<Markup> = submitted.iter().take(SUBMISSIONS_MAX).map(row).collect();
+    let rows: Vec<Html> = submitted.iter().take(SUBMISSIONS_MAX).map(row).collect();
     let (shown, total) = (rows.len(), submitted.len());
     let note = format!(
         "Models that their vendors asked to enter in this series, including refused ones ({shown} of {total})."

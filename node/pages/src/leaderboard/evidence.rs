@@ -2,7 +2,7 @@
 
 use fieldmark_fl::rehearsal::Expected;
 use fieldmark_node_core::views::board::{Board, Cell, Fixed};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 use crate::layout::{PageHost, Region, trust_policy};
@@ -13,7 +13,7 @@ const SITES_NOTE: &str = "The expected widths cover only sampling error and nois
                           so the fewer sites there are and the more they differ.";
 
 /// The precision of the scores, observed or expected.
-pub(super) fn uncertainty(board: &Board) -> Markup {
+pub(super) fn uncertainty(board: &Board) -> Html {
     match board.phase.as_str() {
         "released" => precision(board),
         _ => plan(board),
@@ -21,7 +21,7 @@ pub(super) fn uncertainty(board: &Board) -> Markup {
 }
 
 /// The files and hashes with which to recompute the leaderboard.
-pub(super) fn reproduce(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn reproduce(board: &Board, setting: &Setting<'_>) -> Html {
     Region::new("check", "Reproduce this leaderboard").around(html! {
         p {
             "The leaderboard is computed deterministically from signed records and " (trust_policy()) ". Any node with the \
@@ -56,7 +56,7 @@ pub(super) fn reproduce(board: &Board, setting: &Setting<'_>) -> Markup {
 }
 
 /// A link to the board in another format, under the same weights.
-fn download(board: &Board, file: &str, name: &str) -> Markup {
+fn download(board: &Board, file: &str, name: &str) -> Html {
     let weights: Vec<String> = board
         .weights
         .iter()
@@ -71,7 +71,7 @@ fn download(board: &Board, file: &str, name: &str) -> Markup {
     html! { a href={ "/challenges/" (board.challenge) "/" (file) (query) } { (name) } }
 }
 
-fn precision(board: &Board) -> Markup {
+fn precision(board: &Board) -> Html {
     let fields: Vec<f64> = board
         .models
         .iter()
@@ -111,7 +111,7 @@ fn precision(board: &Board) -> Markup {
 }
 
 /// The same before anything is measured.
-fn plan(board: &Board) -> Markup {
+fn plan(board: &Board) -> Html {
     Region::new("precision", "Expected uncertainty").around(html! {
         p {
             "With " (text::plural(board.expected.records, "record")) ", expect 95% confidence intervals of about "
@@ -134,7 +134,7 @@ fn half_width(cell: &Cell) -> Option<f64> {
     Some((cell.hi?.to_f64() - cell.lo?.to_f64()) / 2.0)
 }
 
-fn width_row(label: &str, expected: &str, obtained: &[f64]) -> Markup {
+fn width_row(label: &str, expected: &str, obtained: &[f64]) -> Html {
     let (least, most) = obtained
         .iter()
         .fold((f64::INFINITY, 0.0), |(lo, hi), w| (w.min(lo), w.max(hi)));

@@ -1,7 +1,7 @@
 //! The field scores: one row per model with rank set, interval plot, and the way from the lab.
 
 use fieldmark_node_core::views::board::{Board, Cell, ModelRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::scale::{self, Scale};
 use super::{Setting, change, clean};
@@ -21,7 +21,7 @@ struct Table<'a> {
 }
 
 /// The table of rows.
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     let table = Table {
         board,
         setting,
@@ -57,7 +57,7 @@ fn scale_of(board: &Board) -> Scale {
     )
 }
 
-fn heads(scale: &Scale, lab: bool) -> Markup {
+fn heads(scale: &Scale, lab: bool) -> Html {
     html! {
         tr role="row" {
             th.rank role="columnheader" scope="col" { "Rank" }
@@ -73,7 +73,7 @@ fn heads(scale: &Scale, lab: bool) -> Markup {
 }
 
 /// Labels of the grid lines.
-pub(crate) fn axis(scale: &Scale, is_percentage: bool) -> Markup {
+pub(crate) fn axis(scale: &Scale, is_percentage: bool) -> Html {
     html! {
         svg.axis width="100%" height="20" aria-hidden="true" {
             @for tick in scale.ticks() {
@@ -86,7 +86,7 @@ pub(crate) fn axis(scale: &Scale, is_percentage: bool) -> Markup {
 }
 
 impl Table<'_> {
-    fn line(&self, at: usize, row: &ModelRow) -> Markup {
+    fn line(&self, at: usize, row: &ModelRow) -> Html {
         html! {
             tr role="row" {
                 td.rank role="cell" { (rank(self.board, row)) }
@@ -98,7 +98,7 @@ impl Table<'_> {
         }
     }
 
-    fn against_the_lab(&self, row: &ModelRow) -> Markup {
+    fn against_the_lab(&self, row: &ModelRow) -> Html {
         html! {
             td.number.lab role="cell" {
                 span.label aria-hidden="true" { "Lab " }
@@ -117,7 +117,7 @@ impl Table<'_> {
         }
     }
 
-    fn plot(&self, at: usize, row: &ModelRow) -> Markup {
+    fn plot(&self, at: usize, row: &ModelRow) -> Html {
         let scale = &self.scale;
         let clean = clean(self.board, row);
         let lab = clean.and_then(|cell| cell.score);
@@ -137,7 +137,7 @@ impl Table<'_> {
     }
 }
 
-fn marks(row: &ModelRow) -> Markup {
+fn marks(row: &ModelRow) -> Html {
     html! {
         @if let Some(origin) = &row.origin { " " span.badge { (origin) } }
         @if row.withdrawn { " " span.badge.bad { span aria-hidden="true" { "✕" } " withdrawn" } }
@@ -152,7 +152,7 @@ fn marks(row: &ModelRow) -> Markup {
     }
 }
 
-fn field(cell: &Cell) -> Markup {
+fn field(cell: &Cell) -> Html {
     html! {
         @match (cell.score, cell.lo, cell.hi) {
             (Some(score), Some(lo), Some(hi)) => {
@@ -164,7 +164,7 @@ fn field(cell: &Cell) -> Markup {
 }
 
 /// The rank set in words and as a strip with one place per rank.
-fn rank(board: &Board, row: &ModelRow) -> Markup {
+fn rank(board: &Board, row: &ModelRow) -> Html {
     let [best, worst] = row.rank;
     let places = u16::try_from(board.models.len()).unwrap_or(u16::MAX);
     html! {
@@ -181,7 +181,7 @@ fn rank(board: &Board, row: &ModelRow) -> Markup {
 
 /// A cell's marks at a height: thin line for the full interval, thick bar for noise alone, a dot for the
 /// estimate.
-pub(crate) fn interval(scale: &Scale, cell: &Cell, y: u32, thickness: u32) -> Markup {
+pub(crate) fn interval(scale: &Scale, cell: &Cell, y: u32, thickness: u32) -> Html {
     let half = thickness / 2;
     html! {
         @if let (Some(lo), Some(hi)) = (cell.lo, cell.hi) {
@@ -209,7 +209,7 @@ fn description(row: &ModelRow, clean: Option<&Cell>) -> String {
 }
 
 /// The marks of the plots, explained by examples.
-fn legend(board: &Board) -> Markup {
+fn legend(board: &Board) -> Html {
     let conservative = board.models.iter().any(|row| row.field.conservative);
     html! {
         ul.legend aria-label="How to read the plots" {
@@ -226,7 +226,7 @@ fn legend(board: &Board) -> Markup {
     }
 }
 
-fn whiskers(conservative: bool) -> Markup {
+fn whiskers(conservative: bool) -> Html {
     html! {
         line.full .conservative[conservative] x1="1" x2="41" y1="8" y2="8" {}
         line.full x1="1" x2="1" y1="3" y2="13" {}
@@ -235,6 +235,6 @@ fn whiskers(conservative: bool) -> Markup {
 }
 
 /// An example of a mark, for a legend.
-pub(super) fn key(width: u32, marks: Markup) -> Markup {
+pub(super) fn key(width: u32, marks: Html) -> Html {
     html! { svg.key-mark width=(width) height="16" aria-hidden="true" { (marks) } }
 }

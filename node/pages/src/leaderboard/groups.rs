@@ -2,13 +2,13 @@
 //! of the contributors makes the result. Nothing where the task has none.
 
 use fieldmark_node_core::views::board::{Board, Groups, ModelRow, WithoutGroups};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 use crate::layout::Region;
 use crate::text;
 
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     let Some(groups) = &board.replicate_groups else {
         return html! {};
     };
@@ -41,7 +41,7 @@ fn statement(board: &Board) -> &'static str {
     }
 }
 
-fn line(row: &ModelRow, setting: &Setting<'_>) -> Markup {
+fn line(row: &ModelRow, setting: &Setting<'_>) -> Html {
     let Some(without) = &row.without_groups else {
         return html! {};
     };
@@ -58,7 +58,7 @@ fn line(row: &ModelRow, setting: &Setting<'_>) -> Markup {
 }
 
 /// A field score over the ranks that go with it.
-fn score(score: Option<String>, rank: [u16; 2], changed: bool) -> Markup {
+fn score(score: Option<String>, rank: [u16; 2], changed: bool) -> Html {
     html! {
         @match score {
             Some(score) => strong { (score) },
@@ -71,7 +71,7 @@ fn score(score: Option<String>, rank: [u16; 2], changed: bool) -> Markup {
     }
 }
 
-fn range(without: &WithoutGroups) -> Markup {
+fn range(without: &WithoutGroups) -> Html {
     html! {
         @match without.field {
             Some(range) => (text::interval(range.lowest, range.highest)),

@@ -1,7 +1,7 @@
 //! How precise scores were planned to be and how precise they came, in a row for each setting.
 
 use fieldmark_node_core::views::board::Fixed;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::field::{axis, key};
 use super::scale::Scale;
@@ -12,7 +12,7 @@ use crate::simulation::HalfWidth;
 const HEIGHT: u32 = 32;
 
 /// The section.
-pub(crate) fn half_widths(rows: &[HalfWidth]) -> Markup {
+pub(crate) fn half_widths(rows: &[HalfWidth]) -> Html {
     let values = rows.iter().flat_map(|row| [0.0, row.planned, row.simulated]);
     let scale = Scale::over(values.map(Fixed::from_f64));
     Region::new("half-widths", "Uncertainty").around(html! {
@@ -36,7 +36,7 @@ pub(crate) fn half_widths(rows: &[HalfWidth]) -> Markup {
     })
 }
 
-fn line(row: &HalfWidth, scale: &Scale) -> Markup {
+fn line(row: &HalfWidth, scale: &Scale) -> Html {
     let (planned, simulated) = (Fixed::from_f64(row.planned), Fixed::from_f64(row.simulated));
     let middle = HEIGHT / 2;
     html! {

@@ -1,7 +1,7 @@
 //! Metrics beyond scores: one table of what holds for all slices together, the rest folded away.
 
 use fieldmark_node_core::views::board::{Board, MetricCell, ModelRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 
@@ -31,7 +31,7 @@ impl Column {
 }
 
 /// The section; nothing where a board has scores alone.
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     let (overall, parts) = (columns(board, true), columns(board, false));
     let drift = overall.iter().any(Column::is_of_drift);
     html! {
@@ -63,7 +63,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
 }
 
 /// The curves of all models, for each slice that has any.
-pub(super) fn curves(board: &Board) -> Markup {
+pub(super) fn curves(board: &Board) -> Html {
     let of_slice = |slice: Option<&String>| {
         let own = board.models.iter().filter_map(|row| {
             let found = row.curves.iter().find(|one| one.slice.as_ref() == slice)?;
@@ -102,7 +102,7 @@ fn columns(board: &Board, overall: bool) -> Vec<Column> {
     columns
 }
 
-fn table(board: &Board, setting: &Setting<'_>, columns: &[Column], label: &str) -> Markup {
+fn table(board: &Board, setting: &Setting<'_>, columns: &[Column], label: &str) -> Html {
     html! {
         div.scroll role="region" aria-labelledby=(label) tabindex="0" {
             table.slices {
@@ -116,14 +116,14 @@ fn table(board: &Board, setting: &Setting<'_>, columns: &[Column], label: &str) 
     }
 }
 
-fn head(column: &Column) -> Markup {
+fn head(column: &Column) -> Html {
     html! {
         (column.label)
         @if let Some(slice) = &column.slice { span.key { " " (slice) } }
     }
 }
 
-fn line(setting: &Setting<'_>, row: &ModelRow, columns: &[Column]) -> Markup {
+fn line(setting: &Setting<'_>, row: &ModelRow, columns: &[Column]) -> Html {
     let cell = |column: &Column| row.metrics.iter().find(|cell| Column::of(cell) == *column);
     html! {
         tr {
@@ -133,7 +133,7 @@ fn line(setting: &Setting<'_>, row: &ModelRow, columns: &[Column]) -> Markup {
     }
 }
 
-fn value(cell: Option<&MetricCell>) -> Markup {
+fn value(cell: Option<&MetricCell>) -> Html {
     let Some(cell) = cell else {
         return html! { td.cell.unknown { span.none { "–" } } };
     };

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use fieldmark_node_core::views::board::{Board, Fixed, ModelRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{change, clean};
 use crate::layout::Region;
@@ -20,7 +20,7 @@ struct Placed<'a> {
 }
 
 /// The two orders side by side; nothing where fewer than two models have both scores.
-pub(super) fn section(board: &Board) -> Markup {
+pub(super) fn section(board: &Board) -> Html {
     let field = placed(board);
     if field.len() < 2 {
         return html! {};
@@ -52,7 +52,7 @@ fn placed(board: &Board) -> Vec<Placed<'_>> {
     models
 }
 
-fn side(title: &str, models: &[&Placed<'_>], score: fn(&Placed<'_>) -> Fixed) -> Markup {
+fn side(title: &str, models: &[&Placed<'_>], score: fn(&Placed<'_>) -> Fixed) -> Html {
     html! {
         div.side {
             h3 { (title) }
@@ -77,7 +77,7 @@ fn place(models: &[&Placed<'_>], model: &Placed<'_>, score: fn(&Placed<'_>) -> F
         .count()
 }
 
-fn slopes(lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Markup {
+fn slopes(lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Html {
     let height = ROW * lab.len();
     let middle = |at: usize| at * ROW + ROW / 2;
     html! {
@@ -117,7 +117,7 @@ fn spoken(lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> String {
     moves.collect::<Vec<_>>().join("; ")
 }
 
-fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Markup {
+fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Html {
     let moved = lab
         .iter()
         .enumerate()

@@ -1,7 +1,7 @@
 //! The facts below the scores of a leaderboard: on whose data it was measured, when and by whom, and how to check or join it.
 
 use fieldmark_api::boards::{Board, Disclosures, OtherChallenge};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 use super::disclosures::challenge_link;
@@ -13,7 +13,7 @@ const NAMED_MAX: usize = 8;
 
 /// What happened after the release and concerns the result: later windows, invalid keys, forks, witnesses that disagree, and
 /// campaign results that are worse than their parents.
-pub(super) fn alerts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+pub(super) fn alerts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Html {
     let doubts = Disclosures {
         operator_forked_at: disclosures.operator_forked_at,
         witnesses: disclosures.witnesses.clone(),
@@ -37,7 +37,7 @@ pub(super) fn alerts(board: &Board, disclosures: &Disclosures, setting: &Setting
     }
 }
 
-pub(super) fn facts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+pub(super) fn facts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Html {
     html! {
         dl.facts.overview {
             div.wide { dt { "Data" } (data(board, disclosures)) }
@@ -51,7 +51,7 @@ pub(super) fn facts(board: &Board, disclosures: &Disclosures, setting: &Setting<
     }
 }
 
-fn data(board: &Board, disclosures: &Disclosures) -> Markup {
+fn data(board: &Board, disclosures: &Disclosures) -> Html {
     let eligible = &disclosures.eligible;
     let named = eligible.iter().take(NAMED_MAX);
     html! {
@@ -82,7 +82,7 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
     }
 }
 
-fn dates(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+fn dates(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Html {
     let publication = &board.publication;
     html! {
         @if let Some(at_ms) = publication.released_at_ms { dd { "Released " (text::time(at_ms)) } }
@@ -100,7 +100,7 @@ fn dates(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Mar
 }
 
 /// The extent of the selection from which this result comes.
-fn other_challenges(disclosures: &Disclosures) -> Markup {
+fn other_challenges(disclosures: &Disclosures) -> Html {
     let most = disclosures.authors.iter().map(|author| author.overall).max();
     html! {
         @if disclosures.other_challenges_total > 0 {
@@ -113,7 +113,7 @@ fn other_challenges(disclosures: &Disclosures) -> Markup {
     }
 }
 
-fn verify(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+fn verify(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Html {
     let witnesses = disclosures.witnesses.iter();
     let confirmations = witnesses
         .filter(|witness| witness.is_independent_confirmation())
@@ -144,7 +144,7 @@ fn series_name<'a>(board: &'a Board, disclosures: &'a Disclosures, setting: &Set
     }
 }
 
-fn join(board: &Board, series: &str) -> Markup {
+fn join(board: &Board, series: &str) -> Html {
     // A name alone could resolve to another operator's challenge.
     let reference = match &board.publication.operator {
         Some(operator) => format!("{}/{series}", operator.identity.fingerprint()),

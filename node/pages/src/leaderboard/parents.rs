@@ -3,13 +3,13 @@
 
 use fieldmark_api::campaigns::Outcome;
 use fieldmark_node_core::views::board::{Board, ModelRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 use crate::layout::Region;
 use crate::text;
 
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     if board.models.iter().all(|row| row.against_parent.is_none()) {
         return html! {};
     }
@@ -32,7 +32,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     })
 }
 
-fn line(board: &Board, row: &ModelRow, setting: &Setting<'_>) -> Markup {
+fn line(board: &Board, row: &ModelRow, setting: &Setting<'_>) -> Html {
     let Some(against) = &row.against_parent else {
         return html! {};
     };

@@ -3,13 +3,13 @@
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::per_person;
 use fieldmark_node_core::views::board::{Board, sampled_epsilon};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::Region;
 use crate::text;
 
 /// The privacy statement.
-pub(super) fn section(board: &Board) -> Markup {
+pub(super) fn section(board: &Board) -> Html {
     Region::new("privacy", "Privacy").around(html! {
         div.columns {
             div {
@@ -61,7 +61,7 @@ pub(super) fn section(board: &Board) -> Markup {
     })
 }
 
-fn promise(board: &Board) -> Markup {
+fn promise(board: &Board) -> Html {
     html! {
         @if board.per_person.is_some() {
             "Differential privacy holds per person, with all their records, across all models and slices. Adding or removing a \
@@ -80,7 +80,7 @@ fn promise(board: &Board) -> Markup {
     }
 }
 
-fn eligibility(board: &Board) -> Markup {
+fn eligibility(board: &Board) -> Html {
     let least = text::plural(board.min_batch.into(), "report");
     html! {
         @if board.eligibility == "open" {

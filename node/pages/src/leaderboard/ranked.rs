@@ -2,7 +2,7 @@
 
 use fieldmark_node_core::views::board::Fixed;
 use fieldmark_results::{LocalScores, MetricInfo};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::field::axis;
 use super::scale::Scale;
@@ -15,7 +15,7 @@ const HEIGHT: u32 = 40;
 const MIDDLE: u32 = HEIGHT / 2;
 
 /// The section. Models are in the order of their rows.
-pub(crate) fn ranked(models: &[&LocalScores], metric: &MetricInfo) -> Markup {
+pub(crate) fn ranked(models: &[&LocalScores], metric: &MetricInfo) -> Html {
     let ends = models.iter().filter_map(|model| model.overall.as_ref());
     let scale = Scale::over(
         ends.flat_map(|overall| [overall.lo, overall.value, overall.hi])
@@ -45,7 +45,7 @@ pub(crate) fn ranked(models: &[&LocalScores], metric: &MetricInfo) -> Markup {
     })
 }
 
-fn line(model: &LocalScores, count: usize, (scale, metric): (&Scale, &MetricInfo), balanced: bool) -> Markup {
+fn line(model: &LocalScores, count: usize, (scale, metric): (&Scale, &MetricInfo), balanced: bool) -> Html {
     let [best, worst] = model.ranks;
     html! {
         tr role="row" {
@@ -82,7 +82,7 @@ fn line(model: &LocalScores, count: usize, (scale, metric): (&Scale, &MetricInfo
 }
 
 /// A whisker from end to end, and a dot for the score.
-fn plot(model: &LocalScores, scale: &Scale) -> Markup {
+fn plot(model: &LocalScores, scale: &Scale) -> Html {
     html! {
         svg.intervals width="100%" height=(HEIGHT) aria-hidden="true" {
             @for x in scale.ticks().into_iter().map(|tick| scale.at(tick)) {

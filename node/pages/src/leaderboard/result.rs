@@ -1,12 +1,12 @@
 //! The result in one sentence. Who leads is said only as far as the rank sets carry it.
 
 use fieldmark_node_core::views::board::{Board, ModelRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::text;
 
 /// The statements of the conclusion, with the best score emphasised.
-pub(super) fn section(board: &Board) -> Markup {
+pub(super) fn section(board: &Board) -> Html {
     html! {
         section.result aria-label="Result" {
             @if let Some((headline, others)) = board.conclusion().statements.split_first() {
@@ -17,7 +17,7 @@ pub(super) fn section(board: &Board) -> Markup {
     }
 }
 
-fn lead(board: &Board, first: &ModelRow) -> Markup {
+fn lead(board: &Board, first: &ModelRow) -> Html {
     let within = if board.per_site { " within sites" } else { "" };
     let words = match board.models.len() {
         1 => format!("has a {}{within} of", board.score_noun()),

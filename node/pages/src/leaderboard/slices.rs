@@ -2,7 +2,7 @@
 
 use fieldmark_fl::interval::CELL_RECORDS_MIN;
 use fieldmark_node_core::views::board::{Board, Cell, Estimate, Fixed, ModelRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::field::interval;
 use super::scale::{self, Scale};
@@ -25,7 +25,7 @@ struct Table<'a> {
 }
 
 /// The table with its words. Without slices, only its calibration gaps remain.
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     let table = Table {
         board,
         scale: Scale::over(cells(board).flat_map(scale::values)),
@@ -64,7 +64,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     })
 }
 
-fn slice_head(board: &Board, slice: &str) -> Markup {
+fn slice_head(board: &Board, slice: &str) -> Html {
     html! { th scope="col" { (slice) @if slice == board.clean_slice && board.has_baseline() { span.key { " lab" } } } }
 }
 
@@ -80,7 +80,7 @@ fn range_of(board: &Board) -> (f64, f64) {
 }
 
 impl Table<'_> {
-    fn line(&self, setting: &Setting<'_>, row: &ModelRow, calibrated: bool) -> Markup {
+    fn line(&self, setting: &Setting<'_>, row: &ModelRow, calibrated: bool) -> Html {
         html! {
             tr {
                 th.name scope="row" { (setting.model(row)) }
@@ -93,7 +93,7 @@ impl Table<'_> {
         }
     }
 
-    fn gaps(&self, setting: &Setting<'_>) -> Markup {
+    fn gaps(&self, setting: &Setting<'_>) -> Html {
         Region::new("calibration", "Calibration").around(html! {
             div.scroll role="region" aria-labelledby="calibration" tabindex="0" {
                 table.slices {
@@ -109,7 +109,7 @@ impl Table<'_> {
         })
     }
 
-    fn worst(&self, row: &ModelRow) -> Markup {
+    fn worst(&self, row: &ModelRow) -> Html {
         html! {
             @match row.worst_slice.as_ref().zip(row.worst_score) {
                 Some((slice, worst)) => {
@@ -122,7 +122,7 @@ impl Table<'_> {
         }
     }
 
-    fn cell(&self, cell: Option<&Cell>, worst: bool) -> Markup {
+    fn cell(&self, cell: Option<&Cell>, worst: bool) -> Html {
         let Some((cell, score)) = cell.and_then(|cell| Some((cell, cell.score?))) else {
             let why = cell
                 .and_then(|cell| cell.hidden.as_deref())
@@ -157,7 +157,7 @@ impl Table<'_> {
         SHADES.iter().filter(|shade| depth > **shade).count()
     }
 
-    fn gap(&self, gap: Option<&Estimate>) -> Markup {
+    fn gap(&self, gap: Option<&Estimate>) -> Html {
         // The column is shown only if another model has a gap, so there are enough records.
         let Some(gap) = gap else {
             return html! { span.none { "no probabilities" } };
@@ -178,7 +178,7 @@ impl Table<'_> {
     }
 }
 
-fn descriptions(board: &Board, setting: &Setting<'_>) -> Markup {
+fn descriptions(board: &Board, setting: &Setting<'_>) -> Html {
     let described = board
         .slices
         .iter()

@@ -2,14 +2,14 @@
 
 use fieldmark_api::challenges::Speed;
 use fieldmark_node_core::views::board::Board;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 use crate::layout::{Region, by_host};
 use crate::text;
 
 /// The table of all models, with dashes for those that were not measured; nothing if none was.
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     if !board
         .models
         .iter()

@@ -1,14 +1,14 @@
 //! Bradley–Terry strengths: who wins against whom, on one scale.
 
 use fieldmark_node_core::views::board::{Board, Strength, Strengths};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 use crate::layout::Region;
 use crate::text;
 
 /// The table; nothing where a task carries no win counts.
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     let Some(all) = &board.strengths else {
         return html! {};
     };
@@ -26,7 +26,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     })
 }
 
-fn table(board: &Board, all: &Strengths, setting: &Setting<'_>) -> Markup {
+fn table(board: &Board, all: &Strengths, setting: &Setting<'_>) -> Html {
     let mut rows: Vec<_> = board
         .models
         .iter()
@@ -56,7 +56,7 @@ fn table(board: &Board, all: &Strengths, setting: &Setting<'_>) -> Markup {
     }
 }
 
-fn interval(strength: &Strength) -> Markup {
+fn interval(strength: &Strength) -> Html {
     html! {
         "[" (text::change(strength.lo.to_f64())) ", " (text::change(strength.hi.to_f64())) "]"
         @if strength.separated {

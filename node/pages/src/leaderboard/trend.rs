@@ -2,7 +2,7 @@
 
 use fieldmark_api::per_person::later_windows;
 use fieldmark_node_core::views::board::{Board, Cell, Change, Direction, ModelTrend, Trend};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Setting;
 use super::scale::{self, Scale};
@@ -34,7 +34,7 @@ struct Course<'a> {
 }
 
 /// The section; nothing where fewer than two windows are known.
-pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Markup {
+pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Html {
     let points = || trend.models.iter().flat_map(|model| &model.points);
     if trend.windows.len() < 2 {
         return html! {};
@@ -78,7 +78,7 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
 }
 
 impl Chart<'_> {
-    fn row(&self, model: &ModelTrend, by_slice: &Chart<'_>, setting: &Setting<'_>) -> Markup {
+    fn row(&self, model: &ModelTrend, by_slice: &Chart<'_>, setting: &Setting<'_>) -> Html {
         let fields = model.points.iter().map(|point| (point.window, &point.field));
         let course = Course {
             name: model.name.clone(),
@@ -106,7 +106,7 @@ impl Chart<'_> {
     }
 
     /// A drawing for each slice of the model's newest point, unless it has just one.
-    fn slices(&self, model: &ModelTrend) -> Markup {
+    fn slices(&self, model: &ModelTrend) -> Html {
         let newest = model.points.last().map(|point| &point.slices);
         let course = |(slice, last)| {
             let cells = model.points.iter();
@@ -135,7 +135,7 @@ impl Chart<'_> {
         }
     }
 
-    fn drawing(&self, course: &Course<'_>, class: &str) -> Markup {
+    fn drawing(&self, course: &Course<'_>, class: &str) -> Html {
         let cells: Vec<(usize, &Cell)> = course
             .cells
             .iter()
@@ -165,7 +165,7 @@ impl Chart<'_> {
         }
     }
 
-    fn step(&self, (from, older): (usize, &Cell), (to, newer): (usize, &Cell)) -> Markup {
+    fn step(&self, (from, older): (usize, &Cell), (to, newer): (usize, &Cell)) -> Html {
         html! {
             @if let (Some(one), Some(other)) = (older.score, newer.score) {
                 line.drop x1=(self.x(from)) y1=(self.y(self.scale.place(one)))
@@ -174,7 +174,7 @@ impl Chart<'_> {
         }
     }
 
-    fn mark(&self, window: usize, cell: &Cell, change: Option<&Change>) -> Markup {
+    fn mark(&self, window: usize, cell: &Cell, change: Option<&Change>) -> Html {
         let (x, at) = (self.x(window), |score| self.y(self.scale.place(score)));
         let others = change.and_then(|change| change.contributors);
         html! {
@@ -218,7 +218,7 @@ fn sign(change: &Change) -> Option<&'static str> {
 }
 
 /// What became certain last, and how the newest window's contributors differ, in words.
-fn said(trend: &Trend, model: &ModelTrend) -> Markup {
+fn said(trend: &Trend, model: &ModelTrend) -> Html {
     let name = |at: usize| trend.windows.get(at).map_or("", |window| window.name.as_str());
     let certain = model
         .changes
@@ -242,7 +242,7 @@ fn said(trend: &Trend, model: &ModelTrend) -> Markup {
     }
 }
 
-fn windows(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Markup {
+fn windows(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Html {
     html! {
         details {
             summary { (text::plural(trend.windows.len() as u64, "window")) }

@@ -1,12 +1,12 @@
 //! A release's tensors, files and hashes, collapsed at the end of its page.
 
 use fieldmark_api::releases::{ReleaseDetail, TensorRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout::Region;
 use crate::text;
 
-pub(super) fn section(release: &ReleaseDetail) -> Markup {
+pub(super) fn section(release: &ReleaseDetail) -> Html {
     Region::new("artifacts", "Files").around(html! {
         details #interface { summary { "Inputs and outputs" } (interface(release)) }
         details {
@@ -26,7 +26,7 @@ pub(super) fn section(release: &ReleaseDetail) -> Markup {
     })
 }
 
-fn interface(release: &ReleaseDetail) -> Markup {
+fn interface(release: &ReleaseDetail) -> Html {
     html! {
         div.scroll role="region" aria-label="Inputs and outputs" tabindex="0" {
             table.plain.unbroken {
@@ -46,7 +46,7 @@ fn interface(release: &ReleaseDetail) -> Markup {
     }
 }
 
-fn tensor_row(tensor: &TensorRow, direction: &str) -> Markup {
+fn tensor_row(tensor: &TensorRow, direction: &str) -> Html {
     let size = |&size: &i64| {
         if size < 0 {
             "any".to_owned()
@@ -63,7 +63,7 @@ fn tensor_row(tensor: &TensorRow, direction: &str) -> Markup {
     }
 }
 
-fn artifacts(release: &ReleaseDetail) -> Markup {
+fn artifacts(release: &ReleaseDetail) -> Html {
     html! {
         div.scroll role="region" aria-label="Files" tabindex="0" {
             table.plain.files {

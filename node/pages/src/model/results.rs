@@ -2,7 +2,7 @@
 
 use fieldmark_api::boards::{Direction, Fixed};
 use fieldmark_api::marketplace::{ConditionScore, FieldResult, HistoryPoint, ModelOverview};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::evidence;
 use crate::layout::{Region, by_host};
@@ -16,7 +16,7 @@ const BOTTOM: f64 = 30.0;
 /// Number of windows that are drawn, counted from the newest.
 const WINDOWS_MAX: usize = 48;
 
-pub(super) fn section(overview: &ModelOverview) -> Markup {
+pub(super) fn section(overview: &ModelOverview) -> Html {
     // The page already leads with this result's findings.
     let leading = overview
         .leading_findings()
@@ -52,7 +52,7 @@ pub(super) fn section(overview: &ModelOverview) -> Markup {
     })
 }
 
-pub(crate) fn leaderboard(result: &FieldResult, with_findings: bool) -> Markup {
+pub(crate) fn leaderboard(result: &FieldResult, with_findings: bool) -> Html {
     let board = &result.evidence.leaderboard;
     let label = html! { strong { "Field score" } p.meta { "Rank " (result.evidence.rank_text()) } };
     let mut rows = vec![(label, evidence::cell(&result.evidence.score))];
@@ -79,7 +79,7 @@ pub(crate) fn leaderboard(result: &FieldResult, with_findings: bool) -> Markup {
     }
 }
 
-fn condition(condition: &ConditionScore, result: &FieldResult) -> Markup {
+fn condition(condition: &ConditionScore, result: &FieldResult) -> Html {
     let worst = result.evidence.worst_slice.as_ref();
     html! {
         bdi { (condition.slice) }
@@ -89,7 +89,7 @@ fn condition(condition: &ConditionScore, result: &FieldResult) -> Markup {
     }
 }
 
-fn history(points: &[HistoryPoint]) -> Markup {
+fn history(points: &[HistoryPoint]) -> Html {
     let scale = Scale::over(points.iter().flat_map(|point| [point.score.lo, point.score.hi]));
     let last = points.len().saturating_sub(1).max(1);
     let x = |at: usize| format!("{:.2}%", 18.0 + 72.0 * at as f64 / last as f64);
@@ -121,7 +121,7 @@ fn history(points: &[HistoryPoint]) -> Markup {
     }
 }
 
-fn windows(points: &[HistoryPoint]) -> Markup {
+fn windows(points: &[HistoryPoint]) -> Html {
     let cells: Vec<_> = points.iter().map(|point| evidence::cell(&point.score)).collect();
     html! {
         details {

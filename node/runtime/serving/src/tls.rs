@@ -77,7 +77,7 @@ fn read([certificate, key]: &[PathBuf; 2]) -> Result<ServerConfig, TlsError> {
         .map_err(|cause| unreadable(certificate, "certificate", cause))?;
     let key = PrivateKeyDer::from_pem_file(key)
         .map_err(|cause| unreadable(key, "private key without a passphrase", cause))?;
-    ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
         .map_err(|cause| TlsError::Unusable {

@@ -9,7 +9,6 @@
 //! | `masquerade` | `hook postrouting`: `oifname wan masquerade` |
 //! | `random-ports` | `hook postrouting`: `oifname wan masquerade fully-random` |
 //! | `no-udp` | `hook forward`: `meta l4proto udp drop` |
-#![expect(clippy::print_stderr, reason = "whoever started it reads its error output")]
 
 use std::process::ExitCode;
 

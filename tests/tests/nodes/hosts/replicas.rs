@@ -44,7 +44,7 @@ impl Company {
     fn renew_certificate(&self) -> Result<()> {
         let made = rcgen::generate_simple_self_signed(["10.77.1.2", "127.0.0.1"].map(str::to_owned))?;
         fs::write(&self.certificate, made.cert.pem())?;
-        Ok(fs::write(&self.key, made.key_pair.serialize_pem())?)
+        Ok(fs::write(&self.key, made.signing_key.serialize_pem())?)
     }
 
     fn tls(&self) -> [&str; 4] {

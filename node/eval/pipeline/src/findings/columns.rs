@@ -208,7 +208,7 @@ fn add_inputs(
                 }
             };
             // The data's deciles are better than orders of magnitude.
-            let stated = Some(levels).filter(|_| !guessed.contains(&levels.name));
+            let stated = (!guessed.contains(&levels.name)).then_some(levels);
             taken.extend(at.map(|at| (at, stated.unwrap_or(&unknown))));
         }
     }

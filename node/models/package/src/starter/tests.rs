@@ -189,7 +189,7 @@ async fn code_in_a_folder_is_read_and_not_run() {
     let config = watched(programs.path());
     let exports = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/fixtures/exports");
     for (from, is_run) in [(dir.path().to_owned(), false), (exports.join("rent.onnx"), true)] {
-        let into = Some(dir.path().join("package")).filter(|_| is_run);
+        let into = is_run.then(|| dir.path().join("package"));
         let begun = Start {
             from,
             into,

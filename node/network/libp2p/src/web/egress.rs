@@ -85,7 +85,7 @@ impl Egress {
         // The matcher does not apply `*` to IP addresses, and does not know `*.domain`.
         let is_used = !proxy.trim().is_empty() && no_proxy.split(',').all(|host| host.trim() != "*");
         let direct = format!("localhost,127.0.0.0/8,::1,{}", no_proxy.replace("*.", "."));
-        let hosts = Matcher::builder().https("proxy").no(direct).build();
+        let hosts = Matcher::builder().https("proxy").no(direct).build_lossy();
         Self(Arc::new(Settings {
             proxy: is_used.then(|| (Proxy::parse(proxy.trim()), hosts)),
             login,
@@ -172,7 +172,7 @@ impl Egress {
             )
         };
         let roots = tokio::task::spawn_blocking(roots).await?;
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_root_certificates(roots)
@@ -194,7 +194,7 @@ impl Proxy {
         // Otherwise a part of the credentials could be taken for the host, which messages show.
         let is_unambiguous =
             !rest.trim_end_matches('/').contains(['/', '?', '#']) && rest.matches('@').count() <= 1;
-        let matcher = Matcher::builder().https(format!("http://{rest}")).build();
+        let matcher = Matcher::builder().https(format!("http://{rest}")).build_lossy();
         let parsed = matcher.intercept(&Uri::from_static("https://host"));
         let proxy = parsed.filter(|_| is_unambiguous).and_then(|parsed| {
             Some(Self {

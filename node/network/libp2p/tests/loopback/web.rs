@@ -36,9 +36,9 @@ fn certificate() -> (WebTls, NamedTempFile) {
     let made = rcgen::generate_simple_self_signed(["pilot.test".to_owned(), "127.0.0.1".to_owned()]).unwrap();
     let file = NamedTempFile::new().unwrap();
     std::fs::write(&file, made.cert.pem()).unwrap();
-    let key = PrivateKeyDer::Pkcs8(made.key_pair.serialize_der().into());
+    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
     let config =
-        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

@@ -33,7 +33,6 @@ pub fn ready(runtime: &str, layers: Vec<String>, options: &Options) -> Result<()
 }
 
 /// Says why nothing is served, and returns the exit status.
-#[must_use]
 pub fn refuse(failure: Failure) -> ExitCode {
     complain(&failure.message);
     // If nobody listens, standard error has said it.
