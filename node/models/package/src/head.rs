@@ -62,7 +62,7 @@ impl Package {
     /// The error for publishing it without `--allow-private-data`, if it was refitted on private records.
     #[must_use]
     pub fn private_data_refusal(&self) -> Option<String> {
-        self.manifest.is_refitted().then(|| {
+        self.holds_refit().then(|| {
             format!(
                 "{}: {NOT_PRIVATE}. A release cannot be deleted. Serve the package directory with `fieldmark serve` instead, \
                  or, if those records may be disclosed, pass --allow-private-data",

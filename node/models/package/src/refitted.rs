@@ -31,7 +31,13 @@ impl Package {
     /// The warning for whoever passes its files on, if it is refitted.
     #[must_use]
     pub fn refitted_notice(&self) -> Option<&'static str> {
-        self.manifest.is_refitted().then_some(NOT_PRIVATE)
+        self.holds_refit().then_some(NOT_PRIVATE)
+    }
+
+    /// Whether it is marked, or a refitted graph was copied over its own.
+    pub(crate) fn holds_refit(&self) -> bool {
+        let artifact = self.folder.join(&self.manifest.model.artifact);
+        self.manifest.is_refitted() || ends_with_mark(&artifact).unwrap_or(false)
     }
 }
 

@@ -327,8 +327,14 @@ fn finish(
         write(&folder.join(SAMPLE_FILE), &sample, SAMPLE_FILE, &mut written)?;
     }
     let with_sample = folder.join(SAMPLE_FILE).exists();
-    let manifest = crate::refitted::inherit(text::manifest(&draft, with_sample), &start.from)
-        .map_err(PackageError::manifest(&folder))?;
+    let mut manifest = crate::refitted::inherit(text::manifest(&draft, with_sample), &start.from);
+    // The graph that was found in a directory may be a copy or a link.
+    if let Artifact::File { path, within } = artifact
+        && within.is_some()
+    {
+        manifest = manifest.and_then(|own| crate::refitted::inherit(own, path));
+    }
+    let manifest = manifest.map_err(PackageError::manifest(&folder))?;
     write(
         &folder.join(MANIFEST_FILE),
         &manifest,

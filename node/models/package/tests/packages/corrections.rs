@@ -300,6 +300,33 @@ async fn a_refitted_graph_keeps_its_interface_and_predicts_as_the_fit() {
     }
 }
 
+#[tokio::test]
+async fn a_refitted_graph_is_recognised_in_another_directory_or_package() {
+    let home = tempfile::tempdir().unwrap();
+    let path = |name: &str| home.path().join(name);
+    let (parent, _) = imported("tabular/fraud-a", home.path()).await;
+    assert!(parent.private_data_refusal().is_none());
+    let artifact = &parent.manifest().model.artifact;
+    let (own, refit) = (parent.folder().join(artifact), path("refitted"));
+    let graph = fs::read(&own).unwrap();
+    refitted::write(parent.folder(), None, Parameters::Graph(&graph), &refit).unwrap();
+
+    fs::create_dir(path("copy")).unwrap();
+    fs::copy(refit.join(artifact), path("copy/model.onnx")).unwrap();
+    let options = Start {
+        from: path("copy"),
+        into: Some(path("imported")),
+        ..Start::default()
+    };
+    let started = Box::pin(start(&options, None)).await.unwrap();
+    assert!(Package::read(&started.folder).unwrap().manifest().is_refitted());
+
+    fs::remove_file(&own).unwrap();
+    fs::copy(refit.join(artifact), &own).unwrap();
+    let overwritten = Package::read(parent.folder()).unwrap();
+    assert!(overwritten.private_data_refusal().is_some());
+}
+
 fn assert_label_follows(signature: &Signature, outputs: &[Tensor]) {
     let Ok(classifier) = Classifier::new(signature, &[]) else {
         return;
