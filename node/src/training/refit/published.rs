@@ -176,11 +176,8 @@ impl Prepared<'_> {
         };
         let mut scored = records::read(self.refit.host, other, &mut self.part, &Selection::All, report)?;
         let seen = records::remove_seen(&mut scored, fitted, self.part.columns());
-        let note = format!(
-            "{seen} records of '{}' are not scored, because they or their persons are also in '{}'",
-            other.name, self.bound.name
-        );
-        report.notes.extend((seen > 0).then_some(note));
+        let note = overlap_note(seen, scored.len(), &other.name, &self.bound.name)?;
+        report.notes.extend(note);
         Ok(Some(scored))
     }
 
@@ -251,5 +248,32 @@ impl Prepared<'_> {
                  records with --score-on"
             ));
         }
+    }
+}
+
+/// The note that `seen` records of `other` are also in `dataset`. It is an error if too few are `left` to score.
+fn overlap_note(seen: usize, left: usize, other: &str, dataset: &str) -> anyhow::Result<Option<String>> {
+    let note = format!(
+        "{seen} records of '{other}' are not scored, because they or their persons are also in '{dataset}'"
+    );
+    if seen > 0 && left < RECORDS_MIN.1 {
+        return Err(invalid(format!(
+            "{note}; that leaves {left} of the {} needed, so pass other records with --score-on, or omit it",
+            RECORDS_MIN.1
+        )));
+    }
+    Ok((seen > 0).then_some(note))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overlap_that_leaves_too_few_records_is_named_as_the_cause() {
+        assert_eq!(overlap_note(0, 0, "june", "may").unwrap(), None);
+        assert!(overlap_note(5, 10, "june", "may").unwrap().is_some());
+        let error = overlap_note(500, 9, "june", "may").unwrap_err().to_string();
+        assert!(error.contains("500 records of 'june'"), "{error}");
     }
 }
