@@ -29,7 +29,6 @@ use failure::Exit;
 use output::Output;
 
 /// Runs the command that the process was started with. `--version` prints `version`.
-#[must_use]
 pub fn run(version: &'static str) -> ExitCode {
     let mut command = args::command().version(version);
     let parsed = command

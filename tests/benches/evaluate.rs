@@ -10,7 +10,6 @@
 //! `--only memory` prints the peak memory of `table-file` with ten times the rows, beside that with `--rows`
 //! (`evaluate/peak.py`).
 
-
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};

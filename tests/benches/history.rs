@@ -4,7 +4,6 @@
 //! a node's state machines and pure jobs on a store in memory. They never wait, so on an idle machine it is CPU time. A scrape is
 //! `GET /metrics` on the private API of a node process with a copy of that store. Both are medians.
 
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;

@@ -4,7 +4,6 @@
 //! `cargo xtask bench evaluate` runs it after the models that nodes run. It prints lines of {name, value, unit, baseline, baseline_name,
 //! ratio}; where a baseline cannot be had, it says why in place of the ratio.
 
-
 #[path = "language/command.rs"]
 mod command;
 #[path = "language/load.rs"]

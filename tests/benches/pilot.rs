@@ -4,7 +4,6 @@
 //! (default 100,000) and for ten times as many. It fails if a report lacks records or misses its first planned time.
 //! With `--person`, the unit is a customer with three payments, as in the tutorial.
 
-
 use std::fs::{self, File};
 use std::io::{BufWriter, Write as _};
 use std::path::Path;

@@ -4,7 +4,6 @@
 //! `cargo xtask bench blobs` prints a line of {name, value, unit, baseline, baseline_name, ratio} for each. docs/reference/benchmarks.md has
 //! the method. Options: `--megabytes` of a model, and `--idle-seconds`.
 
-
 use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;

@@ -4,7 +4,6 @@
 //! of at most 1.1. No link limits the speed, so the cost of the access checks shows in full. The two pulls alternate, and the times
 //! are medians that include the start of the command.
 
-
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};

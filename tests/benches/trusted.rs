@@ -3,7 +3,6 @@
 //! `cargo xtask bench private [--distilbert DIR] [-- --records N]` prints {name, value, unit, baseline, baseline_name, ratio, goal} for
 //! a text classifier and for a server. Without `--distilbert`, the classifier is the encoder of `evaluate/make.py`.
 
-
 #[expect(dead_code, reason = "shared with the bench of language models")]
 #[path = "language/server.rs"]
 mod server;

@@ -1,6 +1,5 @@
 //! The command line as people type it.
 
-use clap::CommandFactory as _;
 use clap::error::ErrorKind;
 
 use super::datasets::{Dataset, DatasetAction};

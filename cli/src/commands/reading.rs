@@ -195,7 +195,7 @@ fn table_rows(text: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         text.lines()
             .all(|line| line.trim().is_empty() || line.as_bytes().contains(separator))
     };
-    let delimiter = [b'\t', b',', b';'].into_iter().find(is_in_all).unwrap_or(b',');
+    let delimiter = (*b"\t,;").into_iter().find(is_in_all).unwrap_or(b',');
     let mut builder = csv::ReaderBuilder::new();
     builder
         .has_headers(false)

@@ -219,7 +219,7 @@ fn of_board(board: &Board) -> Outputs {
         ),
         (
             "page",
-            pages::challenge(Site::NODE, &sample::challenge_page(board)).0,
+            pages::challenge(Site::NODE, &sample::challenge_page(board)).into_string(),
         ),
         ("HTML file", pages::standalone(board, &disclosures, &speeds)),
         (
@@ -228,7 +228,7 @@ fn of_board(board: &Board) -> Outputs {
         ),
         (
             "campaign page",
-            pages::campaign(Site::NODE, &campaign, None, Some(board), Identities::NONE).0,
+            pages::campaign(Site::NODE, &campaign, None, Some(board), Identities::NONE).into_string(),
         ),
         ("Markdown", pages::markdown_table(board)),
         ("model index", pages::model_index(board, row, "", "").unwrap()),
@@ -331,12 +331,18 @@ fn of_quoted_scores(warnings: &[Warning]) -> Outputs {
             "search",
             search::ungrouped(releases, &Default::default()).concat(),
         ),
-        ("model page", pages::model(Site::NODE, &model).0),
-        ("history", pages::model(Site::NODE, &history).0),
-        ("catalogue", pages::catalogue(Site::NODE, &catalogue).0),
-        ("task page", pages::task(Site::NODE, &task).0),
+        ("model page", pages::model(Site::NODE, &model).into_string()),
+        ("history", pages::model(Site::NODE, &history).into_string()),
+        (
+            "catalogue",
+            pages::catalogue(Site::NODE, &catalogue).into_string(),
+        ),
+        ("task page", pages::task(Site::NODE, &task).into_string()),
         ("trend", leaderboard::trend::trend_text(&trend)),
-        ("trend page", pages::challenge(Site::NODE, &with_trend).0),
+        (
+            "trend page",
+            pages::challenge(Site::NODE, &with_trend).into_string(),
+        ),
         ("trend CSV", export::trend_table(&trend).unwrap().csv()),
         (
             "trend Parquet",
@@ -344,7 +350,7 @@ fn of_quoted_scores(warnings: &[Warning]) -> Outputs {
         ),
         ("trend JSON", json!(trend).to_string()),
         ("verdict", models::show_text(&trained.overview, None, false)),
-        ("verdict page", pages::model(Site::NODE, &trained).0),
+        ("verdict page", pages::model(Site::NODE, &trained).into_string()),
     ]
 }
 

@@ -88,9 +88,16 @@ pub fn decode_audio_within(bytes: &[u8], seconds_max: u32) -> Result<Audio, Audi
             b'V',
             b'E',
             chunks @ ..,
-        ] => samples(&mut reader(WavReader::try_new, plain_wav(chunks)?)?, seconds_max, None),
+        ] => samples(
+            &mut reader(WavReader::try_new, plain_wav(chunks)?)?,
+            seconds_max,
+            None,
+        ),
         [b'f', b'L', b'a', b'C', blocks @ ..] => samples(
-            &mut reader(FlacReader::try_new, plain_flac(blocks).ok_or(AudioError::Truncated)?)?,
+            &mut reader(
+                FlacReader::try_new,
+                plain_flac(blocks).ok_or(AudioError::Truncated)?,
+            )?,
             seconds_max,
             None,
         ),
@@ -158,7 +165,10 @@ fn failed(error: Error) -> AudioError {
 }
 
 /// The source cannot seek, so that the length of an MP3 file is never estimated.
-fn reader<R>(open: fn(MediaSourceStream<'static>, FormatOptions) -> Result<R, Error>, file: Vec<u8>) -> Result<R, AudioError> {
+fn reader<R>(
+    open: fn(MediaSourceStream<'static>, FormatOptions) -> Result<R, Error>,
+    file: Vec<u8>,
+) -> Result<R, AudioError> {
     let source = MediaSourceStream::new(
         Box::new(ReadOnlySource::new(Cursor::new(file))),
         MediaSourceStreamOptions::default(),
@@ -169,7 +179,11 @@ fn reader<R>(open: fn(MediaSourceStream<'static>, FormatOptions) -> Result<R, Er
 fn samples(reader: &mut dyn FormatReader, seconds_max: u32, mp3: Option<&[u8]>) -> Result<Audio, AudioError> {
     let track = reader.default_track(TrackType::Audio).ok_or(AudioError::Format)?;
     let stated = track.num_frames;
-    let codec = track.codec_params.as_ref().and_then(CodecParameters::audio).ok_or(AudioError::Format)?;
+    let codec = track
+        .codec_params
+        .as_ref()
+        .and_then(CodecParameters::audio)
+        .ok_or(AudioError::Format)?;
     let rate = codec
         .sample_rate
         .filter(|rate| RATES.contains(rate))
@@ -203,10 +217,7 @@ fn samples(reader: &mut dyn FormatReader, seconds_max: u32, mp3: Option<&[u8]>) 
         }
         if frames > 0 {
             decoded.copy_to_vec_interleaved(&mut buffer);
-            if !buffer
-                .iter()
-                .all(|sample| sample.abs() <= AMPLITUDE_MAX)
-            {
+            if !buffer.iter().all(|sample| sample.abs() <= AMPLITUDE_MAX) {
                 return Err(AudioError::Scale);
             }
             let mixed = |frame: &[f32]| (frame.iter().sum::<f32>() / frame.len() as f32).clamp(-1.0, 1.0);

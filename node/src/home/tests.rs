@@ -1,7 +1,5 @@
 //! Data folders: fresh, foreign, damaged, readable by others.
 
-use std::os::unix::fs::PermissionsExt as _;
-
 use super::*;
 
 fn fresh() -> (tempfile::TempDir, PathBuf) {

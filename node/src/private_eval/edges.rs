@@ -278,7 +278,7 @@ pub async fn public_scores(
     reading.predict(&candidates, &slices, &|_| {}, take).await?;
     let enough = |(scores, candidate): (Vec<f32>, &Candidate)| {
         let (model, rows) = (&candidate.fit.name, scores.len());
-        Some(scores).filter(|_| rows >= usize::from(bins)).ok_or_else(|| {
+        (rows >= usize::from(bins)).then_some(scores).ok_or_else(|| {
             invalid(format!(
                 "public_rows: {model} scores {rows} rows of {name}, but {bins} are needed; use a few hundred"
             ))

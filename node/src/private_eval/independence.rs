@@ -315,7 +315,7 @@ pub(super) fn ranked(base: &Extra, multi_label: bool, models: usize) -> Vec<Extr
         let metric = Definition::named(unpaired.metric()).unwrap();
         [
             Some(paired),
-            Some(unpaired).filter(|_| metric.is_binned() || !metric.can_be_paired()),
+            (metric.is_binned() || !metric.can_be_paired()).then_some(unpaired),
         ]
     };
     all.flat_map(with_paired)

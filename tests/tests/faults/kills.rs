@@ -3,7 +3,6 @@
 //! What this guards: a receipt, a budget charge or a committed share that was only in memory; a node that does not resume
 //! what its store says was under way; peers that do not find a node again.
 
-
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

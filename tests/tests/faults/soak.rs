@@ -4,7 +4,6 @@
 //! Runs for [`SECONDS`], or as long as the variable `FIELDMARK_SOAK_SECONDS` says:
 //! `FIELDMARK_SOAK_SECONDS=3600 cargo xtask test --profile soak soak:: --no-capture` is the hour that a release is held to.
 
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread::sleep;

@@ -1,6 +1,5 @@
 //! Campaigns on the last layers of DistilBERT and ResNet-18, with the product's trainer and selection on cached features of real shifts.
 
-
 mod refit;
 
 use std::f64::consts::TAU;

@@ -23,10 +23,7 @@ mod last_layer;
 mod many_cpus;
 mod refit;
 mod resume;
-#[expect(
-    dead_code,
-    reason = "shared with the tests of providers"
-)]
+#[expect(dead_code, reason = "shared with the tests of providers")]
 #[path = "../../../node/eval/providers/tests/faults/server.rs"]
 mod server;
 mod side_by_side;

@@ -42,12 +42,7 @@ mod readme;
 mod released;
 mod restricted;
 mod search;
-#[expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    dead_code,
-    reason = "shared with the tests of providers"
-)]
+#[expect(dead_code, reason = "shared with the tests of providers")]
 #[path = "../../../node/eval/providers/tests/faults/server.rs"]
 mod server;
 mod shards;

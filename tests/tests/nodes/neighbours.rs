@@ -5,8 +5,6 @@
 //!
 //! Neighbouring companies are compared in virtual time, by `simulations/src/world/leaderboards/companies.rs`.
 
-#![expect(clippy::indexing_slicing, reason = "a missing field of JSON reads as null")]
-
 mod consent;
 mod data;
 mod publishing;

@@ -193,7 +193,7 @@ impl Session<'_> {
         let refused = plan.preview.refused.as_ref();
         let refused = refused.map(|refusal| advised(&refusal.message, refusal.remedy.as_deref()));
         found.warnings.extend_from_slice(&plan.warnings);
-        let preview = Some(&plan.preview).filter(|_| !plan.clauses.is_empty());
+        let preview = (!plan.clauses.is_empty()).then_some(&plan.preview);
         let is_admitted = refused.is_none();
         let (refit, refit_text) = is_admitted
             .then(|| self.refit_alone(named, &found))

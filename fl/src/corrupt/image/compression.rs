@@ -69,7 +69,12 @@ fn quantised(block: &[f32; AREA], coarseness: f32) -> [f32; AREA] {
 /// `out[r][k] = Σ_i weight(k, i) · in[r][i]`, summed in this order.
 fn rows(block: &[f32; AREA], weight: impl Fn(usize, usize) -> f32) -> [f32; AREA] {
     let mut out = [0.0; AREA];
-    for (row, into) in block.as_chunks::<SIDE>().0.iter().zip(out.as_chunks_mut::<SIDE>().0) {
+    for (row, into) in block
+        .as_chunks::<SIDE>()
+        .0
+        .iter()
+        .zip(out.as_chunks_mut::<SIDE>().0)
+    {
         for (k, value) in into.iter_mut().enumerate() {
             *value = row
                 .iter()

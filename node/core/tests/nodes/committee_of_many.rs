@@ -380,7 +380,7 @@ fn every_report_of_many_chunks_counts_once() {
     assert_released(&world, REPORTS);
     assert_eq!(world.taken(), (0, REPORTS));
     for node in &world.nodes {
-        for tag in [b'S', b'O', b'A'] {
+        for tag in *b"SOA" {
             let prefix = [world.batch.key(), vec![tag]].concat();
             let left = node.store().scan_all(Column::Aggregation, &prefix).unwrap();
             assert_eq!(left.len(), 0, "{} is not dropped after its use", char::from(tag));

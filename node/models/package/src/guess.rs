@@ -204,7 +204,8 @@ fn corrected(guess: &[TensorSpec], inputs: &[Slot], words: &str) -> Option<Vec<T
     } else if let Some(channels) = after(words, "to have ", " channels") {
         *shape.get_mut(1)? = channels;
     } else {
-        *shape.last_mut()? = after(words, "expected to be ", "").or_else(|| after(words, "normalized_shape=[", "]"))?;
+        *shape.last_mut()? =
+            after(words, "expected to be ", "").or_else(|| after(words, "normalized_shape=[", "]"))?;
     }
     (*shape != before
         && shape

@@ -1,6 +1,9 @@
 //! libp2p's parts, put together and given their settings.
 
-#![expect(unreachable_code, reason = "the derived behaviour forwards the events of parts that have none")]
+#![expect(
+    unreachable_code,
+    reason = "the derived behaviour forwards the events of parts that have none"
+)]
 
 use std::collections::HashSet;
 use std::num::NonZeroU32;

@@ -123,7 +123,7 @@ pub(crate) fn address(search: &Search) -> String {
 
 /// The search terms and each active filter, with the address of the same search without it.
 pub(super) fn conditions(search: &Search) -> Vec<(String, String)> {
-    let terms = Some((format!("“{}”", search.text), "text")).filter(|_| !search.text.is_empty());
+    let terms = (!search.text.is_empty()).then(|| (format!("“{}”", search.text), "text"));
     let active = filters(search)
         .into_iter()
         .filter(|filter| !filter.value.is_empty());

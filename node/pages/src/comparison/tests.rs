@@ -84,7 +84,11 @@ fn every_warning_is_above_the_verdict() {
         found.conclusion = conclusion::conclude(&found, Vec::new(), vec![warning.clone()]);
         let page = comparison(&found, &Samples::default(), None);
         let (above, _) = page.split_once("aria-label=\"Verdict\"").unwrap();
-        assert!(above.contains(&html! { (warning) }.into_string()), "{}", warning.code);
+        assert!(
+            above.contains(&html! { (warning) }.into_string()),
+            "{}",
+            warning.code
+        );
     }
 }
 

@@ -222,8 +222,8 @@ fn pages_do_not_depend_on_what_the_node_holds() {
     let release = &mut model.overview.release;
     (release.row.whole, release.row.held_bytes, release.manifest) = (true, 182_311, Some("[model]".into()));
     assert_eq!(
-        pages::model(SITE, &model).0,
-        pages::model(SITE, &sample::model()).0
+        pages::model(SITE, &model).into_string(),
+        pages::model(SITE, &sample::model()).into_string()
     );
     let held =
         |found: &mut Releases| (found.releases[0].whole, found.releases[0].held_bytes) = (true, 182_311);
@@ -237,10 +237,10 @@ fn pages_do_not_depend_on_what_the_node_holds() {
 fn bidirectional_overrides_never_reach_a_page() {
     let mut model = sample::model();
     model.overview = hostile(&model.overview);
-    assert!(!pages::model(SITE, &model).0.contains('\u{202e}'));
+    assert!(!pages::model(SITE, &model).into_string().contains('\u{202e}'));
     assert!(
         !pages::publisher(SITE, &hostile(&sample::publisher()))
-            .0
+            .into_string()
             .contains('\u{202e}')
     );
 }

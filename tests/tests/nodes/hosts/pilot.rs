@@ -3,7 +3,6 @@
 //! The operator is behind nginx. Everybody else reaches only Squid, which needs a password and inspects TLS, and the companies are
 //! ordinary users who cannot create namespaces. The test does what the page leaves to people: it passes on invites, approves in
 //! Chromium, and waits for the series. `pilot/check.py` then compares the results with scikit-learn.
-#![expect(clippy::print_stdout, reason = "the transcript")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -50,7 +50,6 @@ fn digest(ollama: &LanguageServer, name: &str) -> Result<String> {
 }
 
 /// Compares a report with `evaluate` on these models: the records, the correct ones, and those on which two models differ.
-#[expect(clippy::print_stdout, reason = "a run with real models shows its numbers")]
 fn compare(network: &Consortium, company: &str, sums: &Sums, models: &[String]) -> Result<()> {
     let dataset = format!("{company}.csv");
     let results = models

@@ -58,7 +58,7 @@ pub(super) fn tokens(folded: &str) -> Vec<&str> {
     let mut found = Vec::new();
     // ASCII separators end every token, and most of what lies between them is ASCII, which needs no decoding.
     let (mut start, mut is_ascii) = (0, true);
-    for (at, byte) in folded.bytes().chain([b' ']).enumerate() {
+    for (at, byte) in folded.bytes().chain(*b" ").enumerate() {
         match byte {
             b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => {}
             0x80.. => is_ascii = false,

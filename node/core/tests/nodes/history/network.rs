@@ -1,5 +1,10 @@
 //! Two aggregators and two companies that run a feedback series on a virtual clock. `tests/benches/history.rs` uses it too.
 
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "helpers of tests fail by panicking"
+)]
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -98,7 +98,7 @@ impl Names {
         match &value.value {
             Value::Tensor(tensor) => self.found.push((path.to_owned(), tensor.clone())),
             Value::Pairs(pairs) => {
-                for pair in pairs.chunks_exact(2) {
+                for pair in pairs.as_chunks::<2>().0 {
                     if let [name, inner] = pair
                         && let Value::Text(name) = &name.value
                         && name.len() <= NAME_BYTES_MAX

@@ -172,11 +172,12 @@ impl Egress {
             )
         };
         let roots = tokio::task::spawn_blocking(roots).await?;
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let config =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+                .with_safe_default_protocol_versions()
+                .map_err(io::Error::other)?
+                .with_root_certificates(roots)
+                .with_no_client_auth();
         let name = ServerName::try_from(target.host.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(config));
         Ok(Box::new(connector.connect(name, socket).await?))

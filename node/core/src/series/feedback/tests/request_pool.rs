@@ -145,7 +145,7 @@ fn a_full_pool_refuses_a_higher_rate_and_equals_an_unlimited_pool_at_its_own() {
     assert!((100..200).contains(&kept), "{kept}");
     assert_eq!(full.store().scan_all(Column::Served, b"I").unwrap().len(), kept);
     let refusal = request_pool::check_rate(full.store(), &name(&full), TrafficRate::ALL);
-    let advice = fieldmark_results::Remedy::LowerTrafficRate { rate: "0.25".into() };
+    let advice = Remedy::LowerTrafficRate { rate: "0.25".into() };
     assert_eq!(refusal.unwrap().unwrap_err().remedy.as_deref(), Some(&advice));
 }
 
@@ -298,7 +298,7 @@ fn a_join_above_the_rate_of_a_full_pool_is_refused_and_one_at_its_rate_succeeds(
     };
     let mut node = full();
     let refusal = join_at(&mut node, TrafficRate::ALL).unwrap_err();
-    let advice = fieldmark_results::Remedy::LowerTrafficRate { rate: "0.25".into() };
+    let advice = Remedy::LowerTrafficRate { rate: "0.25".into() };
     assert_eq!(refusal.remedy.as_deref(), Some(&advice));
     assert!(enrolments(node.store()).unwrap().is_empty());
     join_at(&mut node, TrafficRate::halved(2)).unwrap();

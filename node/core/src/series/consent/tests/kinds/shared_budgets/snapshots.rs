@@ -137,7 +137,7 @@ fn removing_a_snapshot_keeps_its_unit_and_opens_no_second_budget() {
         assert_eq!(default_unit(both.node.store(), SNAPSHOT, false).unwrap(), unit);
         take_snapshot(&mut both, "tuesday", 20.0);
         let refusal = both.node.join(both.dataset.clone()).unwrap_err();
-        let advice = fieldmark_results::Remedy::KeepTrafficBudget {
+        let advice = Remedy::KeepTrafficBudget {
             source: "customers".into(),
             is_population: is_per_person,
         };
