@@ -40,6 +40,9 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Install a browser, because Ubuntu's own is a snap that cannot read the tests' directories
         if: runner.arch == 'ARM64'
         run: |

@@ -322,7 +322,7 @@ impl Exported {
                 )
             }
             None => {
-                "not tested in Node.js (requires version 18 or later); the page runs a self-check when opened"
+                "not tested in Node.js (requires version 26 or later); the page runs a self-check when opened"
                     .to_owned()
             }
         };

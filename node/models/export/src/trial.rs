@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::error::{last_words, write};
 use crate::{Draft, ExportError};
 
-/// The oldest Node.js that runs the scripts.
-const NODE_MIN: u32 = 18;
+/// The oldest supported Node.js.
+const NODE_MIN: u32 = 26;
 const TIME_MAX: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(20);
 
