@@ -5,9 +5,11 @@
 
 #![expect(clippy::indexing_slicing, reason = "`refit` checks the width of every row")]
 
+use std::collections::BTreeMap;
+
 use super::linear::{Design, Regression};
 use super::problem::{FOLDS, Problem};
-use super::{Refitted, Row};
+use super::{Refitted, Row, Truth};
 use crate::head::kernel::{add_scaled, difference, dot, norm, normalise, scale};
 use crate::head::plan::leading;
 use crate::head::{Linear, finite};
@@ -21,6 +23,9 @@ const VARIANCE_MIN: f32 = 1e-6;
 const SAMPLE_ROWS: usize = 2_000;
 /// Cross-validation uses only as many folds as it needs to score so many rows.
 const VALIDATED_ROWS: usize = 600;
+/// The fraction of a campaign's change that the anchor keeps, for a company with at most `FEW_ROWS` of some class.
+const KEPT: f32 = 0.6;
+const FEW_ROWS: usize = 75;
 
 /// Where a layer comes from, which decides how far its logits are trusted.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +44,7 @@ pub fn refit(layer: &Linear, origin: Origin<'_>, rows: &[Row<'_>]) -> Option<Ref
     if rows.is_empty() || rows.iter().any(|row| row.features.len() != layer.dimension()) {
         return None;
     }
-    let (anchor, start) = anchor(layer, origin);
+    let (anchor, start) = anchor(layer, origin, rows);
     let anchors = rows.iter().flat_map(|row| anchor.apply(row.features)).collect();
     let problem = Problem::new(rows, anchors, layer.outputs(), start);
     let inputs = Inputs::new(rows, layer.dimension());
@@ -80,13 +85,18 @@ pub fn refit(layer: &Linear, origin: Origin<'_>, rows: &[Row<'_>]) -> Option<Ref
 }
 
 /// The anchor and its factor t₀.
-fn anchor(layer: &Linear, origin: Origin<'_>) -> (Linear, f32) {
+fn anchor(layer: &Linear, origin: Origin<'_>, rows: &[Row<'_>]) -> (Linear, f32) {
     let size = |layer: &Linear| (layer.outputs(), layer.dimension());
     match origin {
         Origin::Campaign(parent) if size(parent) == size(layer) => {
-            // A version is about half its parent plus the campaign's change, of which this keeps 60%.
+            // A version is about half its parent plus the campaign's change, whose noise matters more the better the company's own rows are.
+            let kept = KEPT * (FEW_ROWS as f32 / rarest(rows, layer.outputs()).max(FEW_ROWS) as f32).sqrt();
             let mixed = |own: &[f32], other: &[f32]| {
-                Vec::from_iter(own.iter().zip(other).map(|(own, other)| 0.6 * own + 0.2 * other))
+                Vec::from_iter(
+                    own.iter()
+                        .zip(other)
+                        .map(|(own, other)| kept * own + (1.0 - kept) / 2.0 * other),
+                )
             };
             let anchor = Linear {
                 weights: mixed(&layer.weights, &parent.weights),
@@ -97,6 +107,19 @@ fn anchor(layer: &Linear, origin: Origin<'_>) -> (Linear, f32) {
         Origin::Network | Origin::Campaign(_) => (layer.clone(), 0.5),
         Origin::Calibrated => (layer.clone(), 1.0),
     }
+}
+
+/// The number of rows of the rarest class; 0 for regression.
+fn rarest(rows: &[Row<'_>], outputs: usize) -> usize {
+    let mut counts = BTreeMap::from_iter((0..outputs.max(2)).map(|class| (class, 0)));
+    for row in rows {
+        if let Truth::Classes(classes) = row.truth {
+            for class in classes {
+                counts.entry(*class).and_modify(|count| *count += 1);
+            }
+        }
+    }
+    counts.into_values().min().unwrap_or_default()
 }
 
 /// The rows' inputs, centred, flattened, and scaled to a mean norm of 1.

@@ -8,10 +8,12 @@
 use super::problem::{Fold, Problem};
 use crate::head::fit::NEGLIGIBLE;
 use crate::head::kernel::{add_scaled, dot};
-use crate::head::lbfgs;
+use crate::head::{finite, lbfgs};
 
 /// The values of λ. They are tried in this order, until the validation loss rises.
 const STRENGTHS: [f32; 7] = [30.0, 10.0, 3.0, 1.0, 0.3, 0.1, 0.03];
+/// A strength whose summed validation loss exceeds the best by this much has 1/e of its weight.
+const LOSS_SCALE: f64 = 6.0;
 /// The prior standard deviation of t.
 const FREEDOM: f32 = 0.3;
 
@@ -37,8 +39,9 @@ pub(super) struct Regression<'a, D> {
 
 /// The result of cross-validation.
 pub(super) struct Tuned {
+    /// A geometric mean of the tried strengths, weighted by their losses. With few rows, the best alone is mostly chance.
     pub(super) strength: f32,
-    /// The parameters of each fold.
+    /// The parameters of each fold at the best strength.
     pub(super) parameters: Vec<Vec<f32>>,
     loss: f64,
 }
@@ -58,11 +61,13 @@ impl<'a, D: Design> Regression<'a, D> {
             parameters: vec![self.zeros(); folds.len()],
             loss: f64::INFINITY,
         };
+        let mut tried = Vec::new();
         for strength in STRENGTHS {
             let fit = |(fold, start): (&Fold, &Vec<f32>)| self.fit(&fold.fitted, strength, start.clone());
             let parameters = Vec::from_iter(folds.iter().zip(&best.parameters).map(fit));
             let losses = |(fold, own): (&Fold, &Vec<f32>)| self.losses(own, &fold.validated);
             let loss: f64 = folds.iter().zip(&parameters).flat_map(losses).sum();
+            tried.extend(loss.is_finite().then_some((strength, loss)));
             if loss >= best.loss || loss.is_nan() {
                 break;
             }
@@ -71,6 +76,15 @@ impl<'a, D: Design> Regression<'a, D> {
                 parameters,
                 loss,
             };
+        }
+        let (mut sum, mut total) = (0.0, 0.0);
+        for (strength, loss) in tried {
+            let weight = libm::exp((best.loss - loss) / LOSS_SCALE);
+            sum += weight * libm::log(strength.into());
+            total += weight;
+        }
+        if total > 0.0 {
+            best.strength = finite(libm::exp(sum / total));
         }
         best
     }

@@ -128,11 +128,16 @@ pub fn improving_last_layer(scenario: &Scenario, epsilon: f64) -> Settings {
     let gradients = bounds(&used, rounds).into_iter().skip(1);
     // The rows of two classes move in opposite directions, so the same step would overshoot, and add more noise.
     let clip = if scenario.outputs == 2 { 0.7 } else { 1.0 };
+    let mut rate = 0.01 * precision(scenario, epsilon);
+    if scenario.outputs == 2 {
+        // A small campaign's steps are too short to overshoot, so they make up for the lower clip.
+        rate = rate.max((1.5 * rate).min(12.5));
+    }
     Settings {
         rounds,
         sums_share: 0.16,
         clip,
-        learning_rate: short((0.01 * precision(scenario, epsilon)).min(30.0)),
+        learning_rate: short(rate.min(30.0)),
         scale: 1.0,
         prior: 1.0,
         bounds: std::iter::once(bound(scenario, 1.0)).chain(gradients).collect(),

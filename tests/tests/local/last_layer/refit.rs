@@ -95,6 +95,8 @@ fn run(shift: &Shift, count: usize, records: usize, random: &mut Random) -> Resu
     let version = joint(shift, &companies, random)?;
     let (mut alone, mut refitted) = (0.0, 0.0);
     for rows in companies {
+        // As in the campaign, and in the comparison that `refit` prints.
+        let rows = &rows[rows.len() / 5..];
         alone += accuracy(&refit(&shift.parent, Origin::Network, rows)?.model, unseen);
         refitted += accuracy(
             &refit(&version, Origin::Campaign(&shift.parent), rows)?.model,

@@ -2,6 +2,8 @@
 //! campaigns are simulated with that task's levels, and the product's reports, noise and reader. Runs where the data lies beside
 //! the project (`../shared/data`).
 
+mod refit;
+
 use anyhow::{Context as _, Result};
 use fieldmark_fl::gradient::{Shape, norm_max};
 use fieldmark_fl::head::Label;
@@ -10,7 +12,7 @@ use fieldmark_fl::improvement::{LEARNING_RATE, ROUNDS};
 use fieldmark_fl::rehearsal::{Noise, NoiseSampler};
 use fieldmark_fl::table::{Correction, Layout, RECORD_BOUND, Rows, Scenario, Setup, TableTraining};
 use fieldmark_protocol::campaign::TESTED_FINDINGS_MAX;
-use fieldmark_protocol::task::{ConditionFamily, Task};
+use fieldmark_protocol::task::{ColumnLevels, ConditionFamily, Task};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng as _, SeedableRng as _};
 use serde_json::Value;
@@ -130,6 +132,7 @@ impl Round {
 }
 
 struct Simulation {
+    company_rows: u32,
     setup: Setup,
     histograms: Round,
     gradients: Round,
@@ -139,10 +142,10 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn new(layout: &Layout, epsilon: f64) -> Result<Self> {
+    fn new(layout: &Layout, epsilon: f64, [companies, company_rows]: [u32; 2]) -> Result<Self> {
         let scenario = Scenario {
-            companies: COMPANIES,
-            records: COMPANY_ROWS,
+            companies,
+            records: company_rows,
             aggregators: AGGREGATORS.into(),
             epsilon,
             delta: DELTA,
@@ -153,7 +156,7 @@ impl Simulation {
         };
         let (steps, [first, later]) = (setup.steps, setup.noise);
         let shape = |length, bound| {
-            Shape::new(length, norm_max(bound, COMPANY_ROWS, steps), steps).context("no shape")
+            Shape::new(length, norm_max(bound, company_rows, steps), steps).context("no shape")
         };
         let round = |shape, noise: f64| -> Result<Round> {
             let sigma_squared = fieldmark_fl::cast::to_u64((noise * f64::from(steps)).powi(2));
@@ -174,6 +177,7 @@ impl Simulation {
             Noise::calibrated(last.l2_sensitivity_squared(), epsilon, DELTA, AGGREGATORS)?.variance();
         let noise = (variance as f64).sqrt() / f64::from(steps);
         Ok(Self {
+            company_rows,
             histograms: round(shape(layout.length(ROUNDS)?, 1.0)?, first)?,
             gradients: round(shape(layout.length(ROUNDS)?, RECORD_BOUND)?, later)?,
             selection: round(last, noise)?,
@@ -187,16 +191,17 @@ impl Simulation {
         rows: &[&Row],
         findings: &[Levels],
         random: &mut ChaCha8Rng,
+        mut is_held_out: impl FnMut(usize, &mut ChaCha8Rng) -> bool,
     ) -> Option<(TableTraining, Selection)> {
         let setup = Setup {
             layout: self.setup.layout.clone().testing(findings.to_vec()),
             ..self.setup.clone()
         };
         let layout = &setup.layout;
-        let sites = Vec::from_iter(rows.chunks(COMPANY_ROWS as usize).map(|rows| {
+        let sites = Vec::from_iter(rows.chunks(self.company_rows as usize).map(|rows| {
             let (mut trained, mut held_out) = (Rows::new(layout), Rows::new(layout));
-            for row in rows {
-                let side = if random.next_u32().is_multiple_of(5) {
+            for (at, row) in rows.iter().enumerate() {
+                let side = if is_held_out(at, random) {
                     &mut held_out
                 } else {
                     &mut trained
@@ -331,7 +336,7 @@ fn study(
     epsilon: u32,
 ) -> Result<bool> {
     let (simulation, mut random) = (
-        Simulation::new(layout, epsilon.into())?,
+        Simulation::new(layout, epsilon.into(), [COMPANIES, COMPANY_ROWS])?,
         ChaCha8Rng::seed_from_u64(102),
     );
     // A model with balanced class weights is judged by the loss that it was trained on.
@@ -343,7 +348,9 @@ fn study(
         let (own, others) = draw(rows, &mut random);
         let levels = Vec::from_iter(tested.iter().map(|(levels, _)| *levels));
         let (training, selection) = simulation
-            .campaign(&own, &levels, &mut random)
+            .campaign(&own, &levels, &mut random, |_, random| {
+                random.next_u32().is_multiple_of(5)
+            })
             .context("no selection")?;
         verdicts.add(layout, (&training, &selection), tested, others);
         let scores = |fraction| {
@@ -383,7 +390,8 @@ fn study(
         && (!is_balanced || loses_recall <= 0.05))
 }
 
-fn meets_goals(name: &str, task: &Task, rows: &[Value]) -> Result<bool> {
+/// The columns that a series has levels for, and the layout of a campaign on them.
+fn layout_of(task: &Task, rows: &[Value]) -> Result<(Vec<ColumnLevels>, Layout)> {
     let extra = &task.statistics.extra;
     let columns = Vec::from_iter(
         extra
@@ -404,6 +412,11 @@ fn meets_goals(name: &str, task: &Task, rows: &[Value]) -> Result<bool> {
     classes.dedup();
     let layout = Layout::of_levels(&columns, &classes, extra.target_range.map(|range| range.ends()))?
         .unbounded(extra.counts_omissions());
+    Ok((columns, layout))
+}
+
+fn meets_goals(name: &str, task: &Task, rows: &[Value]) -> Result<bool> {
+    let (extra, (columns, layout)) = (&task.statistics.extra, layout_of(task, rows)?);
     let tested = |finding: &fieldmark_fl::findings::ConditionScore| {
         let family = extra.conditions.families.get(usize::from(finding.family))?;
         let column = columns
