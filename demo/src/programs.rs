@@ -48,10 +48,10 @@ impl Programs {
     /// As [`Programs::in_folder`].
     pub fn beside_this_test() -> Result<Self> {
         let test = std::env::current_exe().context("cannot locate the current executable")?;
-        // target/debug/deps/test-0123456789abcdef
+        // target/debug/build/PACKAGE/HASH/out/test
         let folder = test
-            .parent()
-            .and_then(Path::parent)
+            .ancestors()
+            .nth(5)
             .context("this test is not in a target directory")?;
         Self::in_folder(folder)
     }

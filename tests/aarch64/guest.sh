@@ -47,7 +47,7 @@ sve() {
 }
 
 escapes() {
-    "$1"/deps/escapes-* --include-ignored --test-threads 1 --nocapture
+    "$1"/build/fieldmark-package/*/out/escapes-* --include-ignored --test-threads 1 --nocapture
 }
 
 failed=

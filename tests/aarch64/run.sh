@@ -45,10 +45,12 @@ proofs() {
 # Writes the guest's files. The programs and their libraries keep the paths that they were built with.
 lay_out() {
     local to=$1 file model
-    mkdir -p "$work/debs" "$to"/{dev,proc,sys,tmp,test} "$to$built/deps"
+    mkdir -p "$work/debs" "$to"/{dev,proc,sys,tmp,test}
     (cd "$work/debs" && apt-get download -qq "${packages[@]/%/:arm64}")
     for file in "$work"/debs/*.deb; do dpkg --extract "$file" "$to"; done
-    for file in "$built"/fieldmark{,-launcher,-runner,-runner-onnx,-runner-python} "$built"/deps/escapes-????????????????; do
+    for file in "$built"/fieldmark{,-launcher,-runner,-runner-onnx,-runner-python} \
+        "$built"/build/fieldmark-package/*/out/escapes-????????????????; do
+        mkdir -p "$to${file%/*}"
         aarch64-linux-gnu-strip -o "$to$file" "$file"
     done
     tar --create --absolute-names "$work"/cache/{onnxruntime,torch}-* "$work/main"/{docs/reference/sandbox.md,node/models/package} |

@@ -57,17 +57,16 @@ impl ImageLimits {
     }
 }
 
-/// The `fieldmark-decoder` binary next to the running executable or, for a test in `deps`, in the directory above.
+/// The `fieldmark-decoder` binary next to the running executable or, for a test, in its build's directory.
 ///
 /// # Errors
 /// [`DataError::Io`] naming the path where it was expected.
 pub fn find_decoder() -> Result<PathBuf, DataError> {
     let executable = std::env::current_exe().map_err(|error| cannot_run(Path::new(PROGRAM), &error))?;
     let beside = executable.with_file_name(PROGRAM);
-    let above = executable.parent().filter(|folder| folder.ends_with("deps"));
-    let above = above.map(|folder| folder.with_file_name(PROGRAM));
-    let found = std::iter::once(beside.clone())
-        .chain(above)
+    let found = fieldmark_results::programs::directories(&executable)
+        .into_iter()
+        .map(|directory| directory.join(PROGRAM))
         .find(|path| path.is_file());
     found.ok_or_else(|| cannot_run(&beside, &ErrorKind::NotFound.into()))
 }

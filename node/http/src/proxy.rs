@@ -169,7 +169,7 @@ impl Connector for LoginConnector {
 pub fn check_password(url: &str) -> Result<(), Refused> {
     let applies =
         |proxy: &Proxy| has_password(proxy) && url.parse().is_ok_and(|uri| !proxy.is_no_proxy(&uri));
-    let Some(proxy) = Proxy::try_from_env().filter(applies) else {
+    let Some(proxy) = from_env().filter(applies) else {
         return Ok(());
     };
     let config = client::config()
@@ -183,6 +183,38 @@ pub fn check_password(url: &str) -> Result<(), Refused> {
     );
     drop(agent.head(url).call());
     Login::shared().refusal().map_or(Ok(()), |_| Err(Refused))
+}
+
+/// The proxy that the environment names.
+#[must_use]
+pub fn from_env() -> Option<Proxy> {
+    let no_proxy = std::env::var("NO_PROXY").or_else(|_| std::env::var("no_proxy"));
+    tunnelling(&Proxy::try_from_env()?, &no_proxy.unwrap_or_default()).ok()
+}
+
+/// The proxy at `url`, for every host.
+///
+/// # Errors
+/// The URL is invalid.
+pub fn parse(url: &str) -> Result<Proxy, Error> {
+    tunnelling(&Proxy::new(url)?, "")
+}
+
+/// Makes plain HTTP use a tunnel too, because [`LoginConnector`] does not see the response to a forwarded request.
+fn tunnelling(proxy: &Proxy, no_proxy: &str) -> Result<Proxy, Error> {
+    let mut builder = Proxy::builder(proxy.protocol())
+        .host(proxy.host())
+        .port(proxy.port());
+    if let Some(username) = proxy.username() {
+        builder = builder.username(username);
+    }
+    if let Some(password) = proxy.password() {
+        builder = builder.password(password);
+    }
+    for host in no_proxy.split(',').map(str::trim).filter(|host| !host.is_empty()) {
+        builder = builder.no_proxy(host);
+    }
+    builder.force_tunnel(true).build()
 }
 
 fn has_password(proxy: &Proxy) -> bool {
@@ -220,9 +252,21 @@ mod tests {
     }
 
     #[test]
+    fn a_tunnelling_proxy_keeps_its_address_password_and_exceptions() {
+        let proxy = Proxy::new("http://me:p%40ss%25@[::1]:3128").unwrap();
+        let own = tunnelling(&proxy, "a.test, .b.test").unwrap();
+        assert_eq!(
+            (own.host(), own.port(), own.password()),
+            (proxy.host(), 3128, Some("p@ss%"))
+        );
+        let is_direct = |url: &str| own.is_no_proxy(&url.parse().unwrap());
+        assert!(own.force_tunnel() && is_direct("http://x.b.test") && !is_direct("http://c.test"));
+    }
+
+    #[test]
     fn concurrent_requests_send_a_refused_password_once() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let proxy = Proxy::new(&format!("http://me:old@{}", listener.local_addr().unwrap())).unwrap();
+        let proxy = parse(&format!("http://me:old@{}", listener.local_addr().unwrap())).unwrap();
         let requests = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&requests);
         std::thread::spawn(move || {

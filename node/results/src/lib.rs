@@ -15,6 +15,7 @@ pub mod number;
 mod outputs;
 mod prediction;
 mod profile;
+pub mod programs;
 mod refusal;
 mod sample;
 mod shell;

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use fieldmark_http::proxy::Login;
+use fieldmark_http::proxy::{self, Login};
 use fieldmark_libp2p::{Egress, Multiaddr, WebAddress, is_listed};
 use fieldmark_node_core::subscriptions::{Cause, Post, Unsent};
 use fieldmark_protocol::webhook::{HEADER_EVENT, HEADER_KEY, HEADER_SIGNATURE, HEADER_TIMESTAMP};
@@ -97,7 +97,7 @@ impl Route {
         }
         let mut urls = ["HTTPS_PROXY", "https_proxy"].into_iter().flat_map(std::env::var);
         let url = urls.find(|url| !url.is_empty()).unwrap_or_default();
-        Proxy::new(&url).map(Some).map_err(away)
+        proxy::parse(&url).map(Some).map_err(away)
     }
 }
 

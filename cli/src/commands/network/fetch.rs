@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use fieldmark_http::client;
-use fieldmark_http::proxy::Login;
+use fieldmark_http::proxy::{self, Login};
 use fieldmark_protocol::defaults::{BYTES_MAX, PATH};
+use ureq::Agent;
 use ureq::http::{StatusCode, Uri, header};
 use ureq::unversioned::resolver::DefaultResolver;
-use ureq::{Agent, Proxy};
 
 use crate::failure::Failure;
 use crate::text;
@@ -58,7 +58,7 @@ impl Source {
     pub(super) fn fetch(&self) -> Result<Vec<u8>, Failure> {
         let url = &self.url;
         let config = client::config()
-            .proxy(Proxy::try_from_env().filter(|_| !self.is_loopback))
+            .proxy(proxy::from_env().filter(|_| !self.is_loopback))
             .tls_config(client::tls(client::roots(&[])))
             .timeout_global(Some(TIME_MAX));
         let agent = Agent::with_parts(

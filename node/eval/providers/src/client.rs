@@ -4,10 +4,10 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use fieldmark_http::client;
-use fieldmark_http::proxy::Login;
+use fieldmark_http::proxy::{self, Login};
 use serde_json::Value;
+use ureq::Agent;
 use ureq::http::HeaderMap;
-use ureq::{Agent, Proxy};
 
 use crate::address::Address;
 use crate::resolver::Remembering;
@@ -82,9 +82,7 @@ impl Client {
     pub(crate) fn new(address: &Address, key: Option<String>) -> Self {
         let is_secure = address.url.starts_with("https:");
         // A proxy could read what is not encrypted.
-        let proxy = (is_secure && !address.is_here)
-            .then(Proxy::try_from_env)
-            .flatten();
+        let proxy = (is_secure && !address.is_here).then(proxy::from_env).flatten();
         let mut config = client::config()
             .proxy(proxy)
             .timeout_connect(Some(CONNECT_MAX))

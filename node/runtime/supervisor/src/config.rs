@@ -38,22 +38,14 @@ pub struct SupervisorConfig {
 }
 
 impl SupervisorConfig {
-    /// The binaries installed beside the running program, and the defaults. For a test program, which lies
-    /// one folder deeper, they are looked for there as well.
+    /// The binaries installed beside the running program, and the defaults. For a test, they are also looked for in its
+    /// build's directory.
     ///
     /// # Errors
     /// If the launcher is not there; the error says where it was looked for.
     pub fn beside_current_exe() -> Result<Self, ConfigError> {
         let program = std::env::current_exe().map_err(|source| ConfigError::CurrentExe { source })?;
-        let mut folders: Vec<&Path> = program.parent().into_iter().collect();
-        if let Some(parent) = folders
-            .first()
-            .filter(|folder| folder.ends_with("deps"))
-            .and_then(|f| f.parent())
-        {
-            folders.push(parent);
-        }
-        Self::in_folders(&folders)
+        Self::in_folders(&fieldmark_results::programs::directories(&program))
     }
 
     /// The binaries in `folder`, and the defaults.

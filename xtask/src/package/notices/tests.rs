@@ -112,9 +112,8 @@ fn notices_have_the_attributions_and_texts_that_licences_require() {
         ("Public Suffix List", "Mozilla Public License Version 2.0"),
         ("Optical Recognition", "Alpaydin"),
         ("parquet ", "NOTICE.txt"),
-        // These crates have no licence file.
-        ("symphonia ", "The Project Symphonia Developers"),
         ("symphonia ", "Mozilla Public License Version 2.0"),
+        // This crate has no licence file.
         ("libp2p-core ", "Copyright 2017-2018 Parity Technologies"),
     ] {
         assert!(entry(&notices, title).contains(required), "{title}: {required}");

@@ -55,7 +55,10 @@ pub(super) fn make(workspace: &Workspace, made: &Path) -> Result<()> {
         .args([Path::new("--target-dir"), &target]);
     let triple = crate::setup::cross_target();
     process::run(command.args(triple.iter().flat_map(|triple| ["--target", triple])))?;
-    let build = target.join(triple.unwrap_or_default()).join("debug/build");
+    let build = target
+        .join(triple.unwrap_or_default())
+        .join("debug/build")
+        .join(PACKAGE);
     let outputs = fs::read_dir(&build).with_context(|| format!("cannot read {}", build.display()))?;
     for output in outputs {
         let library = output?.path().join("out").join(LIBRARY);

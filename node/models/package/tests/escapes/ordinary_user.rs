@@ -30,7 +30,7 @@ pub(crate) fn run_again() -> String {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     }
     let own = std::env::current_exe().unwrap();
-    let built = own.parent().and_then(Path::parent).unwrap();
+    let built = fieldmark_results::programs::directories(&own).pop().unwrap();
     for binary in BINARIES {
         bring(&built.join(binary), &root.join("bin").join(binary));
     }

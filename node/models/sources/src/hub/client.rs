@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use fieldmark_http::proxy::Login;
+use fieldmark_http::proxy::{self, Login};
 use fieldmark_package::origin::Access;
 use fieldmark_protocol::release::check_path;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::{Response, Uri};
 use ureq::unversioned::resolver::DefaultResolver;
-use ureq::{Agent, Body, Proxy};
+use ureq::{Agent, Body};
 
 use super::{Entry, Revision};
 use crate::verify::is_hash;
@@ -78,7 +78,7 @@ impl Client {
         let host = endpoint.host().unwrap_or_default().trim_matches(['[', ']']);
         let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let config = fieldmark_http::client::config()
-            .proxy(Proxy::try_from_env().filter(|_| !is_local))
+            .proxy(proxy::from_env().filter(|_| !is_local))
             .tls_config(fieldmark_http::client::tls(fieldmark_http::client::roots(&[])))
             .timeout_resolve(Some(CONNECT_TIMEOUT))
             .timeout_connect(Some(CONNECT_TIMEOUT));

@@ -223,7 +223,7 @@ pub(crate) async fn send(router: &Router, path: &str, headers: &[(&str, &str)], 
         .uri(path)
         .header("host", "localhost");
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     let body = body.as_str().map_or_else(|| body.to_string(), str::to_owned);
     router
