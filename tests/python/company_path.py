@@ -88,8 +88,8 @@ def check_campaign(campaign: dict[str, Any]) -> None:
 
 
 def check_served(title: str, version: str, rows: pandas.DataFrame, predictions: Sequence[str]) -> None:
-    """Checks that a refit of this version is served, and that it is far more accurate than the researcher's model."""
-    assert title.startswith(f"churn@{version}+refitted"), title
+    """Checks that this version is served, and that it is far more accurate than the researcher's model."""
+    assert title.startswith(f"churn@{version}"), title
     parent = joblib.load(RESEARCHER / "churn.joblib").predict(rows.drop(columns="label"))
     accuracy, before = (rows.label == list(predictions)).mean(), (rows.label == parent).mean()
     assert accuracy > before + 0.05, f"{title} has an accuracy of {accuracy}, and its parent {before}"
@@ -147,7 +147,7 @@ def with_commands() -> None:
     terminal = Terminal("search --dataset customers.csv --yes")
     terminal.follow("refit")
     with terminal.serve() as ready:
-        send(ready, "1.0.0", TRAFFIC)
+        send(ready, "1.0.0+refitted", TRAFFIC)
         TRAFFIC.label.to_csv("labels.csv")
         terminal.follow("feedback import")
         terminal.follow("feedback join")
@@ -163,7 +163,7 @@ def with_commands() -> None:
         assert re.search(rf"^ *{row} +\d", comparison, re.MULTILINE), f"no score of '{row}'"
     assert "1000 records of 'feedback:churn'" in comparison and "To upgrade a server" in comparison
     with terminal.serve() as ready:
-        send(ready, "1.1.0", LATER)
+        send(ready, "1.1.0+refitted" if "Use 'refitted'" in comparison else "1.1.0", LATER)
     assert len(terminal.outputs) <= COMMANDS_MAX, f"{len(terminal.outputs)} commands"
 
 
@@ -178,7 +178,7 @@ def with_module() -> None:
     first = node.refit(file, node.rank(file)[0]["model"])
     assert first.recommended == "refitted", first.conclusion
     with node.serve(first.package, feedback=True) as server:
-        predict(server, "1.0.0", TRAFFIC)
+        predict(server, "1.0.0+refitted", TRAFFIC)
         assert node.feedback(TRAFFIC.label.reset_index())["accepted"] == len(TRAFFIC)
         node.join_series("churn-in-use")
         node.report_series("churn-in-use")
@@ -190,7 +190,7 @@ def with_module() -> None:
         second = node.refit("feedback:churn", campaign["result"]["name"])
     assert [row["model"] for row in second] == ["parent", "version", "refitted"]
     with node.serve(second.package, feedback=True) as server:
-        predict(server, "1.1.0", LATER)
+        predict(server, "1.1.0+refitted", LATER)
 
 
 if __name__ == "__main__":

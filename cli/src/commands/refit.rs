@@ -124,6 +124,12 @@ impl Job<'_> {
             {
                 text += REPLACING;
             }
+            if report.recommended == "version" {
+                text += &format!(
+                    "\nTo upgrade a server to the version, restart it with `fieldmark serve {} --feedback`.",
+                    quoted(self.model)
+                );
+            }
         }
         Ok((value, text))
     }

@@ -179,7 +179,7 @@ impl Unknown {
                 .collect();
             listed.extend((values.len() > LISTED_MAX).then(|| "…".to_owned()));
             let message = format!(
-                "{model} does not know the category in column '{column}' for {count} of {} records: {}; spell categories as in its training data",
+                "{model} does not know the category in column '{column}' for {count} of {} records: {}; if that is only another spelling, use the one of its training data",
                 self.records,
                 listed.join(", ")
             );
