@@ -213,6 +213,10 @@ fn tunnelling(proxy: &Proxy, no_proxy: &str) -> Result<Proxy, Error> {
     }
     for host in no_proxy.split(',').map(str::trim).filter(|host| !host.is_empty()) {
         builder = builder.no_proxy(host);
+        // Such as `192.168.`
+        if host.ends_with('.') {
+            builder = builder.no_proxy(&format!("{host}*"));
+        }
     }
     builder.force_tunnel(true).build()
 }
@@ -254,12 +258,13 @@ mod tests {
     #[test]
     fn a_tunnelling_proxy_keeps_its_address_password_and_exceptions() {
         let proxy = Proxy::new("http://me:p%40ss%25@[::1]:3128").unwrap();
-        let own = tunnelling(&proxy, "a.test, .b.test").unwrap();
+        let own = tunnelling(&proxy, "10., .b.test").unwrap();
         assert_eq!(
             (own.host(), own.port(), own.password()),
             (proxy.host(), 3128, Some("p@ss%"))
         );
         let is_direct = |url: &str| own.is_no_proxy(&url.parse().unwrap());
+        assert!(is_direct("http://10.1.2.3"));
         assert!(own.force_tunnel() && is_direct("http://x.b.test") && !is_direct("http://c.test"));
     }
 

@@ -51,6 +51,10 @@ pub fn lay_out(
         model.insert("version", value(version));
         model.insert("runtime", value(runtime.to_string()));
         model.insert("artifact", value(&artifact));
+        // The graph is written again, without a mark of its own.
+        if original.refitted_notice().is_some() {
+            model.insert("refitted", value(true));
+        }
         match parent {
             Some(parent) => model.insert("parent", value(parent.to_string())),
             None => model.remove("parent"),

@@ -492,10 +492,7 @@ impl Plan {
                     .copied()
                     .context("the stored requests have changed")?;
                 let Some(Cell { text, .. }) = cell else { continue };
-                let is_text = matches!(
-                    self.columns.get(at),
-                    Some((Column::Id | Column::Input(_) | Column::Label, Kind::Text))
-                );
+                let is_text = matches!(self.columns.get(at), Some((_, Kind::Text)));
                 self.summary.escaped += usize::from(is_text && text.starts_with(FORMULA_STARTS));
                 bytes += text.len();
                 if let Some(slot) = texts.get_mut(at) {
