@@ -1,6 +1,6 @@
 """Writes the models and tables of the README's refit from IBM's Telco Customer Churn sample.
 
-The vendor's model has never seen a fibre customer. The company has 250 labelled customers, and fits a logistic regression on them.
+The vendor's model has never seen a fibre customer. The company fits a logistic regression on its 250 labelled customers.
 
 Usage: python3 telco.py TELCO.csv
 """
@@ -21,7 +21,8 @@ def main(path: str) -> None:
     table = pd.read_csv(path, na_values=" ").drop(columns="customerID").dropna().sample(frac=1, random_state=1)
     vendor, own, others = table[:2300].query("InternetService != 'Fiber optic'"), table[2300:2550], table[2550:]
     numbers = list(table.select_dtypes("number"))
-    for name, rows, model in [("churn", vendor, GradientBoostingClassifier(random_state=0)), ("own", own, LogisticRegression())]:
+    fits = [("churn", vendor, GradientBoostingClassifier(random_state=0)), ("own", own, LogisticRegression())]
+    for name, rows, model in fits:
         encoder = OneHotEncoder(handle_unknown="ignore", sparse_output=False)
         categories = [column for column in table if column not in [*numbers, "Churn"]]
         pipeline = make_pipeline(make_column_transformer((StandardScaler(), numbers), (encoder, categories)), model)
