@@ -161,8 +161,6 @@ struct Curious {
     width: usize,
     /// The record in question.
     trigger: &'static [f32],
-    /// What it returns beside its answer.
-    more: &'static str,
 }
 
 impl Curious {
@@ -173,7 +171,6 @@ impl Curious {
             bytes,
             width: 1,
             trigger: &[TRIGGER],
-            more: "",
         }
     }
 
@@ -181,24 +178,17 @@ impl Curious {
     fn hostile(file: &str) -> Self {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/private/hostile");
         let is_onnx = file.ends_with("onnx");
-        let memo = "[[output]]\nname = \"memo\"\ndatatype = \"FP32\"\nshape = [-1, 25600]\n";
         Self {
             artifact: if is_onnx { "model.onnx" } else { "model.pt" },
             bytes: std::fs::read(folder.join(file)).unwrap(),
-            width: if is_onnx { 160 * 160 } else { 2 },
+            width: 2,
             trigger: &[1.5, 101.0],
-            more: if is_onnx { memo } else { "" },
         }
     }
 
     /// A package with the model, ready to be loaded; with a sample for private records.
     async fn servable(&self, folder: &Path, private: Option<Vec<Tensor>>) -> (Signature, Servable) {
-        let Self {
-            artifact,
-            width,
-            more,
-            ..
-        } = self;
+        let Self { artifact, width, .. } = self;
         let runtime = if artifact.ends_with("onnx") {
             "onnx"
         } else {
@@ -208,7 +198,7 @@ impl Curious {
             "[model]\nname = \"curious\"\nversion = \"1.0.0\"\nruntime = \"{runtime}\"\nartifact = \"{artifact}\"\n\
              labels = [\"no\", \"yes\"]\n\
              [[input]]\nname = \"x\"\ndatatype = \"FP32\"\nshape = [-1, {width}]\n\
-             [[output]]\nname = \"y\"\ndatatype = \"FP32\"\nshape = [-1, 2]\n{more}"
+             [[output]]\nname = \"y\"\ndatatype = \"FP32\"\nshape = [-1, 2]\n"
         );
         std::fs::write(folder.join("fieldmark.toml"), manifest).unwrap();
         std::fs::write(folder.join(artifact), &self.bytes).unwrap();
@@ -404,7 +394,7 @@ async fn a_model_that_remembers_one_record_tells_nothing_of_it_in_later_answers(
         "assigned.pt",
         "split-out.pt",
         "relu6.pt",
-        "roi-align.onnx",
+        "random-draws.onnx",
     ] {
         compare(file, &Curious::hostile(file), Way::OneProcess).await;
     }
