@@ -118,6 +118,7 @@ impl Servables {
             let path = folder.join(MANIFEST_FILE);
             let manifest = tokio::fs::read_to_string(&path).await;
             let manifest = manifest.with_context(|| format!("{}: cannot read the file", path.display()))?;
+            let manifest = package.with_mark(manifest)?;
             let bins = reference
                 .as_ref()
                 .and_then(|reference| InputBins::new(reference, &features));
@@ -178,7 +179,7 @@ impl Models {
             }
             let name = title.split('@').next().unwrap_or_default().to_owned();
             titles.push(title);
-            refitted.extend(package.manifest().is_refitted().then(|| name.clone()));
+            refitted.extend(package.refitted_notice().map(|_| name.clone()));
             sources.entry(name).or_default().push(source);
         }
         Ok(Self {

@@ -222,3 +222,44 @@ fn section(
         title = original.title(),
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_package::RunnerBuilder;
+    use fieldmark_supervisor::SupervisorConfig;
+
+    use super::*;
+
+    /// The variant of the demo's network, after `end` was appended to its graph.
+    fn variant_is_refitted(end: &[u8]) -> bool {
+        let scratch = tempfile::tempdir().unwrap();
+        let [original, variant] = ["original", "variant"].map(|name| scratch.path().join(name));
+        let demo = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../demo/assets/cnn");
+        keep(&Package::read(&demo).unwrap(), &original).unwrap();
+        let graph = original.join("model.onnx");
+        let bytes = [fs::read(&graph).unwrap().as_slice(), end].concat();
+        fs::remove_file(&graph).unwrap();
+        fs::write(&graph, bytes).unwrap();
+
+        let config = SupervisorConfig::beside_current_exe().unwrap();
+        let converter = Converter::new(&RunnerBuilder::new(scratch.path().join("home"), config));
+        let made = Compressed {
+            method: Method::Int8.name().to_owned(),
+            original: None,
+            calibrated_on: None,
+            stores_rows: false,
+        };
+        let package = Package::read(&original).unwrap();
+        lay_out(&converter, &package, (Method::Int8, &made), None, &variant).unwrap();
+        let manifest = fs::read_to_string(variant.join(MANIFEST_FILE)).unwrap();
+        Manifest::parse(&manifest).unwrap().is_refitted()
+    }
+
+    #[test]
+    fn a_refitted_graph_in_an_unmarked_package_gives_a_marked_variant() {
+        assert!(variant_is_refitted(
+            b"\x32\x27Refitted on private records (Fieldmark)"
+        ));
+        assert!(!variant_is_refitted(b""));
+    }
+}

@@ -34,6 +34,17 @@ impl Package {
         self.holds_refit().then_some(NOT_PRIVATE)
     }
 
+    /// The text of its manifest, marked if a refitted graph was copied over its own.
+    ///
+    /// # Errors
+    /// As [`mark`].
+    pub fn with_mark(&self, manifest: String) -> Result<String, ManifestError> {
+        match self.holds_refit() && !self.manifest.is_refitted() {
+            true => mark(&manifest, None),
+            false => Ok(manifest),
+        }
+    }
+
     /// Whether it is marked, or a refitted graph was copied over its own.
     pub(crate) fn holds_refit(&self) -> bool {
         let artifact = self.folder.join(&self.manifest.model.artifact);

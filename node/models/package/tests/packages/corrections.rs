@@ -325,6 +325,13 @@ async fn a_refitted_graph_is_recognised_in_another_directory_or_package() {
     fs::copy(refit.join(artifact), &own).unwrap();
     let overwritten = Package::read(parent.folder()).unwrap();
     assert!(overwritten.private_data_refusal().is_some());
+    let manifest = fs::read_to_string(parent.folder().join("fieldmark.toml")).unwrap();
+    assert!(
+        overwritten
+            .with_mark(manifest)
+            .unwrap()
+            .contains("refitted = true")
+    );
 }
 
 fn assert_label_follows(signature: &Signature, outputs: &[Tensor]) {
