@@ -219,11 +219,21 @@ pub(super) fn downloaded(
             size_bytes,
             ..release.row.clone()
         };
-        fetch(client, (&row, files), out, Purpose::Use)?;
+        let purpose = match would_rename(client, &row) {
+            true => Purpose::Trial,
+            false => Purpose::Use,
+        };
+        fetch(client, (&row, files), out, purpose)?;
         // Its manifest and card are known only now.
         release = client.get(&format!("releases/{}", release.row.id))?;
     }
     Ok(release.into_read())
+}
+
+/// Whether the model's name means another release here. Keeping this one would then change what a server loads.
+fn would_rename(client: &Client, release: &ReleaseRow) -> bool {
+    let named = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(&release.name)));
+    named.is_ok_and(|named| named.row.id != release.id)
 }
 
 /// Downloads a release into the cache. Names keep their meaning, so no server changes its model.

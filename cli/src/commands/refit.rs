@@ -110,7 +110,8 @@ impl Job<'_> {
             Destination::Default => Some(free_directory(prepared.name())),
             Destination::Preview => None,
         };
-        let report = prepared.run(directory.as_deref())?;
+        let mut report = prepared.run(directory.as_deref())?;
+        report.notes.extend(newer_version(global, self.model));
         report.notes.iter().for_each(|note| out.note(note));
         report.warnings.iter().for_each(|warning| out.warning(warning));
         let (mut value, mut text) = self.describe(&report);
@@ -165,6 +166,18 @@ impl Job<'_> {
             format!("{}\n\n{}\n", text::plain(&heading), scores::tables(models)),
         )
     }
+}
+
+/// The note that a model's name means the version that is kept here, if there is a newer one.
+fn newer_version(global: &Global, model: &str) -> Option<String> {
+    let store = feedback::stored(global).ok().filter(|_| !is_path(model))?.1;
+    let named = catalogue::resolve(&store, model).ok()?;
+    let newest = catalogue::newest(&store, model).ok().filter(|id| *id != named)?;
+    let newest = catalogue::release(&store, &newest).ok()??;
+    Some(text::plain(&format!(
+        "'{model}' means the version that this node keeps; to refit the newest one, name {}",
+        quoted(&catalogue::shortest(&store, &newest).ok()?)
+    )))
 }
 
 /// The id of a release's parent, if a campaign made the release and the parent's files are available.

@@ -141,6 +141,41 @@ fn a_name_means_what_is_held_whatever_others_publish() -> Result<()> {
 }
 
 #[test]
+fn refitting_a_newer_version_does_not_change_what_the_name_means() -> Result<()> {
+    let market = Market::open(&["ada", "acme"], |_| Ok(()))?;
+    let [ada, acme] = market.people.as_slice() else {
+        unreachable!("two were named")
+    };
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/explain");
+    let path = |folder: &Path, name: &str| folder.join(name).to_string_lossy().into_owned();
+    let (graph, rows) = (path(&fixtures, "rents.onnx"), path(&fixtures, "rents.csv"));
+    let package = path(market.folder.path(), "rents");
+    ada.ask(&["import", &package, "--from", &graph, "--license", "mit"])?;
+    let manifest = Path::new(&package).join("fieldmark.toml");
+    let first = fs::read_to_string(&manifest)?;
+    let publish = |version: &str| {
+        fs::write(&manifest, first.replace("1.0.0", version))?;
+        ada.ask(&["publish", &package])?;
+        hears_of(acme, &format!("rents@{version}"))
+    };
+    publish("1.0.0")?;
+    acme.ask(&["pull", "rents"])?;
+    publish("2.0.0")?;
+
+    let refit = |model: &str, out: &str| {
+        let out = path(market.folder.path(), out);
+        acme.ask(&["refit", model, "--dataset", &rows, "--out", &out])
+    };
+    let newer = refit("rents@2.0.0", "newer")?;
+    ensure!(newer["model"] == "rents@2.0.0", "{newer}");
+    let kept = refit("rents", "kept")?;
+    ensure!(kept["model"] == "rents@1.0.0", "{kept}");
+    let has_hint = |refit: &Value| refit["notes"].to_string().contains("name rents@2.0.0");
+    ensure!(has_hint(&kept) && !has_hint(&newer), "{kept} {newer}");
+    Ok(())
+}
+
+#[test]
 #[ignore = "slow: starts many processes"]
 fn a_model_comes_when_it_is_asked_and_leaves_with_what_nothing_needs() -> Result<()> {
     let market = Market::open(&["ada", "acme"], |_| Ok(()))?;

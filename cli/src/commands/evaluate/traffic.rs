@@ -5,13 +5,13 @@ use fieldmark_node::services::traffic::dataset::{self, PREFIX, Purpose, has_queu
 use fieldmark_node_data::{KeyThreshold, ReadOptions};
 use fieldmark_package::Package;
 use fieldmark_pipeline::candidates::Outline;
-use fieldmark_pipeline::{Context, Request, is_path};
+use fieldmark_pipeline::{Context, Request};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 
 use crate::args::Global;
 use crate::client::{Client, encoded};
-use crate::commands::{feedback, pull, releases};
+use crate::commands::{feedback, releases};
 use crate::output::Output;
 
 /// If the request names recorded traffic, makes it read the store.
@@ -46,11 +46,7 @@ pub(in crate::commands) fn prepare(
     };
     let prepared = dataset::open(Box::new(store), model, &purpose, request.clone());
     spinner.finish_and_clear();
-    let prepared = prepared?;
-    if let Some(client) = &client {
-        cache_versions(client, &request.models, out)?;
-    }
-    Ok(prepared)
+    prepared
 }
 
 /// The outline of the requests to a model, for a search.
@@ -70,19 +66,6 @@ pub(in crate::commands) fn outline(
         options,
         threshold,
     )
-}
-
-/// Downloads the stated versions into the cache. A comparison comes before an upgrade, so it must not change what a server loads.
-fn cache_versions(client: &Client, models: &[String], out: &Output) -> anyhow::Result<()> {
-    for name in models.iter().filter(|name| name.contains('@') && !is_path(name)) {
-        // The pipeline reports a name that is not a release.
-        if let Ok(release) = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))
-            && release.missing_to_run().is_some()
-        {
-            pull::cache(client, &release.row, out)?;
-        }
-    }
-    Ok(())
 }
 
 /// The text of a release's manifest.

@@ -10,7 +10,7 @@ use fieldmark_api::challenges::{Mistake, ShowWindow};
 use fieldmark_api::series::JoinKind;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_node_core::io::Command;
+use fieldmark_node_core::io::{Command, RegistryCommand};
 use fieldmark_node_core::privacy::datasets;
 use fieldmark_node_core::registry::blobs;
 use fieldmark_node_core::series::campaigns::{self, Charged, Request, Trained};
@@ -19,6 +19,7 @@ use fieldmark_package::{Weights, WeightsError, head, parameters};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_protocol::release::Files;
 
 use super::challenges::now_ms;
 use super::extract::{Json, JsonResult, Path, Query};
@@ -329,11 +330,10 @@ pub(crate) async fn verify(
         Ok((finished, base.release, release.release))
     })
     .await?;
-    let pull = Command::Pull {
-        release: finished.lesson.base,
-    };
     if view.campaign.runs_model() {
-        handle.command(pull).await?;
+        // A pull would give the model's name to the parent, and so roll a server back.
+        let (release, files) = (finished.lesson.base, Files::All);
+        handle.command(RegistryCommand::Cache { release, files }).await?;
     }
     let file = improve::trained_file(&base, &finished.lesson).to_owned();
     let (node, checked) = (handle.clone(), release.clone());
