@@ -230,10 +230,10 @@ pub(super) fn downloaded(
     Ok(release.into_read())
 }
 
-/// Whether the model's name means another release here. Keeping this one would then change what a server loads.
+/// Whether the model's name does not mean this release yet. Keeping it would then change what a server loads.
 fn would_rename(client: &Client, release: &ReleaseRow) -> bool {
     let named = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(&release.name)));
-    named.is_ok_and(|named| named.row.id != release.id)
+    !named.is_ok_and(|named| named.row.id == release.id)
 }
 
 /// Downloads a release into the cache. Names keep their meaning, so no server changes its model.

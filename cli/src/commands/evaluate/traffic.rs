@@ -10,7 +10,7 @@ use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 
 use crate::args::Global;
-use crate::client::{Client, encoded};
+use crate::client::Client;
 use crate::commands::{feedback, releases};
 use crate::output::Output;
 

@@ -5,7 +5,6 @@ use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_protocol::manifest::{Input, Output, Role};
 use fieldmark_protocol::{Runtime, card};
 
-use crate::head::NOT_PRIVATE;
 use crate::{CalibratedOn, Package};
 
 impl Package {
@@ -73,7 +72,7 @@ impl Package {
             .flatten()
             .and_then(|made| made.calibrated_on);
         advice.extend(calibrated.and_then(CalibratedOn::warning).map(str::to_owned));
-        advice.extend(self.manifest.is_refitted().then(|| NOT_PRIVATE.to_owned()));
+        advice.extend(self.refitted_notice().map(str::to_owned));
         advice
     }
 

@@ -116,7 +116,7 @@ impl Part {
         };
         Ok(Self {
             kind,
-            was_refitted: package.manifest().is_refitted(),
+            was_refitted: package.refitted_notice().is_some(),
         })
     }
 
