@@ -14,8 +14,8 @@ use anyhow::{Context, Result, bail};
 use super::{Download, pip};
 use crate::cache::Cache;
 
-const PLACE: &str = "onnxruntime-1.23.2";
-const CPU: &[&str] = &["onnxruntime==1.23.2"];
+const PLACE: &str = "onnxruntime-1.32.0";
+const CPU: &[&str] = &["onnxruntime==1.32.0"];
 /// With what the CUDA provider is linked against, and what cuDNN opens: one release of CUDA, 13.0.2.
 const GPU: &[&str] = &[
     "onnxruntime-gpu==1.32.0",
@@ -52,7 +52,7 @@ impl Download for OnnxRuntime {
     fn title(&self) -> String {
         match self.gpu {
             true => "ONNX Runtime 1.32.0 for CUDA 13 (1,300 MB)".to_owned(),
-            false => "ONNX Runtime 1.23.2 (17 MB)".to_owned(),
+            false => "ONNX Runtime 1.32.0 (28 MB)".to_owned(),
         }
     }
 
@@ -126,7 +126,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let package = root.path().join("package");
         fs::create_dir_all(package.join(CAPI)).unwrap();
-        for file in ["capi/libonnxruntime.so.1.23.2", "capi/module.so", "LICENSE"] {
+        for file in ["capi/libonnxruntime.so.1.32.0", "capi/module.so", "LICENSE"] {
             fs::write(package.join("onnxruntime").join(file), file).unwrap();
         }
         let made = root.path().join(PLACE);
@@ -142,7 +142,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let package = root.path().join("package");
         for file in [
-            "onnxruntime/capi/libonnxruntime.so.1.23.2",
+            "onnxruntime/capi/libonnxruntime.so.1.32.0",
             "onnxruntime/capi/libonnxruntime_providers_cuda.so",
             "onnxruntime/capi/build_and_package_info.py",
             "nvidia/cudnn/lib/libcudnn.so.9",

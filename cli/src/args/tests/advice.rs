@@ -48,9 +48,9 @@ const RUN_BY: &[(&str, &str, &str)] = &[
         "torch==2.11.0",
     ),
     (
-        "pip install --no-deps --target {} onnxruntime==1.23.2",
+        "pip install --no-deps --target {} onnxruntime==1.32.0",
         "xtask/src/setup/onnxruntime.rs",
-        "onnxruntime==1.23.2",
+        "onnxruntime==1.32.0",
     ),
     (
         "pip install skl2onnx",

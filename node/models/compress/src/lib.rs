@@ -30,7 +30,7 @@ pub use torch::Exported;
 
 use script::ONNX_TOOLS;
 
-/// The version of ONNX Runtime that writes the files, which is that of the runner.
+/// The version of ONNX Runtime that writes the files, which is the oldest that a runner accepts.
 const ONNX_RUNTIME: &str = "1.23.2";
 /// Its replacement on Python 3.14, for which it has no wheel.
 const ONNX_RUNTIME_PYTHON_314: &str = "1.24.4";

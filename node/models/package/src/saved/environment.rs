@@ -37,9 +37,9 @@ const REQUIRED: [&str; 5] = [
 ];
 /// Installed only for a model that needs them.
 const OPTIONAL: [&str; 3] = ["imbalanced-learn", "pyarrow", "xgboost"];
-/// The runner's version, wherever it has a wheel.
+/// The runner's version, or the nearest that has a wheel for the interpreter.
 const ONNX_RUNTIME: &str =
-    "onnxruntime==1.23.2 ; python_version < '3.14'\nonnxruntime ; python_version >= '3.14'\n";
+    "onnxruntime<=1.32.0 ; python_version < '3.15'\nonnxruntime ; python_version >= '3.15'\n";
 /// What `torch.onnx` needs besides PyTorch, at most in the versions that the converter was tested with.
 const EXPORTER: &str = "onnx<=1.24.0\nonnx-ir<=1.2.0\nonnxscript<=0.7.2\n";
 const VERSION_BYTES_MAX: usize = 32;
@@ -204,7 +204,7 @@ mod tests {
         );
         let quoted = versions.quoted_requirements();
         assert!(quoted.starts_with(r#""scikit-learn==1.4.1.post1" "xgboost==1.7.6" "#));
-        assert!(quoted.ends_with(r#" "onnxruntime ; python_version >= '3.14'""#));
+        assert!(quoted.ends_with(r#" "onnxruntime ; python_version >= '3.15'""#));
         for json in [
             r#"{"other": "1"}"#,
             r#"{"numpy": "1\nother"}"#,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// The library's name, as an installed copy has it and as the link in the cache.
 const NAME: &str = "libonnxruntime.so";
 /// The release that the runner is tested with, as the Python package names it.
-const TESTED: &str = "libonnxruntime.so.1.23.2";
+const TESTED: &str = "libonnxruntime.so.1.32.0";
 /// The oldest release 1.N that has the interface which the runner asks for.
 const MINOR_MIN: u32 = 23;
 /// Relative to the binaries: the wheel's own copy, a Python package added after `cargo install`, and the user's Python package,
@@ -51,7 +51,7 @@ pub(crate) fn find(given: Option<&Path>, provider: Option<&str>) -> Result<PathB
             .collect();
         let target = own.map_or_else(|| "DIR".into(), |own| own.with_file_name("lib").join("fieldmark"));
         format!(
-            "{NAME} not found in {}; install it with `pip install --no-deps --target {} onnxruntime==1.23.2`",
+            "{NAME} not found in {}; install it with `pip install --no-deps --target {} onnxruntime==1.32.0`",
             listed.join(" or "),
             target.display()
         )
@@ -99,11 +99,11 @@ mod tests {
         let found = |provider| Some(find(Some(folder.path()), provider).ok()?.file_name()?.to_owned());
         add("libonnxruntime.so.1.9.0");
         assert_eq!(found(None), None);
-        add("libonnxruntime.so.1.27.1");
-        assert_eq!(found(None).unwrap(), "libonnxruntime.so.1.27.1");
+        add("libonnxruntime.so.1.40.1");
+        assert_eq!(found(None).unwrap(), "libonnxruntime.so.1.40.1");
         add(TESTED);
         add("provider.so");
         assert_eq!(found(None).unwrap(), TESTED);
-        assert_eq!(found(Some("provider.so")).unwrap(), "libonnxruntime.so.1.27.1");
+        assert_eq!(found(Some("provider.so")).unwrap(), "libonnxruntime.so.1.40.1");
     }
 }
