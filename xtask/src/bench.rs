@@ -59,6 +59,8 @@ enum Suite {
     Evaluate(evaluate::Options),
     /// The operators of checked graphs on extreme values, beside the time bounds on which the send time's privacy rests
     Bounds,
+    /// The kernel for tree ensembles, beside their own libraries, ONNX Runtime and lleaves
+    Trees,
     /// A blob from node to node
     Blobs(blobs::Options),
     /// What an idle node with 20 peers and 1,000 logs moves over the network in a day
@@ -86,6 +88,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         Suite::Training(options) => training::run(ordinary, options),
         Suite::Evaluate(options) => evaluate::run(workspace, options),
         Suite::Bounds => programs::bounds(ordinary),
+        Suite::Trees => programs::trees(ordinary),
         Suite::Blobs(options) => blobs::run(workspace, options),
         Suite::Ranking(options) => programs::run(workspace, "ranking", options),
         Suite::Network(options) => network::run(workspace, options),

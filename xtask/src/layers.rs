@@ -49,6 +49,7 @@ const ACCOUNTING: &str = "fieldmark-accounting";
 pub(crate) const RUNNER: &str = "fieldmark-runner";
 const SANDBOX: &str = "fieldmark-sandbox";
 const TOKENS: &str = "fieldmark-tokens";
+const TREES: &str = "fieldmark-trees";
 const PYTHON_RUNNER: &str = "fieldmark-runner-python";
 const GGUF_RUNNER: &str = "fieldmark-runner-gguf";
 const ONNX: &str = "fieldmark-runner-onnx";
@@ -117,7 +118,7 @@ const EVALUATION: &[&str] = &[EVAL, PREDICTION, PROMPTS, PROVIDERS, IMPORTS, EXP
 const SHELLS: &[&str] = &[ROCKS, NET, BLOBS, HTTP, PAGES];
 
 /// What a runner may use.
-const BELOW_RUNNER: &[&[&str]] = &[&[PROTO, PROTOCOL, TENSORS, SANDBOX, TOKENS]];
+const BELOW_RUNNER: &[&[&str]] = &[&[PROTO, PROTOCOL, TENSORS, SANDBOX, TOKENS, TREES]];
 
 /// All libraries, for the packages at the top.
 const LIBRARIES: &[&[&str]] = &[
@@ -176,6 +177,7 @@ const LAYERS: &[Layer] = &[
         &[&[PROTO, PROTOCOL, TENSORS, GPUS]],
     ),
     layer(TOKENS, "node/runtime/runners/tokens", &[&[SANDBOX]]),
+    layer(TREES, "node/runtime/runners/trees", &[&[PROTO]]),
     layer(LAUNCHER, "node/runtime/runners/launcher", &[]),
     layer(RUNNER, "node/runtime/runners/torch", BELOW_RUNNER),
     layer(ONNX, "node/runtime/runners/onnx", BELOW_RUNNER),

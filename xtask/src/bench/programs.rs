@@ -9,7 +9,7 @@ use clap::Args;
 
 use crate::process;
 use crate::setup::language_models;
-use crate::setup::packages::{EVALUATION, TRANSFORMERS};
+use crate::setup::packages::{EVALUATION, LLEAVES, MODULE, TRANSFORMERS};
 use crate::workspace::{PROGRAMS, Workspace};
 
 /// What a bench program is asked for.
@@ -97,16 +97,32 @@ fn neural(workspace: &Workspace, program: &Path, options: &PrivateOptions) -> Re
 
 /// Times ONNX Runtime's kernels, and compares them with the bounds of the graph check.
 pub(super) fn bounds(workspace: &Workspace) -> Result<ExitCode> {
-    let binaries = workspace.build(&["--bin", "fieldmark-launcher", "--example", "bounds"])?;
+    script_with_example(workspace, "bounds.py", "bounds", &[EVALUATION.ensure(workspace)?])
+}
+
+/// Times the tree kernel, which is optimised in every build.
+pub(super) fn trees(workspace: &Workspace) -> Result<ExitCode> {
+    let mut modules = vec![workspace.root().join("python")];
+    for packages in [EVALUATION, MODULE, LLEAVES] {
+        modules.push(packages.ensure(workspace)?);
+    }
+    script_with_example(workspace, "trees/compare.py", "trees", &modules)
+}
+
+/// Builds an example, and passes it to a script in `tests/benches`.
+fn script_with_example(
+    workspace: &Workspace,
+    script: &str,
+    example: &str,
+    modules: &[PathBuf],
+) -> Result<ExitCode> {
+    let binaries = workspace.build(&["--bin", "fieldmark-launcher", "--example", example])?;
+    let examples = binaries.path("fieldmark-launcher")?.with_file_name("examples");
     let mut command = Command::new("python3");
     command
-        .arg(workspace.root().join("tests/benches/bounds.py"))
-        .arg(
-            binaries
-                .path("fieldmark-launcher")?
-                .with_file_name("examples/bounds"),
-        )
-        .env("PYTHONPATH", EVALUATION.ensure(workspace)?);
+        .arg(workspace.root().join("tests/benches").join(script))
+        .arg(examples.join(example))
+        .env("PYTHONPATH", std::env::join_paths(modules)?);
     Ok(match process::status(&mut command)?.success() {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,

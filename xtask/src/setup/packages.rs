@@ -88,6 +88,14 @@ pub(crate) const EVALUATION: Packages = Packages {
     prefix: "evaluation",
 };
 
+/// The compiler of LightGBM models beside which the tree kernel is measured.
+pub(crate) const LLEAVES: Packages = Packages {
+    variable: "FIELDMARK_LLEAVES",
+    title: "lleaves for a bench (130 MB)",
+    requirements: "tests/benches/trees/requirements.txt",
+    prefix: "lleaves",
+};
+
 struct Installed {
     title: &'static str,
     requirements: PathBuf,

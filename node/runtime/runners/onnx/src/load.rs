@@ -2,9 +2,10 @@
 
 use crate::device_memory::Stream;
 use crate::model::OnnxModel;
-use crate::{hidden, thrown, tokens};
+use crate::{forests, hidden, thrown, tokens};
 use fieldmark_proto::onnx;
 use fieldmark_sandbox::{Device, Failure, FailureCode, RunnerLoad};
+use fieldmark_trees::Extracted;
 use ort::environment::Environment;
 use ort::ep::CPU;
 use ort::logging::LogLevel;
@@ -131,7 +132,14 @@ pub(crate) fn session(environment: &Environment, settings: &Settings, model: &[u
     if let Some(provider) = crate::gpu::execution(settings) {
         builder = builder.with_execution_providers([provider.error_on_failure()])?;
     }
-    builder.commit_from_memory(model)
+    // The time bounds of isolated mode are those of ONNX Runtime's own kernel.
+    let is_plain = settings.device == Device::Cpu && !settings.forks && !settings.is_stateless;
+    match is_plain.then(|| fieldmark_trees::extract(model)).flatten() {
+        Some(Extracted { model, forests }) => builder
+            .with_operators(forests::domain(forests, threads)?)?
+            .commit_from_memory(&model),
+        None => builder.commit_from_memory(model),
+    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! tokenizer, texts become tokens here: the file is a stranger's, as the model is.
 
 mod device_memory;
+mod forests;
 mod gpu;
 mod hidden;
 mod library;
