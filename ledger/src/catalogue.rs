@@ -107,8 +107,16 @@ pub fn by_author(store: &dyn Read, author: &PublicKey) -> Result<Vec<ReleaseView
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn of_model(store: &dyn Read, model: &Model) -> Result<Vec<ReleaseView>, StoreError> {
-    let mut found = by_author(store, &model.owner)?;
-    found.retain(|view| view.release.name == model.name);
+    let mut found = named(store, &model.name)?;
+    found.retain(|view| view.author == model.owner);
+    Ok(found)
+}
+
+/// Every release with this name, by any author, newest first.
+fn named(store: &dyn Read, name: &str) -> Result<Vec<ReleaseView>, StoreError> {
+    let hits = index::all(store, Index::ReleasesByName, &[name.as_bytes(), &[0]])?;
+    let mut found = views(&Effects::new(store), &hits)?;
+    newest_first(&mut found);
     Ok(found)
 }
 

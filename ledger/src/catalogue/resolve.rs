@@ -11,7 +11,6 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
 use super::{ReleaseView, nearest};
-use crate::effect::Effects;
 use crate::index::{self, Index};
 use crate::names;
 
@@ -253,9 +252,7 @@ pub fn resolve(store: &dyn Read, text: &str) -> Result<RecordId, ResolveError> {
         return Ok(held.id);
     }
     let words = Words::of(text);
-    let hits = index::all(store, Index::ReleasesByName, &[words.name.as_bytes(), &[0]])?;
-    let mut named = super::views(&Effects::new(store), &hits)?;
-    super::newest_first(&mut named);
+    let mut named = super::named(store, words.name)?;
     if words.version.is_none() {
         named = super::without_variants(&named);
     }

@@ -45,7 +45,9 @@ pub(super) use dataset::join_with_dataset;
 pub use dataset::{dataset_series, series_sources};
 pub use earlier::{EarlierChoice, earlier_choice};
 pub(super) use history::report_history;
-pub use listing::{ConsentHealth, health, list, skipped, standing};
+#[cfg(test)]
+pub(crate) use listing::skipped;
+pub use listing::{ConsentHealth, WindowConsent, by_window, health, list, standing};
 pub(crate) use machine::Consents;
 pub(super) use machine::{follow, stage};
 pub(crate) use migration::migrate;

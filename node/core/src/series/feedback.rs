@@ -30,7 +30,8 @@ use crate::privacy::budgets::SourceBudget;
 use crate::privacy::datasets::{Dataset, DatasetSketch};
 use crate::privacy::persons::Population;
 use crate::privacy::populations::Entering;
-pub use crate::series::consent::skipped;
+#[cfg(test)]
+use crate::series::consent::skipped;
 use crate::series::consent::{self, CONSENTS, Choice, Consent, Scope};
 use crate::series::join::{Join, Joined};
 use crate::series::{contributor, snapshots};

@@ -22,8 +22,10 @@ fn a_late_window_reads_no_more_than_an_early_one() {
     // Archived windows still belong to the consent.
     let store = network.nodes[SEATS].store();
     assert_eq!(consent::list(store).unwrap()[0].windows_joined, 40);
+    let listed = consent::by_window(store).unwrap();
     for view in tasks::tasks(store).unwrap() {
-        assert!(feedback::enrolment(store, &view).unwrap().is_some());
+        let enrolment = feedback::enrolment(store, &view).unwrap();
+        assert!(enrolment.is_some() && enrolment == listed[&view.id].enrolment);
     }
     let decided = consent::health(store).unwrap().remove(0).decided;
     let decided = Vec::from_iter(decided.into_iter().map(|(batch, why)| (batch.window, why)));

@@ -3,7 +3,7 @@
 
 pub mod room;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fieldmark_api::campaigns::Outcome;
@@ -11,7 +11,7 @@ use fieldmark_api::releases::{
     CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, Upgrade, WithdrawRelease,
     WithdrawnRelease,
 };
-use fieldmark_ledger::catalogue::{self, ReleaseView, ResolveError};
+use fieldmark_ledger::catalogue::{self, Model, ReleaseView, ResolveError};
 use fieldmark_ledger::identity;
 use fieldmark_node_core::io::{Command, RegistryCommand, Reply};
 use fieldmark_node_core::{registry::blobs, registry::inventory, series::campaigns, served};
@@ -44,6 +44,7 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Held> {
         for id in ids {
             releases.extend(row(store, &id, node)?);
         }
+        add_upgrades(store, &mut releases, node)?;
         releases.sort_by(|a, b| (&a.name, &a.version, a.id).cmp(&(&b.name, &b.version, b.id)));
         let usage = node.blobs.usage();
         Ok(Json(Held {
@@ -93,27 +94,42 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
         reference,
         used_by: uses.chain(runner).collect(),
         worse_than_parent: worse.transpose()?.flatten(),
-        upgrade: match view.as_ref().filter(|_| state == "held") {
-            Some(view) => upgrade(store, view, handle)?,
-            None => None,
-        },
+        upgrade: None,
         withdrawn: view.is_some_and(|view| view.withdrawn.is_some()),
         name: release.name,
         version: release.version,
     }))
 }
 
-/// The latest version of a held release's model, unless a later one than `view` is held too.
-fn upgrade(store: &dyn Read, view: &ReleaseView, handle: &NodeHandle) -> Result<Option<Upgrade>, Failure> {
+/// Gives the newest held release of each model its upgrade. Each model's versions are read once.
+fn add_upgrades(store: &dyn Read, rows: &mut [HeldRow], handle: &NodeHandle) -> Result<(), Failure> {
+    let held = rows.iter_mut().filter(|row| row.state == "held");
+    let mut held = BTreeMap::from_iter(held.map(|row| (row.id, row)));
+    let models = BTreeSet::from_iter(held.values().map(|row| Model {
+        owner: row.author,
+        name: row.name.clone(),
+    }));
+    for model in models {
+        let versions = catalogue::of_model(store, &model)?;
+        if let Some(view) = versions.iter().find(|view| held.contains_key(&view.id))
+            && let Some(row) = held.get_mut(&view.id)
+        {
+            row.upgrade = upgrade(store, view, &versions, handle)?;
+        }
+    }
+    Ok(())
+}
+
+/// The latest of a model's `versions`, if it is later than `view`.
+fn upgrade(
+    store: &dyn Read,
+    view: &ReleaseView,
+    versions: &[ReleaseView],
+    handle: &NodeHandle,
+) -> Result<Option<Upgrade>, Failure> {
     let Some(latest) = catalogue::current(store, &view.model())? else {
         return Ok(None);
     };
-    let versions = catalogue::of_model(store, &view.model())?;
-    for later in versions.iter().take_while(|other| other.id != view.id) {
-        if blobs::is_complete(store, &later.id)? && !inventory::is_lent(store, &later.id)? {
-            return Ok(None);
-        }
-    }
     let is_later = versions
         .iter()
         .take_while(|other| other.id != view.id)

@@ -235,12 +235,12 @@ pub(crate) fn too_few(forecast: &Forecast) -> String {
 #[utoipa::path(get, path = "/windows", responses((status = OK, body = Windows), Failure))]
 pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Windows> {
     super::read(&handle, |store| {
-        let mut windows = Vec::new();
+        let (mut windows, mut consents) = (Vec::new(), consent::by_window(store)?);
         for view in tasks::tasks(store)? {
             // The windows of a series that this node has left stay listed.
-            let enrolment = feedback::enrolment(store, &view)?;
+            let consent = consents.remove(&view.id).unwrap_or_default();
             match view.task.kind() {
-                TaskKind::Feedback(_) => windows.extend(window(store, &view, enrolment.as_ref())?),
+                TaskKind::Feedback(_) => windows.extend(window(store, &view, consent)?),
                 TaskKind::Challenge | TaskKind::Campaign(_) => {}
             }
         }
@@ -266,9 +266,9 @@ pub(crate) async fn list(handle: NodeHandle) -> JsonResult<Windows> {
 fn window(
     store: &dyn Read,
     view: &TaskView,
-    enrolment: Option<&Enrolment>,
+    consent: consent::WindowConsent,
 ) -> Result<Option<FilledWindow>, StoreError> {
-    let (task, batch) = (&view.task, view.batch());
+    let (task, batch, enrolment) = (&view.task, view.batch(), consent.enrolment.as_ref());
     let is_covered = enrolment.is_some_and(|enrolment| feedback::due_at_ms(task, enrolment).is_some());
     let is_missed = is_covered && now_ms() + SKEW_MS >= task.closes_at_ms;
     let contribution = contributor::kept(store, batch)?;
@@ -281,7 +281,7 @@ fn window(
     let reported = counts
         .labelled
         .and_then(|labelled| usize::try_from(labelled).ok());
-    let (state, mut detail) = match (contribution, feedback::skipped(store, batch)?) {
+    let (state, mut detail) = match (contribution, consent.skipped) {
         (Some(contribution), _) => (contribution.name(), progress(&contribution, now_ms())),
         (None, Some(reason)) => ("skipped", reason),
         (None, None) if is_missed => (

@@ -1,5 +1,7 @@
 //! Consents and their skipped windows, as the API returns them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use fieldmark_api::challenges::{SkippedWindow, StandingConsent};
 use fieldmark_api::consents::ConsentRow;
 use fieldmark_api::series::JoinKind;
@@ -11,10 +13,11 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
-use super::{CONSENTS, Confirmation, Consent, Scope, Tracked, of_series, of_task};
+use super::{CONSENTS, Confirmation, Consent, Scope, Tracked, of_series};
 use crate::aggregation::committee::{CertifiedCommittee, KeyError};
 use crate::aggregation::params;
 use crate::series::contributor;
+use crate::series::feedback::Enrolment;
 
 /// The length of [`ConsentHealth::decided`].
 const DECIDED_MAX: usize = 3;
@@ -138,11 +141,43 @@ pub fn health(store: &dyn Read) -> Result<Vec<ConsentHealth>, StoreError> {
 }
 
 /// Why this node sent no report to a window, if it decided so.
+#[cfg(test)]
+pub(crate) fn skipped(store: &dyn Read, batch: BatchId) -> Result<Option<String>, StoreError> {
+    Ok(by_window(store)?
+        .remove(&batch.task)
+        .and_then(|consent| consent.skipped))
+}
+
+/// What a list shows of the consent that decides about a window.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct WindowConsent {
+    /// Which served requests the consent reports, if it is in force for a feedback series.
+    pub enrolment: Option<Enrolment>,
+    /// Why this node sent no report, if it decided so.
+    pub skipped: Option<String>,
+}
+
+/// That for every window with a consent, by its task. Each consent is read once.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub fn skipped(store: &dyn Read, batch: BatchId) -> Result<Option<String>, StoreError> {
-    Ok(of_task(store, &batch.task)?.and_then(|consent| consent.tracked(&batch.task)?.skipped.clone()))
+pub fn by_window(store: &dyn Read) -> Result<BTreeMap<RecordId, WindowConsent>, StoreError> {
+    let mut found = Vec::new();
+    for mut consent in CONSENTS.all(store)? {
+        let in_row = BTreeSet::from_iter(consent.windows.iter().map(|window| window.task));
+        consent.load_archived(store, None)?;
+        found.extend(consent.windows.iter().map(|window| {
+            let shown = WindowConsent {
+                enrolment: consent.enrolment().cloned(),
+                skipped: window.skipped.clone(),
+            };
+            // The order in which `of_task` chooses among several consents.
+            let rank = (in_row.contains(&window.task), window.is_joined, consent.follows());
+            (rank, window.task, shown)
+        }));
+    }
+    found.sort_by_key(|(rank, ..)| *rank);
+    Ok(found.into_iter().map(|(_, task, shown)| (task, shown)).collect())
 }
 
 /// Every consent in force, by name. A single join that ended without a report is omitted.
