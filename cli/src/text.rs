@@ -4,6 +4,7 @@
 use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::text::is_obeyed;
+pub(crate) use fieldmark_results::inert_json;
 use serde_json::Value;
 
 pub(crate) use crate::table::{columns, table};
@@ -49,20 +50,6 @@ pub(crate) fn inert(text: &str) -> String {
     text.chars()
         .map(|c| if is_obeyed(c) && !layout(c) { ' ' } else { c })
         .collect()
-}
-
-/// JSON with the same value, whose strings hold no character that a terminal would obey.
-pub(crate) fn inert_json(json: &str) -> String {
-    let mut inert = String::with_capacity(json.len());
-    for c in json.chars() {
-        // Line breaks stand between values; in a string they are escaped already.
-        if is_obeyed(c) && c != '\n' {
-            inert.push_str(&format!("\\u{:04x}", u32::from(c)));
-        } else {
-            inert.push(c);
-        }
-    }
-    inert
 }
 
 /// A field as text; empty when it is not there.

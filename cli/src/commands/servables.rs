@@ -246,7 +246,7 @@ impl Catalog for Models {
 pub(crate) fn curl(base: &str, servable: &Servable) -> String {
     let pipeline = servable.pipeline.as_ref();
     if let Some((route, body)) = pipeline.and_then(|pipeline| pipeline.example(&servable.name)) {
-        return crate::text::inert_json(&fieldmark_pipeline::curl(&format!("{base}{route}"), &body));
+        return fieldmark_pipeline::curl(&format!("{base}{route}"), &body);
     }
     let url = format!("{base}/v2/models/{}", servable.name);
     let inputs: Option<Vec<Value>> = servable.inputs.iter().map(example).collect();

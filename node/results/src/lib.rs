@@ -37,7 +37,7 @@ pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use refusal::{DataRefusal, LogRefusal, Refusal};
 pub use sample::Sample;
-pub use shell::{advised, shell_quoted};
+pub use shell::{advised, inert_json, shell_quoted};
 pub use structured::{Breakdown, Mark, MarkedBox, MarkedPassage, MarkedText, RecordDisplay, TypeMetrics};
 pub use trial::Trial;
 pub use verdicts::{ConditionChange, ConditionVerdict, Verdicts};

@@ -1,4 +1,4 @@
-//! Quotes the options and commands that messages advise, so that they can be pasted into a shell.
+//! Quotes the options and commands that messages advise, so that they can be pasted into a shell, and escapes JSON for a terminal.
 
 use std::fmt::Write as _;
 
@@ -33,6 +33,21 @@ pub fn advised(option: &str, value: impl AsRef<str>) -> String {
     let value = value.as_ref();
     let separator = if value.starts_with('-') { '=' } else { ' ' };
     format!("{option}{separator}{}", shell_quoted(value))
+}
+
+/// JSON with the same value, whose strings hold no character that a terminal would obey.
+#[must_use]
+pub fn inert_json(json: &str) -> String {
+    let mut inert = String::with_capacity(json.len());
+    for c in json.chars() {
+        // Line breaks stand between values; in a string they are escaped already.
+        if fieldmark_protocol::text::is_obeyed(c) && c != '\n' {
+            inert.push_str(&format!("\\u{:04x}", u32::from(c)));
+        } else {
+            inert.push(c);
+        }
+    }
+    inert
 }
 
 #[cfg(test)]

@@ -465,7 +465,7 @@ impl Postprocessing {
 /// A line for a shell that sends a JSON body.
 #[must_use]
 pub fn curl(url: &str, body: &Value) -> String {
-    let quoted = body.to_string().replace('\'', r"'\''");
+    let quoted = fieldmark_results::inert_json(&body.to_string()).replace('\'', r"'\''");
     format!("curl -H 'Content-Type: application/json' -d '{quoted}' {url}")
 }
 
