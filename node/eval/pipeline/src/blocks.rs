@@ -124,8 +124,11 @@ impl Blocks {
                 Scorer::Classes(Box::new(indices.clone()), classes.collect::<Option<_>>()?)
             }));
         }
-        let mut sizes = models.iter().map(|model| model.block.rows_max.min(chunk_rows));
-        let request_rows = sizes.next().filter(|first| sizes.all(|other| other == *first))?;
+        let request_rows = models
+            .iter()
+            .map(|model| model.block.rows_max)
+            .min()?
+            .min(chunk_rows);
         let inputs = scoring.conditions.inputs.iter();
         let filler = Filler {
             models,

@@ -18,6 +18,8 @@ use crate::{
 
 /// Bytes of inputs from which on a request takes no further record.
 const BYTES_MAX: usize = 16 << 20;
+/// Most cells of a request after one-hot encoding, which a graph holds in several dense tensors.
+const ENCODED_CELLS_MAX: usize = 1 << 23;
 /// Most records of a request to a language model: each takes seconds, and the request has one time limit.
 const WRITTEN_MAX: usize = 8;
 
@@ -117,6 +119,12 @@ pub struct Preparation {
     structured: Option<Arc<dyn Structured>>,
 }
 
+/// Most rows of a request, if the graph gives each category that it encodes a column.
+fn encoded_rows_max(signature: &Signature) -> usize {
+    let categories: usize = signature.strings.encoded.values().map(|own| own.len()).sum();
+    (ENCODED_CELLS_MAX / categories.max(1)).max(1)
+}
+
 impl Preparation {
     /// Compares what a model takes with what records have.
     ///
@@ -142,7 +150,7 @@ impl Preparation {
             // Language models read each text separately, without padding.
             _ if signature.is_language => Limits::rows(most.min(WRITTEN_MAX)),
             Rows::Free => Limits {
-                rows_max: most,
+                rows_max: most.min(encoded_rows_max(signature)),
                 padded_text_bytes_max: PADDED_TEXT_BYTES_MAX,
             },
             Rows::Fixed(_) | Rows::One => Limits::rows(most),

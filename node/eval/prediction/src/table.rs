@@ -35,8 +35,8 @@ enum ValueSource {
 struct Column {
     name: String,
     source: ValueSource,
-    /// Words that stand for 0, 1, …
-    categories: Vec<String>,
+    /// The words that stand for numbers, with those codes.
+    categories: BTreeMap<String, usize>,
     /// Whether its strings are free text, which a model tokenizes, rather than categories.
     is_text: bool,
     /// Those `categories`, or the ones that the model encodes itself.
@@ -63,7 +63,7 @@ impl ColumnReader {
             let (name, source) = index.find(name)?;
             Some(Self(Column {
                 name: name.to_owned(),
-                categories: Vec::new(),
+                categories: BTreeMap::new(),
                 is_text: false,
                 is_nullable: false,
                 date: None,
@@ -143,7 +143,7 @@ impl Columns {
                 name: own.to_owned(),
                 is_text,
                 source,
-                categories: input.categories.get(name).cloned().unwrap_or_default(),
+                categories: codes(input.categories.get(name).map_or(&[], Vec::as_slice)),
             })
         };
         let columns: Vec<Column> = names
@@ -335,7 +335,7 @@ impl Column {
             };
         }
         if !self.categories.is_empty() {
-            let at = self.categories.iter().position(|category| *category == word);
+            let at = self.categories.get(&word).copied();
             // An unknown word is a missing value to models that take gaps.
             let gap = matches!(
                 datatype,
@@ -382,6 +382,12 @@ impl Column {
             _ => Err(missing()),
         }
     }
+}
+
+/// The index of each category. The first of equal ones counts.
+fn codes(categories: &[String]) -> BTreeMap<String, usize> {
+    let codes = categories.iter().enumerate().rev();
+    codes.map(|(code, name)| (name.clone(), code)).collect()
 }
 
 /// By a model's name for a column, the dataset's name and where its values are. There may be tens of thousands.

@@ -1,6 +1,6 @@
 //! The rows of a request, through the [`Preparation`] that `evaluate` uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use fieldmark_node_data::{DataKind, View, is_gap, match_columns, shortest_form};
@@ -21,6 +21,8 @@ const MISSING_STRINGS: [&str; 4] = ["nan", "NaN", "None", "<NA>"];
 #[derive(Debug)]
 pub(super) struct ServedTable {
     columns: Vec<TableColumn>,
+    /// The categories of each column, for lookups.
+    categories: Vec<BTreeSet<String>>,
     /// Whether the model names them. Otherwise it takes one text, or values by position.
     is_named: bool,
     is_text: bool,
@@ -100,6 +102,7 @@ impl ServedTable {
         };
         Some(Self {
             known: KnownCategories::new(signature, &columns),
+            categories: Vec::from_iter(columns.iter().map(|own| own.categories.iter().cloned().collect())),
             is_named: true,
             is_text,
             preparation: Preparation::new(signature, &schema).ok()?,
@@ -127,7 +130,7 @@ impl ServedTable {
 
     fn row(&self, cells: &mut [Cell], at: usize) -> Result<Row, Failure> {
         let (mut numbers, mut words) = (Vec::with_capacity(cells.len()), BTreeMap::new());
-        for (column, cell) in self.columns.iter().zip(cells) {
+        for ((column, categories), cell) in self.columns.iter().zip(&self.categories).zip(cells) {
             let wrong = |problem| {
                 Failure::invalid(format_args!(
                     "row {}, column '{}': {problem}",
@@ -140,7 +143,10 @@ impl ServedTable {
                 return Ok((View::Text(text(cell).map_err(wrong)?), words));
             }
             if is_string(column) {
-                words.insert(column.name.clone(), self.word(column, cell).map_err(wrong)?);
+                words.insert(
+                    column.name.clone(),
+                    self.word(column, categories, cell).map_err(wrong)?,
+                );
             } else {
                 numbers.push(number(column, cell).map_err(wrong)?);
             }
@@ -149,13 +155,16 @@ impl ServedTable {
     }
 
     /// A cell as a file would have it.
-    fn word(&self, column: &TableColumn, cell: Cell) -> Result<String, &'static str> {
+    fn word(
+        &self,
+        column: &TableColumn,
+        categories: &BTreeSet<String>,
+        cell: Cell,
+    ) -> Result<String, &'static str> {
         let word = match cell {
             Cell::Missing => return Ok(String::new()),
             Cell::Text(text)
-                if column.is_coded
-                    && MISSING_STRINGS.contains(&&*text)
-                    && !column.categories.contains(&text) =>
+                if column.is_coded && MISSING_STRINGS.contains(&&*text) && !categories.contains(&text) =>
             {
                 return Ok(String::new());
             }
@@ -173,8 +182,7 @@ impl ServedTable {
             }
             Cell::Nested => return Err("expected a string, found a list or an object"),
         };
-        let normalised =
-            (!self.as_written && !column.categories.contains(&word)).then(|| shortest_form(&word));
+        let normalised = (!self.as_written && !categories.contains(&word)).then(|| shortest_form(&word));
         Ok(normalised.flatten().unwrap_or(word))
     }
 
