@@ -10,6 +10,7 @@ use fieldmark_api::audit::USER_HEADER;
 use fieldmark_api::failure::FailureAnswer;
 use fieldmark_api::node::{NodeVersion, Status};
 use fieldmark_node::home::{self, Endpoint, HomeError};
+use fieldmark_node::http::api::body_bytes_max;
 pub(crate) use fieldmark_pages::query_value as encoded;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -145,8 +146,7 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> anyhow::Result<T> {
-        let request = self.authorised(self.agent.post(self.url(path)))?;
-        Ok(serde_json::from_str(&self.answer(request.send_json(body))?)?)
+        Ok(serde_json::from_slice(&self.post_bytes(path, body)?)?)
     }
 
     /// Posts a binary body once.
@@ -234,8 +234,17 @@ impl Client {
     }
 
     pub(crate) fn post_bytes(&self, path: &str, body: &impl Serialize) -> anyhow::Result<Vec<u8>> {
+        self.answer_bytes(self.send(path, body)?)
+    }
+
+    /// Posts JSON. A body above the route's limit is refused here, because the node would only close the connection.
+    fn send(&self, path: &str, body: &impl Serialize) -> anyhow::Result<Result<Response<Body>, ureq::Error>> {
+        let (json, limit) = (serde_json::to_vec(body)?, body_bytes_max(path));
+        if json.len() > limit {
+            return Err(too_large(&json, limit).into());
+        }
         let request = self.authorised(self.agent.post(self.url(path)))?;
-        self.answer_bytes(request.send_json(body))
+        Ok(request.content_type("application/json").send(&json))
     }
 
     /// Follows the node's events until it ends or `take` returns false. Later releases have others than [`Event`] knows.
@@ -253,8 +262,7 @@ impl Client {
         body: &impl Serialize,
         take: impl FnMut(Value) -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
-        let request = self.authorised(self.agent.post(self.url(path)))?;
-        self.follow(request.send_json(body), take)
+        self.follow(self.send(path, body)?, take)
     }
 
     fn follow(
@@ -346,6 +354,21 @@ impl Client {
     }
 }
 
+/// The refusal of a request, with the innermost field that makes up most of it.
+fn too_large(json: &[u8], limit: usize) -> Failure {
+    let request = serde_json::from_slice(json).unwrap_or(Value::Null);
+    let (mut value, mut field) = (&request, "input");
+    let is_most = |(_, inner): &(&String, &Value)| 2 * inner.to_string().len() > json.len();
+    while let Some((name, inner)) = value.as_object().and_then(|fields| fields.iter().find(is_most)) {
+        (value, field) = (inner, name);
+    }
+    Failure::usage(format!(
+        "the request has {} bytes, but a node accepts at most {limit}; use a smaller {}",
+        json.len(),
+        crate::text::plain(&field.replace('_', " "))
+    ))
+}
+
 fn utf8(bytes: Vec<u8>) -> anyhow::Result<String> {
     String::from_utf8(bytes).context("the node's response is not valid UTF-8")
 }
@@ -411,6 +434,19 @@ mod tests {
             assert!(error.to_string().contains(&both), "{error}");
             assert_eq!(Vec::from_iter(requests.try_iter()), ["GET /api/v1/version"]);
         }
+    }
+
+    #[test]
+    fn a_request_above_the_limit_is_not_sent_and_its_largest_field_is_named() {
+        let (client, requests) = mock(200, "{}".to_owned());
+        let map = Value::from_iter((0..100_000).map(|code| (format!("article{code}"), "yes")));
+        let body = serde_json::json!({ "name": "rows", "options": { "label_map": map } });
+        let error = client.post_bytes("datasets", &body).unwrap_err().to_string();
+        assert!(
+            error.contains("at most 1048576; use a smaller label map"),
+            "{error}"
+        );
+        assert!(requests.try_recv().is_err());
     }
 
     #[test]

@@ -64,6 +64,17 @@ pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 /// Most bytes of a request with inputs for a model.
 pub const INFER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// Most bytes of a request to a route below `/api/v1/`.
+#[must_use]
+pub fn body_bytes_max(route: &str) -> usize {
+    match route.split('?').next() {
+        Some("infer" | "infer/stream" | "served/labels" | "served/log" | "served/predictions") => {
+            INFER_BYTES_MAX
+        }
+        _ => BODY_BYTES_MAX,
+    }
+}
+
 /// The routes of the private API below `/api/v1`, each with its entry in the document.
 pub(super) fn routes() -> OpenApiRouter<NodeHandle> {
     let infer = routes!(runs::infer).layer(DefaultBodyLimit::max(INFER_BYTES_MAX));

@@ -27,7 +27,8 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::card::{Card, UNSTATED};
 use fieldmark_protocol::manifest::{
-    CARD_FILE, Input, Language, MANIFEST_FILE, Manifest, Mlflow, Output, Retrieval, Tokenizer,
+    CARD_FILE, Input, Language, MANIFEST_BYTES_MAX, MANIFEST_FILE, Manifest, Mlflow, Output, Retrieval,
+    Tokenizer,
 };
 use fieldmark_protocol::release::{TensorSpec, Threshold};
 use fieldmark_protocol::runtime::{PYTHON_ENTRY, Runtime};
@@ -233,6 +234,29 @@ impl Start {
 }
 
 impl Draft {
+    /// Refuses a manifest that no command would read, and names its longest list.
+    fn check_size(&self) -> Result<(), String> {
+        let bytes = text::manifest(self, true).len();
+        if bytes <= MANIFEST_BYTES_MAX {
+            return Ok(());
+        }
+        let columns = self
+            .inputs
+            .iter()
+            .map(|input| (format!("columns of input '{}'", input.name), &input.columns));
+        let categories = self.inputs.iter().flat_map(|input| &input.categories);
+        let categories = categories.map(|(column, list)| (format!("categories of column '{column}'"), list));
+        let lists = columns
+            .chain(categories)
+            .chain([("classes".to_owned(), &self.labels)]);
+        let longest = lists.max_by_key(|(_, list)| list.iter().map(|name| name.len() + 4).sum::<usize>());
+        let (what, count) = longest.map_or_else(Default::default, |(what, list)| (what, list.len()));
+        Err(format!(
+            "its {MANIFEST_FILE} would have {bytes} bytes, but the limit is {MANIFEST_BYTES_MAX}; its longest list has the {count} \
+             {what}, so train the model with fewer of those, or with shorter names"
+        ))
+    }
+
     /// Takes the positive class and the threshold that the author asks for.
     fn take_decision(&mut self, start: &Start) -> Result<(), String> {
         if start.positive.is_none() && start.threshold.is_none() {
@@ -294,7 +318,8 @@ fn finish(
     folder: PathBuf,
     mut draft: Draft,
 ) -> Result<Started, PackageError> {
-    draft.take_decision(start).map_err(|detail| PackageError::File {
+    let checked = draft.check_size().and_then(|()| draft.take_decision(start));
+    checked.map_err(|detail| PackageError::File {
         path: start.from.clone(),
         detail,
     })?;
