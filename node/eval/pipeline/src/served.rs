@@ -532,4 +532,10 @@ mod tests {
         let labels: Value = serde_json::from_str(labels.get()).unwrap();
         assert_eq!([&labels[0]["score"], &labels[1]["score"]], [0.5, 0.5]);
     }
+
+    #[test]
+    fn a_curl_command_has_no_character_that_a_terminal_obeys() {
+        let command = curl("http://server", &serde_json::json!(["a\u{9b}31m'"]));
+        assert!(command.contains(r#"-d '["a\u009b31m'\''"]'"#), "{command}");
+    }
 }

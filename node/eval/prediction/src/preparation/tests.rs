@@ -1,4 +1,4 @@
-//! How texts are divided into requests.
+//! How texts and rows are divided into requests.
 
 use std::collections::BTreeMap;
 
@@ -71,6 +71,15 @@ fn short_texts_count_as_padded_to_the_longest() {
     texts[10] = "x".repeat(4096);
     let [found, _] = rows(&model(&["text"], "[-1]"), DataKind::Texts, &texts);
     assert_eq!(found, [10, 4, 26]);
+}
+
+#[test]
+fn many_encoded_categories_make_requests_smaller() {
+    let mut signature = model(&["job", "city"], "[-1]");
+    let cities = (0..20_000).map(|code| format!("city{code}")).collect();
+    signature.strings.encoded.insert(("city".to_owned(), 0), cities);
+    let [found, _] = rows(&signature, DataKind::Table, &vec!["city7".to_owned(); 1_000]);
+    assert_eq!(found, [419, 419, 162]);
 }
 
 #[test]

@@ -43,6 +43,32 @@ async fn a_folder_is_started_in_place_and_says_what_is_open() {
     assert!(matches!(again, PackageError::Exists { .. }), "{again}");
 }
 
+#[test]
+fn a_manifest_above_the_limit_is_refused_with_its_longest_list() {
+    let with_products = |count: usize| {
+        let codes = (0..count).map(|code| format!("sku{code:06}")).collect();
+        let input = Input {
+            name: "x".to_owned(),
+            datatype: "FP32".to_owned(),
+            shape: vec![-1, 1],
+            columns: vec!["product".to_owned()],
+            categories: [("product".to_owned(), codes)].into(),
+            picture: None,
+        };
+        let draft = Draft {
+            inputs: vec![input],
+            ..Draft::default()
+        };
+        draft.check_size()
+    };
+    assert_eq!(with_products(19_000), Ok(()));
+    let refusal = with_products(30_000).unwrap_err();
+    assert!(
+        refusal.contains("30000 categories of column 'product'"),
+        "{refusal}"
+    );
+}
+
 #[tokio::test]
 async fn a_card_that_is_there_is_checked_and_kept() {
     let dir = tempfile::tempdir().unwrap();
