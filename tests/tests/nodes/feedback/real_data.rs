@@ -154,7 +154,7 @@ fn a_minilm_head_fails_on_an_intent_that_its_training_lacked_and_is_improved() -
         network.ask(OPERATOR, line)?;
     }
     // The default record limit depends on the speed of this machine. Three companies that share its cores overrun their noisy send
-    // times and wait for the worst case, which the text limit shortens, in the campaign too. It truncates 7% of the texts.
+    // times, which the text limit shortens, in the campaign too. It truncates 7% of the texts.
     let options = "--epsilon 4 --records-max 3000 --text-bytes-max 128";
     let found = findings(&network, "intents", options, "category")?;
     let first = text(&found, "/0/condition")?;

@@ -239,11 +239,10 @@ impl Contributor {
         } = measured;
         let noisy = self.undrawn.remove(&batch).and_then(|time| {
             let duration_ms = time.draw(workload?, &mut ChaCha20Rng::from_seed(ctx.random::<32>()))?;
-            let shortened = contribution.schedule.shortened(ctx.now, duration_ms);
-            if shortened.is_none() {
-                detail.push_str("scoring was slower than in its trial, probably because of other load, so the send time is the worst case");
+            if ctx.now > contribution.schedule.from_ms.saturating_add(duration_ms) {
+                detail.push_str("scoring was slower than in its trial, probably because of other load, so the report leaves later");
             }
-            shortened
+            contribution.schedule.shortened(ctx.now, duration_ms)
         });
         let charged = Contribution {
             state: State::Charged { values },

@@ -54,24 +54,29 @@ impl Schedule {
         })
     }
 
-    /// The plan with a noisy duration, unless that has passed already.
+    /// The plan with a noisy duration, once the work is done. `None` if that or its doubling is longer than the worst case.
     pub(super) fn shortened(self, now: u64, duration_ms: u64) -> Option<Self> {
-        let leaves_at_ms = self.from_ms.saturating_add(duration_ms);
-        (now <= leaves_at_ms).then_some(Self { leaves_at_ms, ..self })
+        let leaves_at_ms = self.doubled_until(now, duration_ms);
+        (leaves_at_ms <= self.leaves_at_ms).then_some(Self { leaves_at_ms, ..self })
     }
 
-    /// The same plan, once the work is done. Where this machine was slower than planned, the time doubles until it is
-    /// enough, so that little can be read from it.
+    /// The same plan, once the work is done.
     pub(super) fn done(self, now: u64, task: &Task) -> Self {
-        let mut planned = self.leaves_at_ms.saturating_sub(self.from_ms).max(1);
-        while self.from_ms.saturating_add(planned) < now {
-            planned = planned.saturating_mul(2);
-        }
-        let leaves_at_ms = self.from_ms.saturating_add(planned).min(latest(task));
+        let planned_ms = self.leaves_at_ms.saturating_sub(self.from_ms);
+        let leaves_at_ms = self.doubled_until(now, planned_ms).min(latest(task));
         Self {
             leaves_at_ms: leaves_at_ms.max(self.leaves_at_ms),
             ..self
         }
+    }
+
+    /// When a duration ends. If this machine was slower, it doubles until it is enough, so that little can be read from it.
+    fn doubled_until(self, now: u64, duration_ms: u64) -> u64 {
+        let mut duration_ms = duration_ms.max(1);
+        while self.from_ms.saturating_add(duration_ms) < now {
+            duration_ms = duration_ms.saturating_mul(2);
+        }
+        self.from_ms.saturating_add(duration_ms)
     }
 }
 
@@ -122,6 +127,16 @@ mod tests {
         assert_eq!([15_001, 20_000].map(left), [20_000; 2]);
         assert_eq!(left(20_001), 30_000);
         assert_eq!(left(95_500), latest(&task));
+    }
+
+    #[test]
+    fn an_overrun_doubles_a_noisy_time_up_to_the_worst_case() {
+        let plan = Schedule::new(10_000, 5_000, &window(100_000)).unwrap();
+        let left = |done| plan.shortened(done, 1_000).map(|own| own.leaves_at_ms);
+        assert_eq!([10_001, 11_000].map(left), [Some(11_000); 2]);
+        assert_eq!([11_001, 12_000].map(left), [Some(12_000); 2]);
+        assert_eq!([12_001, 14_000].map(left), [Some(14_000); 2]);
+        assert_eq!([14_001, 16_000].map(left), [None; 2]);
     }
 
     #[test]

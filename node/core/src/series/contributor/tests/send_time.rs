@@ -137,7 +137,7 @@ fn work_that_its_sum_does_not_account_for_waits_for_the_worst_case() {
         |taking| taking.workload = None,
         |taking| taking.result = Err("the disk is gone".into()),
         |taking| taking.plan.unit_ms += 1,
-        |taking| taking.work_ms = 15_000,
+        |taking| taking.work_ms = SIZED_PLAN.worst_ms - 100,
         |taking| {
             taking.sends(SCORING_MS);
             taking.restart();
@@ -152,12 +152,15 @@ fn work_that_its_sum_does_not_account_for_waits_for_the_worst_case() {
 }
 
 #[test]
-fn the_owner_is_told_if_slow_scoring_has_missed_the_noisy_time() {
-    for (work_ms, is_told) in [(0, false), (15_000, true)] {
+fn slow_scoring_doubles_the_noisy_time_and_the_owner_is_told() {
+    // The noisy time is about 9.4 s.
+    for (work_ms, expected_ms, is_told) in [(0, 8_000..11_000, false), (12_000, 16_000..22_000, true)] {
         let mut taking = Taking::by_size();
         taking.work_ms = work_ms;
-        taking.duration_ms();
-        assert_eq!(taking.contribution().detail.contains("worst case"), is_told);
+        let duration_ms = taking.duration_ms();
+        assert!(expected_ms.contains(&duration_ms), "{duration_ms}");
+        assert_eq!(taking.contribution().detail.contains("other load"), is_told);
+        assert_eq!(taking.spent(), taking.whole_cost());
     }
 }
 
