@@ -150,7 +150,10 @@ mod tests {
             crate::ONNX_RUNTIME_PYTHON_314
         );
         assert!(ONNX_TOOLS.lock.contains(&newer));
-        assert!(pinned.contains(&format!("onnxruntime-{}", crate::ONNX_RUNTIME)));
+        // Every runner must load what the tools write.
+        let runner = include_str!("../../../runtime/runners/onnx/src/library.rs");
+        let minor = crate::ONNX_RUNTIME.split('.').nth(1).unwrap();
+        assert!(runner.contains(&format!("const MINOR_MIN: u32 = {minor};")));
         assert!(pinned.contains(&format!("torch=={}", version(&TORCH_EXPORT, "torch"))));
     }
 }
