@@ -609,7 +609,9 @@ fn only_what_the_changelog_lists_is_gone_from_the_released_interface() -> Result
     ensure!(is_as_listed && !printed.is_empty(), "{output:?}");
 
     let changelog = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../CHANGELOG.md"))?;
-    let (unreleased, _) = changelog.split_once("\n## 0.6.0").context("no version 0.6.0")?;
+    let (unreleased, _) = changelog
+        .split_once("\n## Earlier versions")
+        .context("no earlier versions")?;
     for (_, name) in REMOVED {
         ensure!(unreleased.contains(name), "the changelog does not list {name}");
     }
