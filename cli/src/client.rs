@@ -357,15 +357,20 @@ impl Client {
 /// The refusal of a request, with the innermost field that makes up most of it.
 fn too_large(json: &[u8], limit: usize) -> Failure {
     let request = serde_json::from_slice(json).unwrap_or(Value::Null);
-    let (mut value, mut field) = (&request, "input");
+    let (mut value, mut path) = (&request, Vec::new());
     let is_most = |(_, inner): &(&String, &Value)| 2 * inner.to_string().len() > json.len();
     while let Some((name, inner)) = value.as_object().and_then(|fields| fields.iter().find(is_most)) {
-        (value, field) = (inner, name);
+        value = inner;
+        path.push(name.as_str());
     }
+    let part = match path.as_slice() {
+        [.., "mapping", "labels"] | [.., "label_map"] => "the label map".to_owned(),
+        [.., field] => format!("'{}'", crate::text::plain(field)),
+        [] => "it".to_owned(),
+    };
     Failure::usage(format!(
-        "the request has {} bytes, but a node accepts at most {limit}; use a smaller {}",
-        json.len(),
-        crate::text::plain(&field.replace('_', " "))
+        "the request has {} bytes, but a node accepts at most {limit}; make {part} smaller",
+        json.len()
     ))
 }
 
@@ -440,10 +445,10 @@ mod tests {
     fn a_request_above_the_limit_is_not_sent_and_its_largest_field_is_named() {
         let (client, requests) = mock(200, "{}".to_owned());
         let map = Value::from_iter((0..100_000).map(|code| (format!("article{code}"), "yes")));
-        let body = serde_json::json!({ "name": "rows", "options": { "label_map": map } });
+        let body = serde_json::json!({ "name": "rows", "mapping": { "labels": map } });
         let error = client.post_bytes("datasets", &body).unwrap_err().to_string();
         assert!(
-            error.contains("at most 1048576; use a smaller label map"),
+            error.contains("at most 1048576; make the label map smaller"),
             "{error}"
         );
         assert!(requests.try_recv().is_err());
