@@ -158,7 +158,8 @@ impl Prepared<'_> {
         };
         candidates.compare(&scored, &mut report)?;
         report.evidence = written.evidence;
-        (report.recommended, report.reason) = comparison::recommend(&report.scores, written.is_better());
+        let is_better = comparison::is_convincing(written, records.len());
+        (report.recommended, report.reason) = comparison::recommend(&report.scores, scored.len(), is_better);
         report.warnings.extend(self.absent_classes(&records));
         self.add_caveats(&mut report);
         if let Some(directory) = directory {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use fieldmark_fl::head::anchored::Truth;
+use fieldmark_fl::head::anchored::{Refitted, Truth};
 use fieldmark_fl::registry::{
     ACCURACY, AUROC, BALANCED_ACCURACY, Definition, Kind, LOG_LOSS, MAE, Needs, Observation, RMSE, Setting,
     Tally,
@@ -19,6 +19,12 @@ use super::part::{Fitted, Part, logits};
 use super::records::Record;
 use crate::training::invalid;
 use crate::training::metric::Metric;
+
+/// A refit on this many records needs one more standard error of gain, and one on twice as many half of one. Few records often lack
+/// the rare large losses of an overconfident fit, and a needless refit on them is much worse than its parent.
+const FEW_RECORDS: f64 = 100.0;
+/// For the same reason, fewer held-out records than this do not decide alone.
+const HELD_OUT_MIN: usize = 50;
 
 const PARENT: &str = "parent";
 const VERSION: &str = "version";
@@ -225,9 +231,18 @@ fn target<'a>(record: &Record, classes: &'a [String]) -> Target<'a> {
     }
 }
 
+/// Whether cross-validation on so many `records` shows that a refit is better.
+pub(super) fn is_convincing<M>(refitted: &Refitted<M>, records: usize) -> bool {
+    let discounted = Refitted {
+        model: (),
+        evidence: refitted.evidence - FEW_RECORDS / records as f64,
+    };
+    discounted.is_better()
+}
+
 /// The model to use, and why. A few held-out records rarely show a gain, so it also counts if cross-validation on all records finds that
 /// the refit `is_better`. Without either, the model stays as it is.
-pub(super) fn recommend(scores: &Scores, is_better: bool) -> (&'static str, String) {
+pub(super) fn recommend(scores: &Scores, held_out: usize, is_better: bool) -> (&'static str, String) {
     let has = |name: &str| scores.models.iter().any(|(own, _)| *own == name);
     let beats = |winner: &str, loser: &str| {
         let mut significant = scores.differences.iter().filter(|pair| pair.is_significant);
@@ -237,7 +252,7 @@ pub(super) fn recommend(scores: &Scores, is_better: bool) -> (&'static str, Stri
         })
     };
     let given = if has(VERSION) { VERSION } else { PARENT };
-    let (mut best, mut reason) = if beats(REFITTED, given) {
+    let (mut best, mut reason) = if beats(REFITTED, given) && (is_better || held_out >= HELD_OUT_MIN) {
         (
             REFITTED,
             format!("it is significantly better than '{given}' on the held-out records"),
@@ -246,6 +261,12 @@ pub(super) fn recommend(scores: &Scores, is_better: bool) -> (&'static str, Stri
         (
             REFITTED,
             format!("it is better than '{given}' in cross-validation on your records"),
+        )
+    } else if beats(REFITTED, given) {
+        (
+            given,
+            "the held-out records are too few to show a gain that cross-validation does not confirm"
+                .to_owned(),
         )
     } else {
         (given, "your records show no gain from refitting".to_owned())
@@ -274,8 +295,17 @@ mod tests {
     use super::super::super::Compared;
     use super::*;
 
-    /// The recommendation if these differences are significant.
     fn recommended(
+        models: &[&'static str],
+        gains: &[([&'static str; 2], f64)],
+        is_better: bool,
+    ) -> &'static str {
+        recommended_on(HELD_OUT_MIN, models, gains, is_better)
+    }
+
+    /// The recommendation if these differences are significant.
+    fn recommended_on(
+        held_out: usize,
         models: &[&'static str],
         gains: &[([&'static str; 2], f64)],
         is_better: bool,
@@ -294,7 +324,7 @@ mod tests {
             differences: gains.iter().map(compared).collect(),
             ..Scores::default()
         };
-        recommend(&scores, is_better).0
+        recommend(&scores, held_out, is_better).0
     }
 
     #[test]
@@ -304,6 +334,18 @@ mod tests {
         assert_eq!(recommended(&models, &[], true), REFITTED);
         assert_eq!(recommended(&models, &[(pair, 1.0)], false), REFITTED);
         assert_eq!(recommended(&models, &[(pair, -1.0)], true), PARENT);
+    }
+
+    #[test]
+    fn few_records_need_more_evidence() {
+        let refitted = Refitted {
+            model: (),
+            evidence: 2.0,
+        };
+        assert!(!is_convincing(&refitted, 100) && is_convincing(&refitted, 1_000));
+        let (models, gain) = ([PARENT, REFITTED], [([REFITTED, PARENT], 1.0)]);
+        assert_eq!(recommended_on(24, &models, &gain, false), PARENT);
+        assert_eq!(recommended_on(24, &models, &gain, true), REFITTED);
     }
 
     #[test]
