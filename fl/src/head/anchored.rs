@@ -43,8 +43,8 @@ pub struct Row<'a> {
 pub struct Refitted<M> {
     /// Its parameters.
     pub model: M,
-    /// By how many standard errors its cross-validated log-loss or absolute error is below that of the model that was refitted. The
-    /// same folds tuned it, so this is slightly optimistic.
+    /// By how many standard errors its cross-validated log-loss or absolute error is below that of the model that was refitted, less an
+    /// allowance for few rows. The same folds tuned it, so this is slightly optimistic.
     pub evidence: f64,
 }
 

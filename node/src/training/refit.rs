@@ -5,6 +5,7 @@
 mod head;
 mod own;
 pub mod published;
+mod recommendation;
 mod scores;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use super::{invalid, table};
 
 pub use head::HeadRelease;
 pub use own::{OwnModel, cannot_average};
+pub use recommendation::Recommendation;
 pub use scores::{Compared, MODELS, Scores};
 
 /// Fewest usable training records, and held-out records.

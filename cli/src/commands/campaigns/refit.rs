@@ -128,7 +128,7 @@ fn print(
     } = outcome;
     notes.iter().for_each(|note| out.warning(note));
     let (dataset, other) = (&request.dataset.name, request.score_on.map(|other| &other.name));
-    let (recommended, advice) = scores::recommendation(scores).unzip();
+    let (recommended, advice) = scores.against_own().unzip();
     let conclusion = scores::conclusion(outcome);
     let value = json!({
         "campaign": summary.id, "name": summary.name, "dataset": dataset, "scored_on": other, "metric": scores.metric.key(),
@@ -156,7 +156,7 @@ fn print(
             other.map_or("held-out records".to_owned(), |other| format!("records of '{other}'")),
             scores::tables(scores),
             advice.map(|advice| format!("\n{advice}{caveat}{offer}")).unwrap_or_default(),
-            next_step(request.directory, true)
+            next_step(request.directory, recommended.is_none_or(|name| name == written))
         )
     })
 }

@@ -59,11 +59,11 @@ pub(in crate::commands) fn tables(models: &Scores) -> String {
     header.extend(models.others.iter().map(|(metric, _)| metric.name()));
     header.push("description");
     let difference = |pair: &Compared| {
-        let verdict = match pair.gain.value > 0.0 {
-            _ if models.has_few_events => "too few records of a class",
-            _ if !pair.is_significant => "no significant difference",
-            true => "significantly better",
-            false => "significantly worse",
+        let verdict = match models.too_few {
+            Some(cause) => cause,
+            None if pair.is_gain() => "significantly better",
+            None if pair.is_significant => "significantly worse",
+            None => "no significant difference",
         };
         vec![
             pair.models.join(" − "),
@@ -96,32 +96,13 @@ pub(in crate::commands) fn conclusion(outcome: &Outcome) -> &'static str {
         Some(_) => {
             "You did not gain from the campaign: the refitted model is significantly worse than training alone."
         }
+        None if outcome.scores.too_few.is_some() => {
+            "There are too few records to compare the refitted model with training alone; add more, or use --score-on."
+        }
         None => {
             "On your records, there is no significant difference between the refitted model and training alone."
         }
     }
-}
-
-/// The model to use, and why: the best of those that are significantly better than the company's own, or else its own.
-pub(in crate::commands) fn recommendation(models: &Scores) -> Option<(&'static str, String)> {
-    let rank = |pair: &Compared| pair.is_significant && pair.gain.value > 0.0;
-    let rivals = models.differences.iter().filter(|pair| pair.models[1] == "own");
-    let best = rivals.max_by(|a, b| rank(a).cmp(&rank(b)).then(a.gain.value.total_cmp(&b.gain.value)))?;
-    let [name, own] = best.models;
-    Some(match (rank(best), best.gain.value > 0.0) {
-        (true, _) => (
-            name,
-            format!("Use '{name}': it is significantly better than your own model."),
-        ),
-        (_, true) => (
-            own,
-            format!("Keep your own model for now: '{name}' scores better, but not significantly."),
-        ),
-        _ => (
-            own,
-            "Keep your own model: nothing from the campaign scores better on these records.".to_owned(),
-        ),
-    })
 }
 
 /// The first score minus the second, in the metric's unit.
@@ -180,19 +161,5 @@ mod tests {
         assert!(conclusion(&outcome).starts_with("You did not gain"));
         outcome.ignores_joint = true;
         assert!(conclusion(&outcome).ends_with("the one trained alone."));
-    }
-
-    #[test]
-    fn only_a_significant_gain_replaces_the_own_model() {
-        let mut models = Scores::default();
-        assert_eq!(recommendation(&models), None);
-        for (name, gain, margin, expected) in [
-            ("joint", -2.0, 1.0, "own"),
-            ("refitted", 3.0, 4.0, "own"),
-            ("average", 2.0, 1.0, "average"),
-        ] {
-            models.differences.push(pair([name, "own"], gain, margin));
-            assert_eq!(recommendation(&models).unwrap().0, expected);
-        }
     }
 }

@@ -12,6 +12,9 @@ use crate::head::model::LOGIT_RANGE;
 use crate::splitmix::mixed;
 
 pub(super) const FOLDS: usize = 4;
+/// A refit on this many rows needs one more standard error of gain, and one on twice as many half of one. Few rows often lack the
+/// rare large losses of an overconfident fit, and a needless refit on them is much worse than its parent.
+const FEW_ROWS: f64 = 100.0;
 
 /// The rows that train, and those that validate.
 pub(super) struct Fold {
@@ -129,13 +132,13 @@ impl<'a> Problem<'a> {
         })
     }
 
-    /// The z statistic of the rows' gains, which are summed by unit.
+    /// The z statistic of the rows' gains, which are summed by unit, less the allowance for few rows.
     pub(super) fn evidence(&self, gains: impl IntoIterator<Item = (usize, f64)>) -> f64 {
         let mut sums = BTreeMap::<u64, f64>::new();
         for (row, gain) in gains {
             *sums.entry(self.rows[row].unit).or_default() += gain;
         }
-        evidence(&Vec::from_iter(sums.into_values()))
+        evidence(&Vec::from_iter(sums.into_values())) - FEW_ROWS / self.rows.len() as f64
     }
 }
 

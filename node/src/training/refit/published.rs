@@ -48,7 +48,7 @@ pub struct Report {
     pub held_out: usize,
     /// Of `parent`, `version`, `refitted` and `own`, as far as they exist.
     pub scores: Scores,
-    /// The z statistic of the refit's cross-validated gain over the model.
+    /// The z statistic of the refit's cross-validated gain over the model, less the allowance for few records.
     pub evidence: f64,
     /// The name of the model to use, among those of `scores`.
     pub recommended: &'static str,
@@ -158,8 +158,7 @@ impl Prepared<'_> {
         };
         candidates.compare(&scored, &mut report)?;
         report.evidence = written.evidence;
-        let is_better = comparison::is_convincing(written, records.len());
-        (report.recommended, report.reason) = comparison::recommend(&report.scores, scored.len(), is_better);
+        (report.recommended, report.reason) = report.scores.recommend(written.is_better());
         report.warnings.extend(self.absent_classes(&records));
         self.add_caveats(&mut report);
         if let Some(directory) = directory {

@@ -24,7 +24,9 @@ pub const MODELS: [(&str, &str); 6] = [
 /// The compared models, by index.
 const PAIRS: [(usize, usize); 7] = [(3, 1), (2, 1), (2, 0), (2, 4), (3, 4), (5, 4), (5, 2)];
 /// With fewer positive or negative records, the intervals' normal approximation is too narrow.
-pub(super) const EVENTS_MIN: usize = 10;
+const EVENTS_MIN: usize = 10;
+/// It is also too narrow for fewer records than this, which often lack the rare large losses of an overconfident fit.
+const SCORED_MIN: usize = 50;
 
 /// The models on the scored records.
 #[derive(Debug, Default)]
@@ -41,8 +43,8 @@ pub struct Scores {
     pub others: Vec<(Metric, Vec<Option<Estimate>>)>,
     /// Among [`MODELS`], the first is refitted minus alone.
     pub differences: Vec<Compared>,
-    /// Whether too few records are positive, or negative, to call any difference significant.
-    pub has_few_events: bool,
+    /// The lack of records for which no difference is called significant, if any.
+    pub too_few: Option<&'static str>,
 }
 
 /// A paired comparison.
@@ -56,6 +58,26 @@ pub struct Compared {
     pub is_significant: bool,
 }
 
+impl Compared {
+    /// Whether the first model is significantly better.
+    #[must_use]
+    pub fn is_gain(&self) -> bool {
+        self.is_significant && self.gain.value > 0.0
+    }
+}
+
+/// What so many `scored` records lack for a significant difference, given the number of `positives` if there is a positive class.
+pub(super) fn too_few_to_compare(scored: usize, positives: Option<usize>) -> Option<&'static str> {
+    if has_few_events(scored, positives) {
+        return Some("too few records of a class");
+    }
+    (scored < SCORED_MIN).then_some("too few records")
+}
+
+fn has_few_events(scored: usize, positives: Option<usize>) -> bool {
+    positives.is_some_and(|count| count.min(scored - count) < EVENTS_MIN)
+}
+
 impl Scores {
     /// Sets the scores of its models, and the differences of these pairs; `None` if a score is undefined.
     pub(super) fn fill(&mut self, compared: &Comparison, pairs: &[(usize, usize)]) -> Option<()> {
@@ -66,7 +88,7 @@ impl Scores {
             Some(Compared {
                 models: [self.models.get(first)?.0, self.models.get(second)?.0],
                 gain: compared.difference(first, second)?.estimate,
-                is_significant: !widened.is_open() && !self.has_few_events,
+                is_significant: !widened.is_open() && self.too_few.is_none(),
             })
         }));
         Some(())
@@ -146,21 +168,20 @@ impl Outcome {
             }
         }
         let positive = scoring.setting.positive.map(usize::from);
-        let few = positive.and_then(|class| {
-            let count = self.classes.get(&class).map_or(0, |(_, scored)| *scored);
-            let text = format!(
-                "{count} of the {} scored records are {}",
-                self.held_out,
-                listed(classes.get(class))
-            );
-            (count.min(self.held_out - count) < EVENTS_MIN).then_some(text)
+        let positives = positive.map(|class| self.classes.get(&class).map_or(0, |(_, scored)| *scored));
+        let few = positive
+            .zip(positives)
+            .filter(|_| has_few_events(self.held_out, positives));
+        let few = few.map(|(class, count)| {
+            let class = listed(classes.get(class));
+            format!("{count} of the {} scored records are {class}", self.held_out)
         });
         let (compared, fix) = (tally.compare(metric), "add more records, or use --score-on");
         let described = MODELS.iter().take(models);
         self.scores.models = described
             .map(|(name, about)| (*name, (*about).to_owned()))
             .collect();
-        self.scores.has_few_events = few.is_some();
+        self.scores.too_few = too_few_to_compare(self.held_out, positives);
         let pairs = Vec::from_iter(PAIRS.into_iter().filter(|pair| pair.0.max(pair.1) < models));
         self.scores.fill(&compared, &pairs).ok_or_else(|| {
             let cause = few
@@ -242,6 +263,16 @@ mod tests {
             assert!(outcome.notes.last().unwrap().starts_with(note), "{outcome:?}");
             assert!(outcome.scores.differences.iter().all(|pair| !pair.is_significant));
         }
+    }
+
+    #[test]
+    fn fewer_than_fifty_records_show_no_significant_difference() {
+        assert_eq!(too_few_to_compare(49, Some(20)), Some("too few records"));
+        assert_eq!(
+            too_few_to_compare(50, Some(41)),
+            Some("too few records of a class")
+        );
+        assert_eq!(too_few_to_compare(50, None), None);
     }
 
     #[test]

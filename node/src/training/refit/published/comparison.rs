@@ -1,10 +1,10 @@
-//! Compares a refitted model with its parent, a campaign's version and the company's own model, and recommends one.
+//! Compares a refitted model with its parent, a campaign's version and the company's own model.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use fieldmark_fl::head::anchored::{Refitted, Truth};
+use fieldmark_fl::head::anchored::Truth;
 use fieldmark_fl::registry::{
     ACCURACY, AUROC, BALANCED_ACCURACY, Definition, Kind, LOG_LOSS, MAE, Needs, Observation, RMSE, Setting,
     Tally,
@@ -13,23 +13,14 @@ use fieldmark_pipeline::{BoundModels, Fit, Selection, Wanted};
 use fieldmark_prediction::{Classification, Decoder, Prediction};
 use fieldmark_scorers::Target;
 
-use super::super::scores::{EVENTS_MIN, Scores};
+use super::super::recommendation::{OWN, PARENT, REFITTED, VERSION};
+use super::super::scores::{Scores, too_few_to_compare};
 use super::Report;
 use super::part::{Fitted, Part, logits};
 use super::records::Record;
 use crate::training::invalid;
 use crate::training::metric::Metric;
 
-/// A refit on this many records needs one more standard error of gain, and one on twice as many half of one. Few records often lack
-/// the rare large losses of an overconfident fit, and a needless refit on them is much worse than its parent.
-const FEW_RECORDS: f64 = 100.0;
-/// For the same reason, fewer held-out records than this do not decide alone.
-const HELD_OUT_MIN: usize = 50;
-
-const PARENT: &str = "parent";
-const VERSION: &str = "version";
-const REFITTED: &str = "refitted";
-const OWN: &str = "own";
 /// The pairs that are compared, if both models exist.
 const PAIRS: [[&str; 2]; 6] = [
     [REFITTED, VERSION],
@@ -88,7 +79,7 @@ impl Candidates<'_> {
             metric: *metric,
             label: metric.name().to_owned(),
             models: Vec::from_iter(models.iter().map(|model| (model.name, model.description.clone()))),
-            has_few_events: classes == 2 && positives.min(records.len() - positives) < EVENTS_MIN,
+            too_few: too_few_to_compare(records.len(), (classes == 2).then_some(positives)),
             ..Scores::default()
         };
         scores.fill(&tally.compare(first), &pairs).ok_or_else(|| {
@@ -228,133 +219,5 @@ fn target<'a>(record: &Record, classes: &'a [String]) -> Target<'a> {
     match record.truth {
         Truth::Value(value) => Target::Value(value),
         Truth::Classes(_) => Target::Text(classes.get(record.class).map_or("", String::as_str)),
-    }
-}
-
-/// Whether cross-validation on so many `records` shows that a refit is better.
-pub(super) fn is_convincing<M>(refitted: &Refitted<M>, records: usize) -> bool {
-    let discounted = Refitted {
-        model: (),
-        evidence: refitted.evidence - FEW_RECORDS / records as f64,
-    };
-    discounted.is_better()
-}
-
-/// The model to use, and why. A few held-out records rarely show a gain, so it also counts if cross-validation on all records finds that
-/// the refit `is_better`. Without either, the model stays as it is.
-pub(super) fn recommend(scores: &Scores, held_out: usize, is_better: bool) -> (&'static str, String) {
-    let has = |name: &str| scores.models.iter().any(|(own, _)| *own == name);
-    let beats = |winner: &str, loser: &str| {
-        let mut significant = scores.differences.iter().filter(|pair| pair.is_significant);
-        significant.any(|pair| match pair.gain.value > 0.0 {
-            true => pair.models == [winner, loser],
-            false => pair.models == [loser, winner],
-        })
-    };
-    let given = if has(VERSION) { VERSION } else { PARENT };
-    let (mut best, mut reason) = if beats(REFITTED, given) && (is_better || held_out >= HELD_OUT_MIN) {
-        (
-            REFITTED,
-            format!("it is significantly better than '{given}' on the held-out records"),
-        )
-    } else if is_better && !beats(given, REFITTED) {
-        (
-            REFITTED,
-            format!("it is better than '{given}' in cross-validation on your records"),
-        )
-    } else if beats(REFITTED, given) {
-        (
-            given,
-            "the held-out records are too few to show a gain that cross-validation does not confirm"
-                .to_owned(),
-        )
-    } else {
-        (given, "your records show no gain from refitting".to_owned())
-    };
-    if beats(PARENT, best) {
-        (best, reason) = (
-            PARENT,
-            format!("it is significantly better than '{best}' on the held-out records"),
-        );
-    }
-    if has(OWN) && beats(best, OWN) {
-        reason += ", and it is significantly better than your own model";
-    } else if has(OWN) {
-        (best, reason) = (
-            OWN,
-            format!("'{best}' is not significantly better on the held-out records"),
-        );
-    }
-    (best, format!("Use '{best}': {reason}."))
-}
-
-#[cfg(test)]
-mod tests {
-    use fieldmark_fl::paired::Estimate;
-
-    use super::super::super::Compared;
-    use super::*;
-
-    fn recommended(
-        models: &[&'static str],
-        gains: &[([&'static str; 2], f64)],
-        is_better: bool,
-    ) -> &'static str {
-        recommended_on(HELD_OUT_MIN, models, gains, is_better)
-    }
-
-    /// The recommendation if these differences are significant.
-    fn recommended_on(
-        held_out: usize,
-        models: &[&'static str],
-        gains: &[([&'static str; 2], f64)],
-        is_better: bool,
-    ) -> &'static str {
-        let compared = |&(models, value): &([&'static str; 2], f64)| Compared {
-            models,
-            gain: Estimate {
-                value,
-                low: value,
-                high: value,
-            },
-            is_significant: true,
-        };
-        let scores = Scores {
-            models: models.iter().map(|name| (*name, String::new())).collect(),
-            differences: gains.iter().map(compared).collect(),
-            ..Scores::default()
-        };
-        recommend(&scores, held_out, is_better).0
-    }
-
-    #[test]
-    fn a_refit_is_recommended_only_with_evidence_that_the_held_out_records_do_not_contradict() {
-        let (models, pair) = ([PARENT, REFITTED], [REFITTED, PARENT]);
-        assert_eq!(recommended(&models, &[], false), PARENT);
-        assert_eq!(recommended(&models, &[], true), REFITTED);
-        assert_eq!(recommended(&models, &[(pair, 1.0)], false), REFITTED);
-        assert_eq!(recommended(&models, &[(pair, -1.0)], true), PARENT);
-    }
-
-    #[test]
-    fn few_records_need_more_evidence() {
-        let refitted = Refitted {
-            model: (),
-            evidence: 2.0,
-        };
-        assert!(!is_convincing(&refitted, 100) && is_convincing(&refitted, 1_000));
-        let (models, gain) = ([PARENT, REFITTED], [([REFITTED, PARENT], 1.0)]);
-        assert_eq!(recommended_on(24, &models, &gain, false), PARENT);
-        assert_eq!(recommended_on(24, &models, &gain, true), REFITTED);
-    }
-
-    #[test]
-    fn a_version_yields_to_a_better_parent_and_an_own_model_only_to_a_better_one() {
-        let models = [PARENT, VERSION, REFITTED];
-        assert_eq!(recommended(&models, &[], false), VERSION);
-        assert_eq!(recommended(&models, &[([VERSION, PARENT], -1.0)], false), PARENT);
-        let models = [PARENT, REFITTED, OWN];
-        assert_eq!(recommended(&models, &[], true), OWN);
-        assert_eq!(recommended(&models, &[([REFITTED, OWN], 1.0)], true), REFITTED);
     }
 }
