@@ -118,7 +118,7 @@ impl Job<'_> {
         if let Some(directory) = &directory {
             let is_recommended = report.recommended == "refitted";
             add_field(&mut value, "package", absolute(directory)?.to_string_lossy());
-            text += &format!("\n{}\n\n{}", report.reason, next_step(directory, is_recommended));
+            text += &format!("\n\n{}", next_step(directory, is_recommended));
             if is_recommended
                 && matches!(destination, Destination::Default)
                 && !directory.to_string_lossy().ends_with("-refitted")
@@ -163,7 +163,12 @@ impl Job<'_> {
         );
         (
             value,
-            format!("{}\n\n{}\n", text::plain(&heading), scores::tables(models)),
+            format!(
+                "{}\n\n{}\n\n{}",
+                text::plain(&heading),
+                scores::tables(models),
+                report.reason
+            ),
         )
     }
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use fieldmark_api::campaigns::{AdditiveModel, CampaignSummary};
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_fl::table::Model;
-use fieldmark_node::training::refit::{self, HeadRelease, OwnModel, Request};
+use fieldmark_node::training::refit::{self, Compared, HeadRelease, OwnModel, Request};
 use fieldmark_protocol::RecordId;
 use serde_json::json;
 
@@ -129,6 +129,8 @@ fn print(
     notes.iter().for_each(|note| out.warning(note));
     let (dataset, other) = (&request.dataset.name, request.score_on.map(|other| &other.name));
     let (recommended, advice) = scores.against_own().unzip();
+    let loses_to_alone = scores.differences.first().is_some_and(Compared::is_loss);
+    let is_recommended = recommended.map_or(!loses_to_alone, |name| name == written);
     let conclusion = scores::conclusion(outcome);
     let value = json!({
         "campaign": summary.id, "name": summary.name, "dataset": dataset, "scored_on": other, "metric": scores.metric.key(),
@@ -156,7 +158,7 @@ fn print(
             other.map_or("held-out records".to_owned(), |other| format!("records of '{other}'")),
             scores::tables(scores),
             advice.map(|advice| format!("\n{advice}{caveat}{offer}")).unwrap_or_default(),
-            next_step(request.directory, recommended.is_none_or(|name| name == written))
+            next_step(request.directory, is_recommended)
         )
     })
 }

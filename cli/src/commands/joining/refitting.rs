@@ -45,7 +45,7 @@ impl Session<'_> {
         match job.run(self.global, Destination::Preview, self.out) {
             Ok((value, scores)) => {
                 let text = format!(
-                    "Without joining, `fieldmark refit` gives this on your data, and spends no privacy budget:\n{scores}\
+                    "Without joining, `fieldmark refit` gives this on your data, and spends no privacy budget:\n{scores}\n\
                      You can refit the campaign's version too, whether or not you take part."
                 );
                 Some((value, text))

@@ -62,7 +62,7 @@ pub(in crate::commands) fn tables(models: &Scores) -> String {
         let verdict = match models.too_few {
             Some(cause) => cause,
             None if pair.is_gain() => "significantly better",
-            None if pair.is_significant => "significantly worse",
+            None if pair.is_loss() => "significantly worse",
             None => "no significant difference",
         };
         vec![
@@ -88,7 +88,7 @@ pub(in crate::commands) fn conclusion(outcome: &Outcome) -> &'static str {
         .filter(|pair| pair.is_significant)
     {
         _ if outcome.ignores_joint => {
-            "Cross-validation on your records shows no gain from the joint model, so the refitted model is the one trained alone."
+            "Cross-validation on your records does not show a clear gain from the joint model, so the refitted model is the one trained alone."
         }
         Some(pair) if pair.gain.value > 0.0 => {
             "You gained from the campaign: the refitted model is significantly better than training alone."
@@ -97,7 +97,7 @@ pub(in crate::commands) fn conclusion(outcome: &Outcome) -> &'static str {
             "You did not gain from the campaign: the refitted model is significantly worse than training alone."
         }
         None if outcome.scores.too_few.is_some() => {
-            "There are too few records to compare the refitted model with training alone; add more, or use --score-on."
+            "The scored records are too few to compare the refitted model with training alone."
         }
         None => {
             "On your records, there is no significant difference between the refitted model and training alone."

@@ -60,10 +60,10 @@ impl Scores {
         }
         let reason = match self.too_few {
             Some(cause) => {
-                format!("there are {cause} to compare it with '{rival}'; add more, or use --score-on")
+                format!("there are {cause} to compare it with '{rival}'")
             }
             None if pair.gain.value > 0.0 => format!("'{rival}' scores better, but not significantly"),
-            None => "no other model scores better on these records".to_owned(),
+            None => format!("'{rival}' does not score better on these records"),
         };
         Some((OWN, format!("Keep your own model: {reason}.")))
     }
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn only_a_significant_gain_replaces_the_own_model() {
         for (gain, expected, reason) in [
-            (-2.0, OWN, "no other model scores better"),
+            (-2.0, OWN, "does not score better"),
             (0.5, OWN, "scores better, but not significantly"),
             (2.0, REFITTED, "significantly better than your own"),
         ] {

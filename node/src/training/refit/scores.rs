@@ -64,6 +64,12 @@ impl Compared {
     pub fn is_gain(&self) -> bool {
         self.is_significant && self.gain.value > 0.0
     }
+
+    /// Whether it is significantly worse.
+    #[must_use]
+    pub fn is_loss(&self) -> bool {
+        self.is_significant && !self.is_gain()
+    }
 }
 
 /// What so many `scored` records lack for a significant difference, given the number of `positives` if there is a positive class.
@@ -72,6 +78,13 @@ pub(super) fn too_few_to_compare(scored: usize, positives: Option<usize>) -> Opt
         return Some("too few records of a class");
     }
     (scored < SCORED_MIN).then_some("too few records")
+}
+
+/// The note that so many `scored` records are too few for a significant difference.
+pub(super) fn few_records_note(scored: usize) -> Option<String> {
+    (scored < SCORED_MIN).then(|| {
+        format!("{scored} records were scored, but a significant difference needs {SCORED_MIN}; add records, or pass more with --score-on")
+    })
 }
 
 fn has_few_events(scored: usize, positives: Option<usize>) -> bool {
@@ -196,6 +209,7 @@ impl Outcome {
             Some(class) => format!("{} ({class})", metric.title),
             None => self.scores.metric.name().to_owned(),
         };
+        self.notes.extend(few_records_note(self.held_out));
         self.notes.extend(few.map(|few| {
             format!(
                 "{few}, but a significant difference needs {EVENTS_MIN} with and without that label; {fix}"
@@ -272,7 +286,12 @@ mod tests {
             too_few_to_compare(50, Some(41)),
             Some("too few records of a class")
         );
-        assert_eq!(too_few_to_compare(50, None), None);
+        assert_eq!((too_few_to_compare(50, None), few_records_note(50)), (None, None));
+        assert!(
+            few_records_note(49)
+                .unwrap()
+                .starts_with("49 records were scored")
+        );
     }
 
     #[test]

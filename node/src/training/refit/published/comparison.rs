@@ -14,7 +14,7 @@ use fieldmark_prediction::{Classification, Decoder, Prediction};
 use fieldmark_scorers::Target;
 
 use super::super::recommendation::{OWN, PARENT, REFITTED, VERSION};
-use super::super::scores::{Scores, too_few_to_compare};
+use super::super::scores::{Scores, few_records_note, too_few_to_compare};
 use super::Report;
 use super::part::{Fitted, Part, logits};
 use super::records::Record;
@@ -103,6 +103,7 @@ impl Candidates<'_> {
             }
             scores.others.push((metric, own));
         }
+        report.notes.extend(few_records_note(records.len()));
         report.scores = scores;
         Ok(())
     }
