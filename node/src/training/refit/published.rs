@@ -144,8 +144,7 @@ impl Prepared<'_> {
 
         let spinner = host.spinner("refitting the model");
         let compared = self.part.fit(&fitted);
-        let is_whole = others.is_some() || directory.is_none();
-        let whole = (!is_whole).then(|| self.part.fit(&Vec::from_iter(&records)));
+        let whole = others.is_none().then(|| self.part.fit(&Vec::from_iter(&records)));
         spinner.finish_and_clear();
         let (compared, whole) = (compared?, whole.transpose()?);
         let written = whole.as_ref().unwrap_or(&compared);

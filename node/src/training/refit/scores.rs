@@ -27,6 +27,7 @@ const PAIRS: [(usize, usize); 7] = [(3, 1), (2, 1), (2, 0), (2, 4), (3, 4), (5, 
 const EVENTS_MIN: usize = 10;
 /// It is also too narrow for fewer records than this, which often lack the rare large losses of an overconfident fit.
 const SCORED_MIN: usize = 50;
+const MORE_RECORDS: &str = "add more records, or use `refit --score-on`";
 
 /// The models on the scored records.
 #[derive(Debug, Default)]
@@ -72,23 +73,39 @@ impl Compared {
     }
 }
 
-/// What so many `scored` records lack for a significant difference, given the number of `positives` if there is a positive class.
-pub(super) fn too_few_to_compare(scored: usize, positives: Option<usize>) -> Option<&'static str> {
-    if has_few_events(scored, positives) {
-        return Some("too few records of a class");
+/// What the scored records lack for a significant difference.
+#[derive(Debug, PartialEq)]
+pub(super) struct TooFew {
+    /// For the table of comparisons.
+    pub(super) cause: &'static str,
+    found: String,
+    needed: String,
+}
+
+impl TooFew {
+    /// `positives` has the name and the count of the positive class, if there is one.
+    pub(super) fn of(scored: usize, positives: Option<(&String, usize)>) -> Option<Self> {
+        if let Some((class, count)) = positives.filter(|(_, count)| (*count).min(scored - count) < EVENTS_MIN)
+        {
+            return Some(Self {
+                cause: "too few records of a class",
+                found: format!("{count} of the {scored} scored records are {}", listed([class])),
+                needed: format!("{EVENTS_MIN} with and without that label, and {SCORED_MIN} in all"),
+            });
+        }
+        (scored < SCORED_MIN).then(|| Self {
+            cause: "too few records",
+            found: format!("{scored} records were scored"),
+            needed: SCORED_MIN.to_string(),
+        })
     }
-    (scored < SCORED_MIN).then_some("too few records")
-}
 
-/// The note that so many `scored` records are too few for a significant difference.
-pub(super) fn few_records_note(scored: usize) -> Option<String> {
-    (scored < SCORED_MIN).then(|| {
-        format!("{scored} records were scored, but a significant difference needs {SCORED_MIN}; add records, or pass more with --score-on")
-    })
-}
-
-fn has_few_events(scored: usize, positives: Option<usize>) -> bool {
-    positives.is_some_and(|count| count.min(scored - count) < EVENTS_MIN)
+    pub(super) fn note(&self) -> String {
+        format!(
+            "{}, but a significant difference needs {}; {MORE_RECORDS}",
+            self.found, self.needed
+        )
+    }
 }
 
 impl Scores {
@@ -181,26 +198,19 @@ impl Outcome {
             }
         }
         let positive = scoring.setting.positive.map(usize::from);
-        let positives = positive.map(|class| self.classes.get(&class).map_or(0, |(_, scored)| *scored));
-        let few = positive
-            .zip(positives)
-            .filter(|_| has_few_events(self.held_out, positives));
-        let few = few.map(|(class, count)| {
-            let class = listed(classes.get(class));
-            format!("{count} of the {} scored records are {class}", self.held_out)
-        });
-        let (compared, fix) = (tally.compare(metric), "add more records, or use --score-on");
+        let count = |class: usize| self.classes.get(&class).map_or(0, |(_, scored)| *scored);
+        let positives = positive.and_then(|class| Some((classes.get(class)?, count(class))));
+        let (few, compared) = (TooFew::of(self.held_out, positives), tally.compare(metric));
         let described = MODELS.iter().take(models);
         self.scores.models = described
             .map(|(name, about)| (*name, (*about).to_owned()))
             .collect();
-        self.scores.too_few = too_few_to_compare(self.held_out, positives);
+        self.scores.too_few = few.as_ref().map(|few| few.cause);
         let pairs = Vec::from_iter(PAIRS.into_iter().filter(|pair| pair.0.max(pair.1) < models));
         self.scores.fill(&compared, &pairs).ok_or_else(|| {
-            let cause = few
-                .as_deref()
-                .unwrap_or("the scored labels or a model's predictions are all alike");
-            invalid(format!("{} is undefined: {cause}; {fix}", metric.title))
+            let alike = "the scored labels or a model's predictions are all alike";
+            let cause = few.as_ref().map_or(alike, |few| &few.found);
+            invalid(format!("{} is undefined: {cause}; {MORE_RECORDS}", metric.title))
         })?;
         self.scores.label = match positive
             .and_then(|class| classes.get(class))
@@ -209,12 +219,7 @@ impl Outcome {
             Some(class) => format!("{} ({class})", metric.title),
             None => self.scores.metric.name().to_owned(),
         };
-        self.notes.extend(few_records_note(self.held_out));
-        self.notes.extend(few.map(|few| {
-            format!(
-                "{few}, but a significant difference needs {EVENTS_MIN} with and without that label; {fix}"
-            )
-        }));
+        self.notes.extend(few.as_ref().map(TooFew::note));
         Ok(())
     }
 }
@@ -281,17 +286,19 @@ mod tests {
 
     #[test]
     fn fewer_than_fifty_records_show_no_significant_difference() {
-        assert_eq!(too_few_to_compare(49, Some(20)), Some("too few records"));
-        assert_eq!(
-            too_few_to_compare(50, Some(41)),
-            Some("too few records of a class")
-        );
-        assert_eq!((too_few_to_compare(50, None), few_records_note(50)), (None, None));
+        let class = &"yes".to_owned();
+        let note = |scored, count| TooFew::of(scored, Some((class, count))).map(|few| few.note());
         assert!(
-            few_records_note(49)
+            note(49, 20)
                 .unwrap()
-                .starts_with("49 records were scored")
+                .starts_with("49 records were scored, but a significant difference needs 50;")
         );
+        assert!(
+            note(30, 21)
+                .unwrap()
+                .contains("10 with and without that label, and 50 in all")
+        );
+        assert_eq!((note(50, 40), TooFew::of(50, None)), (None, None));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use fieldmark_prediction::{Classification, Decoder, Prediction};
 use fieldmark_scorers::Target;
 
 use super::super::recommendation::{OWN, PARENT, REFITTED, VERSION};
-use super::super::scores::{Scores, few_records_note, too_few_to_compare};
+use super::super::scores::{Scores, TooFew};
 use super::Report;
 use super::part::{Fitted, Part, logits};
 use super::records::Record;
@@ -75,11 +75,13 @@ impl Candidates<'_> {
         );
         let ((first, metric), others) = metrics.split_first().context("there is no metric")?;
         let positives = records.iter().filter(|record| record.class == 1).count();
+        let positive = fit.decoder.classes().get(1).filter(|_| classes == 2);
+        let few = TooFew::of(records.len(), positive.map(|class| (class, positives)));
         let mut scores = Scores {
             metric: *metric,
             label: metric.name().to_owned(),
             models: Vec::from_iter(models.iter().map(|model| (model.name, model.description.clone()))),
-            too_few: too_few_to_compare(records.len(), (classes == 2).then_some(positives)),
+            too_few: few.as_ref().map(|few| few.cause),
             ..Scores::default()
         };
         scores.fill(&tally.compare(first), &pairs).ok_or_else(|| {
@@ -103,7 +105,7 @@ impl Candidates<'_> {
             }
             scores.others.push((metric, own));
         }
-        report.notes.extend(few_records_note(records.len()));
+        report.notes.extend(few.as_ref().map(TooFew::note));
         report.scores = scores;
         Ok(())
     }
