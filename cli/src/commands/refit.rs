@@ -7,6 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use fieldmark_ledger::catalogue;
 use fieldmark_node::training::refit::published::{Refit, Report};
 use fieldmark_pipeline::{Context, Request, is_path};
+use fieldmark_protocol::RecordId;
 use fieldmark_results::Evaluated;
 use serde_json::{Value, json};
 
@@ -196,8 +197,7 @@ fn campaign_parent(
         return Ok(None);
     }
     let (id, _) = host.release(model)?;
-    let view = catalogue::release(&feedback::stored(global)?.1, &id)?;
-    let Some(parent) = view.and_then(|view| view.release.trained.and(view.release.parent)) else {
+    let Some(parent) = before_campaign(global, &id)? else {
         return Ok(None);
     };
     let parent = parent.to_string();
@@ -208,6 +208,12 @@ fn campaign_parent(
         return Ok(None);
     }
     Ok(Some(parent))
+}
+
+/// The parent of a release that a campaign made.
+pub(super) fn before_campaign(global: &Global, id: &RecordId) -> anyhow::Result<Option<RecordId>> {
+    let view = catalogue::release(&feedback::stored(global)?.1, id)?;
+    Ok(view.and_then(|view| view.release.trained.and(view.release.parent)))
 }
 
 /// An earlier refit may be in use, so it is never replaced.

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{Series, Session};
 use crate::commands::datasets::joining::Named;
-use crate::commands::refit::{Destination, Job};
+use crate::commands::refit::{Destination, Job, before_campaign};
 use crate::commands::releases;
 
 impl Session<'_> {
@@ -34,6 +34,11 @@ impl Session<'_> {
             ));
             return None;
         };
+        if before_campaign(self.global, &parent.release).is_ok_and(|earlier| earlier.is_some()) {
+            self.out.note(
+                "an earlier campaign made this model; `fieldmark refit` also uses the version before it, and may reach another conclusion",
+            );
+        }
         let model = directory.to_string_lossy();
         let job = Job {
             runner: &self.invocation.runner,

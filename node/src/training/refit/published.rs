@@ -10,6 +10,7 @@ mod records;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use anyhow::Context as _;
 use fieldmark_pipeline::{BoundModels, Context, Request, Selection};
 
 use self::part::Part;
@@ -112,7 +113,26 @@ impl Prepared<'_> {
     ///
     /// # Errors
     /// Too few records are usable, a model fails, or the package cannot be written.
-    pub fn run(mut self, directory: Option<&Path>) -> anyhow::Result<Report> {
+    pub fn run(self, directory: Option<&Path>) -> anyhow::Result<Report> {
+        let most = if self.part.is_table() {
+            PREVIEW_RECORDS.0
+        } else {
+            PREVIEW_RECORDS.1
+        };
+        let limit = directory.is_none().then_some(most);
+        let selection = Selection::limited(limit, usize::try_from(self.bound.file.summary().records)?);
+        if matches!(selection, Selection::All) {
+            return self.run_on(&selection, directory);
+        }
+        let sampled = format!(
+            "this preview uses {most} records; `fieldmark refit` uses all, and may reach another conclusion"
+        );
+        let mut report = self.run_on(&selection, None).context(sampled.clone())?;
+        report.notes.push(sampled);
+        Ok(report)
+    }
+
+    fn run_on(mut self, selection: &Selection, directory: Option<&Path>) -> anyhow::Result<Report> {
         let mut report = Report {
             model: self
                 .bound
@@ -125,22 +145,19 @@ impl Prepared<'_> {
             warnings: self.bound.warnings.clone(),
             ..Report::default()
         };
-        let most = if self.part.is_table() {
-            PREVIEW_RECORDS.0
-        } else {
-            PREVIEW_RECORDS.1
-        };
-        let limit = directory.is_none().then_some(most);
-        let selection = Selection::limited(limit, usize::try_from(self.bound.file.summary().records)?);
-        let (host, part) = (self.refit.host, &mut self.part);
-        let records = records::read(host, &self.bound, part, &selection, &mut report)?;
+        let (host, is_sample) = (self.refit.host, !matches!(selection, Selection::All));
+        let records = records::read(host, &self.bound, &mut self.part, selection, &mut report)?;
         let others = self.read_others(&records, &mut report)?;
         let (scored, fitted): (Vec<&Record>, Vec<&Record>) = match &others {
             Some(others) => (others.iter().collect(), records.iter().collect()),
             None => records.iter().partition(|record| record.held_out),
         };
         (report.records, report.held_out) = (records.len(), scored.len());
-        self.check(&fitted, scored.len())?;
+        self.check(&fitted, scored.len())
+            .map_err(|error| match is_sample {
+                true => invalid("the sample has too few usable records, or only one label"),
+                false => error,
+            })?;
 
         let spinner = host.spinner("refitting the model");
         let compared = self.part.fit(&fitted);
@@ -152,13 +169,16 @@ impl Prepared<'_> {
         let candidates = comparison::Candidates {
             bound: scored_on,
             has_parent: self.refit.has_parent,
+            is_sample,
             part: &self.part,
             refitted: &compared.model,
         };
         candidates.compare(&scored, &mut report)?;
         report.evidence = written.evidence;
         (report.recommended, report.reason) = report.scores.recommend(written.is_better());
-        report.warnings.extend(self.absent_classes(&records));
+        report
+            .warnings
+            .extend(self.absent_classes(&records).filter(|_| !is_sample));
         self.add_caveats(&mut report);
         if let Some(directory) = directory {
             self.part

@@ -78,6 +78,8 @@ impl Compared {
 pub(super) struct TooFew {
     /// For the table of comparisons.
     pub(super) cause: &'static str,
+    /// Whether a class is absent, which can leave a metric undefined.
+    lacks_class: bool,
     found: String,
     needed: String,
 }
@@ -89,22 +91,29 @@ impl TooFew {
         {
             return Some(Self {
                 cause: "too few records of a class",
+                lacks_class: [0, scored].contains(&count),
                 found: format!("{count} of the {scored} scored records are {}", listed([class])),
                 needed: format!("{EVENTS_MIN} with and without that label, and {SCORED_MIN} in all"),
             });
         }
         (scored < SCORED_MIN).then(|| Self {
             cause: "too few records",
+            lacks_class: false,
             found: format!("{scored} records were scored"),
             needed: SCORED_MIN.to_string(),
         })
     }
 
-    pub(super) fn note(&self) -> String {
-        format!(
-            "{}, but a significant difference needs {}; {MORE_RECORDS}",
+    /// Only a refit of all records gets advice: a sample lacks records that the dataset may have.
+    pub(super) fn note(&self, is_sample: bool) -> String {
+        let note = format!(
+            "{}, but a significant difference needs {}",
             self.found, self.needed
-        )
+        );
+        match is_sample {
+            true => note,
+            false => format!("{note}; {MORE_RECORDS}"),
+        }
     }
 }
 
@@ -199,7 +208,8 @@ impl Outcome {
         }
         let positive = scoring.setting.positive.map(usize::from);
         let count = |class: usize| self.classes.get(&class).map_or(0, |(_, scored)| *scored);
-        let positives = positive.and_then(|class| Some((classes.get(class)?, count(class))));
+        let counted = positive.or((classes.len() == 2).then_some(1));
+        let positives = counted.and_then(|class| Some((classes.get(class)?, count(class))));
         let (few, compared) = (TooFew::of(self.held_out, positives), tally.compare(metric));
         let described = MODELS.iter().take(models);
         self.scores.models = described
@@ -209,7 +219,8 @@ impl Outcome {
         let pairs = Vec::from_iter(PAIRS.into_iter().filter(|pair| pair.0.max(pair.1) < models));
         self.scores.fill(&compared, &pairs).ok_or_else(|| {
             let alike = "the scored labels or a model's predictions are all alike";
-            let cause = few.as_ref().map_or(alike, |few| &few.found);
+            let rare = few.as_ref().filter(|few| few.lacks_class);
+            let cause = rare.map_or(alike, |few| &few.found);
             invalid(format!("{} is undefined: {cause}; {MORE_RECORDS}", metric.title))
         })?;
         self.scores.label = match positive
@@ -219,7 +230,7 @@ impl Outcome {
             Some(class) => format!("{} ({class})", metric.title),
             None => self.scores.metric.name().to_owned(),
         };
-        self.notes.extend(few.as_ref().map(TooFew::note));
+        self.notes.extend(few.map(|few| few.note(false)));
         Ok(())
     }
 }
@@ -287,7 +298,7 @@ mod tests {
     #[test]
     fn fewer_than_fifty_records_show_no_significant_difference() {
         let class = &"yes".to_owned();
-        let note = |scored, count| TooFew::of(scored, Some((class, count))).map(|few| few.note());
+        let note = |scored, count| TooFew::of(scored, Some((class, count))).map(|few| few.note(false));
         assert!(
             note(49, 20)
                 .unwrap()

@@ -35,6 +35,8 @@ const PAIRS: [[&str; 2]; 6] = [
 pub(super) struct Candidates<'a> {
     pub(super) bound: &'a BoundModels,
     pub(super) has_parent: bool,
+    /// Whether a preview has left out records.
+    pub(super) is_sample: bool,
     pub(super) part: &'a Part,
     pub(super) refitted: &'a Fitted,
 }
@@ -105,7 +107,7 @@ impl Candidates<'_> {
             }
             scores.others.push((metric, own));
         }
-        report.notes.extend(few.as_ref().map(TooFew::note));
+        report.notes.extend(few.map(|few| few.note(self.is_sample)));
         report.scores = scores;
         Ok(())
     }
