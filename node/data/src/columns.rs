@@ -360,24 +360,6 @@ impl Columns {
         self.options.target.is_free_form()
     }
 
-    /// Whether a row is no more than an id, a class or value, and numbers, and no slice is derived from it.
-    pub(crate) fn is_numeric(&self) -> bool {
-        let Roles {
-            slice,
-            group,
-            text,
-            file,
-            ..
-        } = self.roles;
-        slice.or(group).or(text).or(file).is_none()
-            && matches!(self.options.target, TargetKind::Class | TargetKind::Value)
-            && self.attributes.is_empty()
-            && !self.has_spellings()
-            && self.options.contract.is_none()
-            && self.options.slices.is_empty()
-            && self.options.corruptions.is_empty()
-    }
-
     /// Whether rows keep the spellings of any column.
     pub(crate) fn has_spellings(&self) -> bool {
         !self.spelled.is_empty()
@@ -396,15 +378,17 @@ impl Columns {
         self.roles.text.is_some()
     }
 
-    /// The features whose cells, in every row without an error, are texts that read as numbers with a decimal point.
+    /// The features whose numbers, unless they are NaN, were read from texts with a decimal point.
     pub(crate) fn parsed_with_point(&self) -> &[(usize, String)] {
         let is_text_file = self
             .options
             .layout
             .as_ref()
             .is_some_and(|layout| layout.separator.is_some());
-        let is_strict = self.decimal == Decimal::Point && self.options.fill.is_none() && !self.is_free_form();
-        if is_text_file && is_strict && self.unchecked.is_empty() && !self.is_text() {
+        let is_strict = self.decimal == Decimal::Point
+            && self.options.fill.is_none_or(f64::is_nan)
+            && !self.is_free_form();
+        if is_text_file && is_strict && !self.is_text() {
             &self.features
         } else {
             &[]

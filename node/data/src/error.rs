@@ -1,6 +1,7 @@
 //! What can be wrong with a dataset file. Each message names the file, the location, what was found, what
 //! was expected and what to do.
 
+use core::fmt::NumBuffer;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -42,25 +43,39 @@ impl Location {
 
     /// The id of a record that has none. Ids identify records across versions, so an index stays as it is.
     pub(crate) fn record_id(self) -> String {
-        match self {
-            Self::Index(index) => Self::Row(index).to_string(),
-            other => other.to_string(),
+        self.record_id_in(String::new())
+    }
+
+    /// The same in the memory of `id`.
+    pub(crate) fn record_id_in(self, mut id: String) -> String {
+        id.clear();
+        // Writing to a string cannot fail.
+        let _ = match self {
+            Self::Index(index) => Self::Row(index).write(&mut id),
+            other => other.write(&mut id),
+        };
+        id
+    }
+
+    fn write(self, out: &mut impl fmt::Write) -> fmt::Result {
+        let (what, number) = match self {
+            Self::Line(line) => ("line ", line),
+            Self::Row(row) => ("row ", row),
+            Self::Index(index) => ("row ", index.saturating_add(1)),
+        };
+        let (part, place) = (number >> PLACE_BITS, number & ((1 << PLACE_BITS) - 1));
+        out.write_str(what)?;
+        out.write_str(place.format_into(&mut NumBuffer::new()))?;
+        match part {
+            0 => Ok(()),
+            part => write!(out, " of part {part}"),
         }
     }
 }
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, number) = match *self {
-            Self::Line(line) => ("line", line),
-            Self::Row(row) => ("row", row),
-            Self::Index(index) => ("row", index.saturating_add(1)),
-        };
-        let (part, place) = (number >> PLACE_BITS, number & ((1 << PLACE_BITS) - 1));
-        match part {
-            0 => write!(f, "{what} {place}"),
-            part => write!(f, "{what} {place} of part {part}"),
-        }
+        self.write(f)
     }
 }
 

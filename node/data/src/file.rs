@@ -21,7 +21,7 @@ use crate::persons::{Quota, RecordSet, Roster};
 use crate::roles::{has_part, is_id};
 use crate::row::{Buffers, Row};
 use crate::rows::Rows;
-use crate::scan::{Scanned, scan, scan_numeric};
+use crate::scan::{Scanned, scan};
 use crate::several;
 use crate::snapshot::Snapshot;
 use crate::sort::Sorted;
@@ -107,22 +107,7 @@ fn read(
         && !path.is_dir()
         && let Ok((mut rows, assumed)) = format::open_early(path, options, START_ROWS, decoding)
     {
-        let numeric = rows
-            .as_numeric()
-            .filter(|_| keeps_rows && options.expects_valid_rows);
-        let scanned = match numeric.map(|rows| scan_numeric(path, rows, &assumed)) {
-            Some(Some(scanned)) => Ok(scanned),
-            Some(None) => {
-                drop(rows);
-                let options = ReadOptions {
-                    expects_valid_rows: false,
-                    ..options.clone()
-                };
-                return read(path, &options, keeps_rows, decoding);
-            }
-            None => scan(path, &mut *rows, &assumed, keeps_rows),
-        };
-        early = Some((scanned, assumed.layout));
+        early = Some((scan(path, &mut *rows, &assumed, keeps_rows), assumed.layout));
         survey = rows.survey();
     }
     let mut found = match survey {

@@ -154,10 +154,6 @@ pub struct ReadOptions {
     /// the records; the parsed rows of a CSV file are then kept in a temporary file, so that it is parsed only once.
     #[serde(skip)]
     pub ignores_copies: bool,
-    /// With `ignores_copies`: checks a table of numbers quickly, and starts over if a row is invalid. The result is the same, but
-    /// one row can double the time, so private tasks do not set this.
-    #[serde(skip)]
-    pub expects_valid_rows: bool,
     /// Reads a table that has no column with the truth: all its records then have one and the same label, which means nothing.
     #[serde(skip)]
     pub may_lack_label: bool,

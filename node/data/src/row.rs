@@ -33,12 +33,13 @@ pub(crate) struct Row {
     pub(crate) spellings: Vec<(String, String)>,
 }
 
-/// The memory of a row that is no longer needed, for the next one. Freeing it on another thread is slow.
+/// The memory of a row that is no longer needed, for the next one.
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {
     pub(crate) id: String,
     pub(crate) label: String,
     pub(crate) numbers: Vec<f64>,
+    pub(crate) attributes: Vec<Option<String>>,
 }
 
 impl Buffers {
@@ -54,9 +55,18 @@ impl Buffers {
     }
 
     #[inline]
-    pub(crate) fn new(id: String, target: Target, view: Option<View>) -> Self {
+    pub(crate) fn of(row: Row) -> Self {
+        Self {
+            attributes: row.attributes,
+            ..Self::new(row.record_id, row.target, Some(row.view))
+        }
+    }
+
+    #[inline]
+    fn new(id: String, target: Target, view: Option<View>) -> Self {
         Self {
             id,
+            attributes: Vec::new(),
             label: if let Target::Class(label) = target {
                 label
             } else {
@@ -119,7 +129,7 @@ impl Row {
         }
     }
 
-    pub(crate) fn has_valid_id(&self) -> bool {
+    fn has_valid_id(&self) -> bool {
         !self.record_id.is_empty() && is_free(&self.record_id, RECORD_ID_BYTES_MAX)
     }
 

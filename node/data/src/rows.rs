@@ -41,10 +41,6 @@ pub(crate) trait Rows {
     fn next_encoded(&mut self) -> Result<Option<&[u8]>, DataError> {
         Ok(None)
     }
-    /// Itself, if it reads a [numeric](Columns::is_numeric) table.
-    fn as_numeric(&mut self) -> Option<&mut TableRows> {
-        None
-    }
     /// The views of all other records need not be decoded.
     fn restrict(&mut self, _records: &RecordSet) {}
     /// Makes it return the valid unlabelled rows instead, with meaningless targets. False if it cannot.
@@ -108,7 +104,7 @@ pub(crate) struct TableRows {
     /// See [`Rows::select_unlabelled`].
     returns_unlabelled: bool,
     /// Rows returned so far.
-    pub(crate) labelled: u64,
+    labelled: u64,
     dropped: Dropped,
     notation: Option<Notation>,
     buffers: Buffers,
@@ -160,7 +156,7 @@ impl TableRows {
     }
 
     /// Counts the current row if it is not a labelled record, and returns whether it is left out.
-    pub(crate) fn skips(&mut self, location: Location, is_first: bool) -> bool {
+    fn skips(&mut self, location: Location, is_first: bool) -> bool {
         if let Some(what) = self.columns.aside(&*self.table, is_first) {
             self.aside.entry(what).or_insert((0, location)).0 += 1;
             return true;
@@ -204,10 +200,6 @@ impl TableRows {
 }
 
 impl Rows for TableRows {
-    fn as_numeric(&mut self) -> Option<&mut TableRows> {
-        self.columns.is_numeric().then_some(self)
-    }
-
     fn select_unlabelled(&mut self) -> bool {
         self.returns_unlabelled = true;
         true
@@ -241,7 +233,7 @@ impl Rows for TableRows {
             self.count += 1;
             if is_skipped {
                 if let Some(survey) = &mut self.survey {
-                    survey.take(number, table, location, &[]);
+                    survey.take(number, table, location, None);
                 }
                 continue;
             }
@@ -253,11 +245,11 @@ impl Rows for TableRows {
                 std::mem::take(&mut self.buffers),
             );
             if let Some(survey) = &mut self.survey {
-                let parsed = if row.is_ok() {
-                    self.columns.parsed_with_point()
-                } else {
-                    &[]
-                };
+                let numbers = row
+                    .as_ref()
+                    .ok()
+                    .map(|row| row.view.numbers().unwrap_or_default());
+                let parsed = numbers.map(|numbers| (self.columns.parsed_with_point(), numbers));
                 survey.take(number, table, location, parsed);
             }
             if let Some(notation) = self.notation.as_mut().filter(|_| row.is_ok()) {

@@ -5,10 +5,8 @@
 
 use std::fs::File;
 use std::io;
-use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::sync_channel;
 
 use crate::annotated::Findings;
 use crate::derive::{self, Rules};
@@ -27,12 +25,10 @@ use crate::summary::{DataKind, Summary};
 mod entry;
 mod explain;
 mod grouped;
-mod numeric;
 
 use entry::{CONTENT, ENTRY, Entry, Names, content};
 use explain::explained;
 use grouped::{Grouped, identical};
-pub(crate) use numeric::scan_numeric;
 
 /// What [`DataError::TooMany`] counts if the labels cannot be classes.
 pub(crate) const TOO_MANY_LABELS: &str =
@@ -40,13 +36,8 @@ pub(crate) const TOO_MANY_LABELS: &str =
 
 /// Most distinct slices of a file.
 const SLICES_MAX: usize = 1024;
-/// Most rows that are compared at a time, and bytes of views from which on no further one is taken.
-const BATCH_ROWS: usize = 1024;
-const BATCH_BYTES: usize = 1 << 20;
-/// Most batches that wait to be compared.
-const QUEUED_MAX: usize = 2;
-/// Batches after which a file is large enough for a thread that reads ahead.
-const READ_AHEAD_AFTER: usize = 4;
+/// Rows after which a file is large enough for a thread that reads ahead.
+const READ_AHEAD_AFTER: u64 = 4096;
 /// Errors that are kept; the others are counted.
 const ERRORS_MAX: usize = 20;
 
@@ -142,64 +133,23 @@ pub(crate) fn scan(
     let rules = Rules::new(path, options, rows.columns())?;
     derive::corruptions(path, options, rows.columns().is_text())?;
     let mut scan = Scan::new(path, rows, options);
-    if keeps_rows && !rows.columns().is_text() {
+    if keeps_rows && !rows.columns().is_text() && rows.columns().roles.file.is_none() {
         scan.recorder = Recorder::new(path, options);
     }
-    std::thread::scope(|threads| {
-        // The next rows are read while these are compared.
-        let (send, batches) = sync_channel::<Vec<Result<Row, DataError>>>(QUEUED_MAX);
-        let (recycle, recycled) = sync_channel::<Vec<Buffers>>(QUEUED_MAX + 2);
-        let (scan, rules) = (&mut scan, &rules);
-        let comparing = threads.spawn(move || {
-            for batch in batches {
-                let mut buffers = Vec::with_capacity(batch.len());
-                for row in batch {
-                    match row {
-                        Ok(row) => {
-                            scan.take(&row, rules)?;
-                            buffers.push(Buffers::new(row.record_id, row.target, Some(row.view)));
-                        }
-                        Err(error) if error.is_of_row() => scan.refuse(error)?,
-                        Err(error) => return Err(error),
-                    }
-                }
-                // Without them, the reader allocates new ones.
-                let _ = recycle.try_send(buffers);
+    while let Some(row) = rows.next_row() {
+        match row {
+            Ok(row) => {
+                scan.take(&row, &rules)?;
+                rows.recycle(Buffers::of(row));
             }
-            Ok(())
-        });
-        let mut count = 0;
-        while let Some(batch) = batch(rows, recycled.try_recv().unwrap_or_default()) {
-            if send.send(batch).is_err() {
-                break;
-            }
-            count += 1;
-            if count == READ_AHEAD_AFTER {
-                rows.read_ahead();
-            }
+            Err(error) if error.is_of_row() => scan.refuse(error)?,
+            Err(error) => return Err(error),
         }
-        drop(send);
-        comparing.join().unwrap_or_else(|panic| resume_unwind(panic))
-    })?;
-    scan.finish(rows, options)
-}
-
-/// The next rows; `None` at the end.
-fn batch(rows: &mut dyn Rows, buffers: Vec<Buffers>) -> Option<Vec<Result<Row, DataError>>> {
-    let (mut batch, mut bytes) = (Vec::with_capacity(buffers.len()), 0);
-    let mut buffers = buffers.into_iter();
-    while batch.len() < BATCH_ROWS && bytes < BATCH_BYTES {
-        rows.recycle(buffers.next().unwrap_or_default());
-        let Some(row) = rows.next_row() else { break };
-        bytes += match &row {
-            Ok(row) => row.view.bytes(),
-            Err(error) if error.is_of_row() => 0,
-            // Nothing is read after it.
-            Err(_) => BATCH_BYTES,
-        };
-        batch.push(row);
+        if scan.rows + scan.refused == READ_AHEAD_AFTER {
+            rows.read_ahead();
+        }
     }
-    (!batch.is_empty()).then_some(batch)
+    scan.finish(rows, options)
 }
 
 struct Scan {

@@ -11,6 +11,7 @@ use fieldmark_images::Picture;
 
 use crate::annotations::{Audio, Query};
 use crate::columns::Columns;
+use crate::content::extension;
 use crate::error::{DataError, Location, io_error};
 use crate::options::ReadOptions;
 use crate::row::{Buffers, CLEAN, Row};
@@ -31,7 +32,7 @@ const QUEUED_MAX: usize = 16;
 const LONG: u8 = 254;
 const ABSENT: u8 = 255;
 
-/// Copies the rows of a CSV file while they are checked, so that they need not be parsed again.
+/// Copies the rows of a CSV or Parquet file while they are checked, so that they need not be parsed again.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     /// Full buffers go to a thread, because writing them takes half as long as parsing their rows.
@@ -44,7 +45,8 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// `None` for other formats, for files whose copy would probably exceed the limit, and without a temporary directory.
     pub(crate) fn new(path: &Path, options: &ReadOptions) -> Option<Self> {
-        options.layout.as_ref()?.separator?;
+        let is_csv = options.layout.as_ref()?.separator.is_some();
+        (is_csv || matches!(extension(path).as_str(), "parquet" | "pq")).then_some(())?;
         let metadata = path.metadata().ok()?;
         if !metadata.is_file() || metadata.len() > COPY_BYTES_MAX / 2 {
             return None;

@@ -32,6 +32,9 @@ const STATE_SIGN: &str = "specify the format with --decimal comma or --decimal p
 /// A value that tells something, with its place.
 type Example = Option<Box<(Location, String)>>;
 
+/// Some columns with their names, and a row's numbers in them.
+type Parsed<'r> = (&'r [(usize, String)], &'r [f64]);
+
 /// What one column holds.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
@@ -369,7 +372,7 @@ impl Survey {
         };
         for _ in 0..if survey.is_finished { 0 } else { rows_max } {
             match table.advance() {
-                Some(Ok(location)) => survey.take(survey.rows, table, location, &[]),
+                Some(Ok(location)) => survey.take(survey.rows, table, location, None),
                 Some(Err(error)) if error.is_of_row() => {}
                 Some(Err(error)) => return Err(error),
                 None => {
@@ -382,14 +385,14 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Takes the current row of a table, its `row`th from 0, unless it was taken before. The cells in the columns `parsed`
-    /// (in ascending order) are known to be numbers when read with a decimal point, and need not be parsed again.
+    /// Takes the current row of a table, its `row`th from 0, unless it was taken before. A valid record comes with the columns that were
+    /// `parsed` with a decimal point, in ascending order, and their numbers. Only those that are NaN need to be parsed again.
     pub(crate) fn take(
         &mut self,
         row: u64,
         table: &dyn Table,
         location: Location,
-        parsed: &[(usize, String)],
+        parsed: Option<Parsed<'_>>,
     ) {
         if row < self.rows {
             return;
@@ -399,50 +402,20 @@ impl Survey {
             self.roles
                 .lacks_label(table.cell(self.roles.label), &self.options, &self.classes)
         };
-        // A row that was parsed is a record.
-        if parsed.is_empty() && (lacks_label() || self.roles.aside(&self.names, table, row == 0).is_some()) {
+        if parsed.is_none() && (lacks_label() || self.roles.aside(&self.names, table, row == 0).is_some()) {
             return;
         }
-        let mut parsed = parsed.iter().map(|(at, _)| at).peekable();
+        let (columns, numbers) = parsed.unwrap_or_default();
+        let mut parsed = columns.iter().map(|(at, _)| at).zip(numbers).peekable();
         for (at, seen) in self.looked.iter().zip(&mut self.seen) {
-            while parsed.next_if(|other| *other < at).is_some() {}
-            if parsed.next_if_eq(&at).is_some() && seen.has_points() {
+            while parsed.next_if(|(other, _)| *other < at).is_some() {}
+            let number = parsed.next_if(|(other, _)| *other == at);
+            if seen.has_points() && number.is_some_and(|(_, number)| !number.is_nan()) {
                 seen.take_number();
             } else {
                 seen.take(table.cell(*at), location);
             }
         }
-        self.take_order(table);
-    }
-
-    /// The positions of the surveyed columns, without those on which further numbers in the columns `parsed` have no effect.
-    pub(crate) fn unsettled(&self, parsed: &[(usize, String)]) -> Vec<usize> {
-        let is_parsed = |at: &usize| parsed.binary_search_by_key(at, |(at, _)| *at).is_ok();
-        let columns = self.looked.iter().zip(&self.seen).enumerate();
-        let open = columns.filter(|(_, (at, seen))| !(seen.has_points() && is_parsed(at)));
-        open.map(|(of, _)| of).collect()
-    }
-
-    /// As [`Self::take`] for a record of a table without any invalid row, in the [`Self::unsettled`] columns alone.
-    pub(crate) fn take_record(
-        &mut self,
-        row: u64,
-        table: &dyn Table,
-        location: Location,
-        unsettled: &[usize],
-    ) {
-        if row < self.rows {
-            return;
-        }
-        for of in unsettled {
-            if let (Some(at), Some(seen)) = (self.looked.get(*of), self.seen.get_mut(*of)) {
-                seen.take(table.cell(*at), location);
-            }
-        }
-        self.take_order(table);
-    }
-
-    fn take_order(&mut self, table: &dyn Table) {
         for of in &self.indices {
             if let (Some(at), Some(seen)) = (self.looked.get(*of), self.seen.get_mut(*of)) {
                 seen.order(table.cell(*at));

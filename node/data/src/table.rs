@@ -138,6 +138,7 @@ impl Cell<'_> {
         match self {
             Self::Text(text) if decimal == Decimal::Point => short(text),
             Self::Number(number) => number.is_finite().then_some(number),
+            Self::Integer(number) => i32::try_from(number).ok().map(f64::from),
             _ => None,
         }
     }

@@ -1,5 +1,6 @@
 //! How a row is made of the cells of its columns.
 
+use core::fmt::NumBuffer;
 use std::borrow::Cow;
 
 use icu_normalizer::ComposingNormalizerBorrowed;
@@ -38,18 +39,19 @@ impl Columns {
             let word = Some(self.word(cells.cell(at)));
             word.filter(|word| !word.is_empty() && !self.roles.is_gap(word))
         };
-        let mut attribute = |(at, _, kind): &(usize, String, Kind)| {
-            let value = self.attribute(cells.cell(*at), *kind);
+        let mut attributes = buffers.attributes;
+        attributes.resize(self.attributes.len(), None);
+        for ((at, _, kind), value) in self.attributes.iter().zip(&mut attributes) {
+            *value = self.attribute(cells.cell(*at), *kind, value.take().unwrap_or_default());
             if value.as_deref().is_none_or(|word| self.roles.is_gap(word))
                 && let Some(count) = missing.get_mut(*at)
             {
                 *count += 1;
             }
-            value
-        };
+        }
         let mut row = Row {
             location,
-            attributes: self.attributes.iter().map(&mut attribute).collect(),
+            attributes,
             record_id: self.id(location, cells.cell(self.roles.id), buffers.id)?,
             slice: self
                 .roles
@@ -90,24 +92,6 @@ impl Columns {
         }
         row.check(&self.path, self.options.target)?;
         Ok(row)
-    }
-
-    /// Replaces the id and the numbers of a row of a [numeric](Self::is_numeric) table. `None` if they are invalid, or the row may
-    /// repeat the header.
-    pub(crate) fn refill(
-        &self,
-        row: &mut Row,
-        cells: &(impl Cells + ?Sized),
-        missing: &mut [u64],
-    ) -> Option<()> {
-        let id = std::mem::take(&mut row.record_id);
-        row.record_id = self.id(row.location, cells.cell(self.roles.id), id).ok()?;
-        if let View::Numbers(numbers) = &mut row.view {
-            *numbers = self
-                .numbers(row.location, cells, missing, std::mem::take(numbers))
-                .ok()?;
-        }
-        (row.has_valid_id() && self.names.get(self.roles.id) != Some(&row.record_id)).then_some(())
     }
 
     /// Under a data contract, refuses a date whose order only other rows could settle, and a row that would be slow to read.
@@ -202,6 +186,7 @@ impl Columns {
         text.clear();
         match cell {
             Cell::Text(own) => text.push_str(trimmed(own)),
+            Cell::Integer(number) => text.push_str(number.format_into(&mut NumBuffer::new())),
             other => text = other.text(),
         }
         if self.released || text.is_ascii() {
@@ -215,7 +200,7 @@ impl Columns {
     /// The id, in one form however its digits are written.
     fn id(&self, location: Location, cell: Cell<'_>, buffer: String) -> Result<String, DataError> {
         let mut text = match cell {
-            _ if self.roles.are_by_row() => return Ok(location.record_id()),
+            _ if self.roles.are_by_row() => return Ok(location.record_id_in(buffer)),
             // The same instant is the same record in any time zone.
             Cell::Moment(moment, _) => moment.at_offset(0).text(),
             cell => self.word_in(cell, buffer),
@@ -298,7 +283,7 @@ impl Columns {
     }
 
     /// The attribute of a cell; `None` where it is missing, or no date in a column of dates.
-    fn attribute(&self, cell: Cell<'_>, kind: Kind) -> Option<String> {
+    fn attribute(&self, cell: Cell<'_>, kind: Kind, buffer: String) -> Option<String> {
         if self.is_missing(cell, kind) {
             return None;
         }
@@ -313,7 +298,7 @@ impl Columns {
                 let found = found.filter(|_| !text.trim().starts_with(char::is_alphabetic));
                 Some(found.map_or_else(|| self.word(cell), |number| number.to_string()))
             }
-            (cell, _) => Some(self.word(cell)),
+            (cell, _) => Some(self.word_in(cell, buffer)),
         }
     }
 

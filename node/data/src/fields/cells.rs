@@ -71,7 +71,7 @@ pub(crate) fn read(
             return Err(changed());
         }
         visit(&row, &bytes)?;
-        rows.recycle(Buffers::new(row.record_id, row.target, Some(row.view)));
+        rows.recycle(Buffers::of(row));
     }
     let other = second.map(Second::version).transpose()?;
     if rows.version()? != version || other.is_some_and(|other| other != version) {

@@ -24,6 +24,9 @@ pub(super) fn examine(path: &Path, stated: &ReadOptions, decoding: Decoding<&Ima
         .iter()
         .any(|rule| rule.operator == "missing-values");
     options.keeps_missing &= options.fill.is_none() && options.contract.is_none() && !writes_fill;
+    // It is taken back if no number is missing. Free-form rows may lack numbers without it.
+    let tries_fill = options.keeps_missing && !options.target.is_free_form();
+    options.fill = options.fill.or(tries_fill.then_some(f64::NAN));
     let mut outcome = examine_decoding(path, &options, decoding);
     let mut notes = Vec::new();
     let lacks_ids = matches!(
@@ -57,19 +60,24 @@ pub(super) fn examine(path: &Path, stated: &ReadOptions, decoding: Decoding<&Ima
         }
     }
     let (mut scanned, mut found) = outcome?;
-    if options.keeps_missing && scanned.errors.iter().any(DataError::is_missing_number) {
-        options.fill = Some(f64::NAN);
-        notes.push(
-            "missing numbers are passed to the models that accept them; use --fill NUMBER to replace them",
-        );
-        (scanned, found) = examine_decoding(path, &options, decoding)?;
-        if let Some(layout) = &mut found.layout {
-            let incomplete = scanned
-                .profile
-                .features
-                .iter()
-                .filter(|column| column.missing > 0);
-            layout.incomplete = incomplete.map(|column| column.name.clone()).collect();
+    if tries_fill {
+        let incomplete = scanned
+            .profile
+            .features
+            .iter()
+            .filter(|column| column.missing > 0);
+        let incomplete = Vec::from_iter(incomplete.map(|column| column.name.clone()));
+        let is_used = options.used.number_filter();
+        if !found.target.is_free_form() && incomplete.iter().map(String::as_str).any(is_used) {
+            notes.push(
+                "missing numbers are passed to the models that accept them; use --fill NUMBER to replace them",
+            );
+            found
+                .layout
+                .iter_mut()
+                .for_each(|layout| layout.incomplete.clone_from(&incomplete));
+        } else {
+            found.fill = None;
         }
     }
     scanned.profile.notes.extend(notes.into_iter().map(str::to_owned));

@@ -110,7 +110,7 @@ impl DatasetFile {
             if !pass(head(&row), row.view.numbers().unwrap_or_default())? {
                 return Ok(());
             }
-            rows.recycle(Buffers::new(row.record_id, row.target, Some(row.view)));
+            rows.recycle(Buffers::of(row));
         }
         if self.stamp.is_some() && self.path.is_file() && stamp(&self.path) == self.stamp {
             return Ok(());

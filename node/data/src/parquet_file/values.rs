@@ -142,13 +142,24 @@ pub(super) fn dtype(column: &ColumnDescriptor) -> Option<&'static str> {
 
 /// One value of a batch.
 #[derive(Debug, Clone)]
-enum Stored {
-    Missing,
+pub(super) enum Stored {
     Number(f64),
     Integer(i128),
     Moment(Moment, i64),
     Clock(String, i64),
     Text(ByteArray),
+}
+
+impl Stored {
+    fn cell(&self) -> Option<Cell<'_>> {
+        Some(match self {
+            Self::Number(number) => Cell::Number(*number),
+            Self::Integer(number) => Cell::Integer(*number),
+            Self::Moment(moment, raw) => Cell::Moment(*moment, *raw),
+            Self::Clock(time, raw) => Cell::Clock(time, *raw),
+            Self::Text(bytes) => Cell::Text(std::str::from_utf8(bytes.data()).ok()?),
+        })
+    }
 }
 
 /// `18:30:00`, or `18:30:00.5` where there are parts of a second.
@@ -178,26 +189,31 @@ fn decimal(value: i128, scale: u32) -> Stored {
     Stored::Number(value as f64 / 10_f64.powi(scale.cast_signed()))
 }
 
-/// One column of a batch.
+/// One column of a batch. `None` is a missing value.
 #[derive(Debug)]
-pub(super) struct Values(Vec<Stored>);
+pub(super) enum Values {
+    Floats(Vec<Option<f64>>),
+    Integers(Vec<Option<i64>>),
+    Others(Vec<Option<Stored>>),
+}
 
 impl Values {
+    #[inline]
     pub(super) fn cell(&self, row: usize) -> Cell<'_> {
-        match self.0.get(row) {
-            None | Some(Stored::Missing) => Cell::Missing,
-            Some(Stored::Number(number)) => Cell::Number(*number),
-            Some(Stored::Integer(number)) => Cell::Integer(*number),
-            Some(Stored::Moment(moment, raw)) => Cell::Moment(*moment, *raw),
-            Some(Stored::Clock(time, raw)) => Cell::Clock(time, *raw),
-            Some(Stored::Text(bytes)) => std::str::from_utf8(bytes.data()).map_or(Cell::Missing, Cell::Text),
-        }
+        let cell = match self {
+            Self::Floats(values) => values.get(row).and_then(|value| value.map(Cell::Number)),
+            Self::Integers(values) => values
+                .get(row)
+                .and_then(|value| Some(Cell::Integer((*value)?.into()))),
+            Self::Others(values) => values.get(row).and_then(|value| value.as_ref()?.cell()),
+        };
+        cell.unwrap_or(Cell::Missing)
     }
 
     /// The bytes of a value; none where it is missing.
     pub(super) fn bytes(&self, row: usize) -> &[u8] {
-        match self.0.get(row) {
-            Some(Stored::Text(bytes)) => bytes.data(),
+        match self {
+            Self::Others(values) if let Some(Some(Stored::Text(bytes))) = values.get(row) => bytes.data(),
             _ => &[],
         }
     }
@@ -208,41 +224,42 @@ impl Values {
         rows: (usize, i16),
         meaning: Meaning,
     ) -> Result<Self, String> {
-        let unsigned = meaning == Meaning::Unsigned;
-        let values = match reader {
-            ColumnReader::BoolColumnReader(r) => batch(r, rows, |v| Ok(Stored::Integer(i128::from(v)))),
-            ColumnReader::Int32ColumnReader(r) if unsigned => {
-                batch(r, rows, |v| Ok(Stored::Integer(i128::from(v.cast_unsigned()))))
+        use ColumnReader as R;
+        Ok(match (reader, meaning) {
+            (R::FloatColumnReader(r), _) => Self::Floats(batch(r, rows, |v| Ok(v.into()))?),
+            (R::DoubleColumnReader(r), _) => Self::Floats(batch(r, rows, Ok)?),
+            (R::BoolColumnReader(r), _) => Self::Integers(batch(r, rows, |v| Ok(v.into()))?),
+            (R::Int32ColumnReader(r), Meaning::Plain) => Self::Integers(batch(r, rows, |v| Ok(v.into()))?),
+            (R::Int64ColumnReader(r), Meaning::Plain) => Self::Integers(batch(r, rows, Ok)?),
+            (R::Int32ColumnReader(r), Meaning::Unsigned) => {
+                Self::Integers(batch(r, rows, |v| Ok(v.cast_unsigned().into()))?)
             }
-            ColumnReader::Int32ColumnReader(r) => batch(r, rows, |v| Ok(meaning.integer(i64::from(v)))),
-            ColumnReader::Int64ColumnReader(r) if unsigned => {
-                batch(r, rows, |v| Ok(Stored::Integer(i128::from(v.cast_unsigned()))))
+            (R::Int64ColumnReader(r), Meaning::Unsigned) => {
+                Self::Others(batch(r, rows, |v| Ok(Stored::Integer(v.cast_unsigned().into())))?)
             }
-            ColumnReader::Int64ColumnReader(r) => batch(r, rows, |v| Ok(meaning.integer(v))),
-            ColumnReader::Int96ColumnReader(r) => batch(r, rows, |v| Ok(int96(&v))),
-            ColumnReader::FloatColumnReader(r) => batch(r, rows, |v| Ok(Stored::Number(f64::from(v)))),
-            ColumnReader::DoubleColumnReader(r) => batch(r, rows, |v| Ok(Stored::Number(v))),
-            ColumnReader::ByteArrayColumnReader(r) if meaning == Meaning::Bytes => {
-                batch(r, rows, |v| Ok(Stored::Text(v)))
+            (R::Int32ColumnReader(r), _) => Self::Others(batch(r, rows, |v| Ok(meaning.integer(v.into())))?),
+            (R::Int64ColumnReader(r), _) => Self::Others(batch(r, rows, |v| Ok(meaning.integer(v)))?),
+            (R::Int96ColumnReader(r), _) => Self::Others(batch(r, rows, |v| int96(&v))?),
+            (R::ByteArrayColumnReader(r), Meaning::Bytes) => {
+                Self::Others(batch(r, rows, |v| Ok(Stored::Text(v)))?)
             }
-            ColumnReader::ByteArrayColumnReader(r) if meaning != Meaning::Plain => {
-                batch(r, rows, |v| meaning.fixed(v.data()))
-            }
-            ColumnReader::ByteArrayColumnReader(r) => batch(r, rows, |v| {
+            (R::ByteArrayColumnReader(r), Meaning::Plain) => Self::Others(batch(r, rows, |v| {
                 let text = std::str::from_utf8(v.data()).is_ok();
                 text.then_some(Stored::Text(v))
                     .ok_or_else(|| "a string is not valid UTF-8".to_owned())
-            }),
-            ColumnReader::FixedLenByteArrayColumnReader(r) => batch(r, rows, |v| meaning.fixed(v.as_bytes())),
-        };
-        values.map(Self)
+            })?),
+            (R::ByteArrayColumnReader(r), _) => Self::Others(batch(r, rows, |v| meaning.fixed(v.data()))?),
+            (R::FixedLenByteArrayColumnReader(r), _) => {
+                Self::Others(batch(r, rows, |v| meaning.fixed(v.as_bytes()))?)
+            }
+        })
     }
 }
 
 /// Nanoseconds of a day, and the Julian day.
-fn int96(value: &Int96) -> Stored {
+fn int96(value: &Int96) -> Result<Stored, String> {
     let [low, high, day] = *value.data() else {
-        return Stored::Missing;
+        return Err("a value of an unexpected length".to_owned());
     };
     let nanoseconds = u64::from(high) << 32 | u64::from(low);
     let (seconds, rest) = (nanoseconds / 1_000_000_000, nanoseconds % 1_000_000_000);
@@ -250,15 +267,18 @@ fn int96(value: &Int96) -> Stored {
     let seconds = day
         .seconds
         .saturating_add(i64::try_from(seconds).unwrap_or(i64::MAX));
-    Stored::Moment(Moment::new(seconds, u32::try_from(rest).unwrap_or(0)), seconds)
+    Ok(Stored::Moment(
+        Moment::new(seconds, u32::try_from(rest).unwrap_or(0)),
+        seconds,
+    ))
 }
 
 /// Exactly `rows` values. One of a lower level than `deepest` is missing, or what it belongs to is.
-fn batch<T: DataType>(
+fn batch<T: DataType, V>(
     reader: &mut ColumnReaderImpl<T>,
     (rows, deepest): (usize, i16),
-    stored: impl Fn(T::T) -> Result<Stored, String>,
-) -> Result<Vec<Stored>, String> {
+    stored: impl Fn(T::T) -> Result<V, String>,
+) -> Result<Vec<Option<V>>, String> {
     let (mut out, mut values, mut levels) = (Vec::with_capacity(rows), Vec::new(), Vec::new());
     while out.len() < rows {
         values.clear();
@@ -270,15 +290,15 @@ fn batch<T: DataType>(
             return Err("the data is truncated".to_owned());
         }
         let mut present = values.drain(..).map(&stored);
-        if levels.is_empty() {
+        if present.len() == records {
             for value in present {
-                out.push(value?);
+                out.push(Some(value?));
             }
             continue;
         }
         for level in &levels {
             let value = if *level == deepest { present.next() } else { None };
-            out.push(value.unwrap_or(Ok(Stored::Missing))?);
+            out.push(value.transpose()?);
         }
     }
     Ok(out)
@@ -295,16 +315,13 @@ mod tests {
             (66_600_000_000, 1_000_000, "18:30:00"),
             (250, 1_000, "00:00:00.25"),
         ] {
-            assert_eq!(
-                Values(vec![Meaning::Clock(units).integer(value)]).cell(0).text(),
-                text
-            );
+            assert_eq!(Meaning::Clock(units).integer(value).cell().unwrap().text(), text);
         }
     }
 
     #[test]
     fn fixed_bytes_are_what_their_column_says() {
-        let cell = |stored: Stored| Values(vec![stored]).cell(0).text();
+        let cell = |stored: Stored| stored.cell().unwrap().text();
         assert_eq!(cell(Meaning::Decimal(2).fixed(&[0xff, 0x38]).unwrap()), "-2");
         assert_eq!(cell(Meaning::Decimal(2).fixed(&[0x04, 0xd3]).unwrap()), "12.35");
         assert_eq!(

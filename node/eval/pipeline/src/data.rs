@@ -306,7 +306,6 @@ fn reading_for(stated: ReadOptions, models: &[&Signature]) -> ReadOptions {
         classes: models.iter().flat_map(|model| model.labels.clone()).collect(),
         features,
         ignores_copies: true,
-        expects_valid_rows: true,
         keeps_missing: Signature::accept_missing(models),
         used: Signature::used_columns(models),
         ..stated

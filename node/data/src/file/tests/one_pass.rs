@@ -2,11 +2,12 @@
 
 use super::*;
 
-/// Everything that is reported about a file, and its records.
-fn outcome(file: Result<DatasetFile, DataError>) -> Result<(String, Vec<Source>), String> {
+/// Everything that is reported about a file, and its records, as text because NaN equals nothing.
+fn outcome(file: Result<DatasetFile, DataError>) -> Result<[String; 2], String> {
     let file = file.map_err(|error| error.to_string())?;
     let report = format!("{:?} {:?} {:?}", file.summary(), file.profile(), file.reading());
-    Ok((report, file.records().unwrap().map(Result::unwrap).collect()))
+    let records = Vec::from_iter(file.records().unwrap().map(Result::unwrap));
+    Ok([report, format!("{records:?}")])
 }
 
 /// Surveys the whole file first, and parses it again for its records.
@@ -75,45 +76,40 @@ fn a_change_is_noticed_when_rows_come_from_their_copy() {
 }
 
 #[test]
-fn a_table_of_numbers_is_checked_as_any_other() {
+fn the_last_row_of_a_table_of_numbers_decides_as_in_a_separate_survey() {
     let first = String::from_iter((0..START_ROWS + 9).map(|at| format!("{at};{};{at};-0.25;7\n", at % 3)));
-    // The last row, and whether the file is read without starting over if it has ids and no fill value.
-    for (last, is_valid) in [
-        ("9000;1;9000;1e-5; 7", true),
-        ("a.0;new;9000;0.5;7.5", true),
-        ("9000;1.0;0;0.5;7", true),
-        ("9000;NA;9000;0,5;7", true),
-        ("id;label;index;a;b", true),
-        ("total;;;0.5;7", true),
-        ("17.0;1;9000;0.5;7", false),
-        ("4104;1;9000;0.5;7", false),
-        ("total;1;9000;0.5;7", false),
-        (";1;9000;0.5;7", false),
-        ("9000;1;9000;;7", false),
-        ("9000;1;9000;0,5;inf", false),
-        ("9000;1", false),
+    for last in [
+        "9000;1;9000;1e-5; 7",
+        "a.0;new;9000;0.5;7.5",
+        "9000;1.0;0;0.5;7",
+        "9000;NA;9000;0,5;7",
+        "id;label;index;a;b",
+        "total;;;0.5;7",
+        "17.0;1;9000;0.5;7",
+        "4104;1;9000;0.5;7",
+        "total;1;9000;0.5;7",
+        ";1;9000;0.5;7",
+        "9000;1;9000;;7",
+        "9000;1;9000;0,5;inf",
+        "9000;1",
     ] {
         for (id, fill, target) in [
             ("id", None, TargetKind::Class),
-            ("c", Some(0.0), TargetKind::Class),
+            ("c", Some(f64::NAN), TargetKind::Class),
             ("id", Some(0.0), TargetKind::Value),
         ] {
             let (_dir, path) = csv(&format!("{id};label;index;a;b\n{first}{last}\n"));
-            let [expected, mut found] = [false, true].map(|expects_valid_rows| {
-                let options = ReadOptions {
-                    expects_valid_rows,
-                    ignores_copies: true,
-                    by_row: true,
-                    fill,
-                    target,
-                    ..ReadOptions::default()
-                };
-                crate::open_with(&path, &options)
-            });
-            let was_quick = found
-                .as_mut()
-                .is_ok_and(|file| std::mem::take(&mut file.options.expects_valid_rows));
-            assert!(fill.is_some() || was_quick == is_valid, "{last}");
+            let options = ReadOptions {
+                ignores_copies: true,
+                by_row: true,
+                fill,
+                target,
+                ..ReadOptions::default()
+            };
+            let (found, expected) = (
+                crate::open_with(&path, &options),
+                in_separate_passes(&path, &options),
+            );
             assert!(outcome(found) == outcome(expected), "{last}, {id}, {target:?}");
         }
     }
