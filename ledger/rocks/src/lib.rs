@@ -18,6 +18,7 @@ mod owner;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use fieldmark_protocol::machine::{Batch, Column, Entry, Read, Store, StoreError};
 use rocksdb::{
@@ -96,6 +97,7 @@ impl RocksStore {
                 db: Arc::new(db),
                 dir: dir.into(),
                 checkpoint: None,
+                reads: Arc::default(),
             },
         }
     }
@@ -157,6 +159,7 @@ pub struct RocksReader {
     dir: Arc<Path>,
     /// The files of a read-only store. Declared after `db`, so that they outlive it.
     checkpoint: Option<Arc<Checkpoint>>,
+    reads: Arc<AtomicU64>,
 }
 
 impl std::fmt::Debug for RocksReader {
@@ -206,6 +209,12 @@ impl RocksReader {
         }
     }
 
+    /// The lookups, scans and scanned entries of all readers of this store so far.
+    #[must_use]
+    pub fn reads(&self) -> u64 {
+        self.reads.load(Ordering::Relaxed)
+    }
+
     /// The data folder.
     #[must_use]
     pub fn dir(&self) -> PathBuf {
@@ -230,6 +239,7 @@ impl RocksReader {
         options: &ReadOptions,
     ) -> Result<Option<Vec<u8>>, StoreError> {
         let family = family(&self.db, column)?;
+        self.reads.fetch_add(1, Ordering::Relaxed);
         self.db
             .get_cf_opt(family, key, options)
             .map_err(|error| engine("read a value", &self.dir, error))
@@ -254,6 +264,7 @@ impl RocksReader {
             }
             found.push((key.into_vec(), value.into_vec()));
         }
+        self.reads.fetch_add(1 + found.len() as u64, Ordering::Relaxed);
         Ok(found)
     }
 }

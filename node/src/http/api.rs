@@ -18,6 +18,8 @@ pub(crate) mod datasets;
 pub(super) mod document;
 pub(super) mod endorsements;
 pub(super) mod explanations;
+#[cfg(test)]
+mod growth;
 pub mod guard;
 pub mod held;
 pub mod identities;

@@ -9,17 +9,22 @@ use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::datasets::AddDataset;
 use fieldmark_api::feedback::EnrolRelease;
 use fieldmark_api::releases::Publish;
+use fieldmark_fl::seal;
+use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_node_core::io::{Dataset, Input, Output, RegistryCommand};
 use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_node_data::DatasetFile;
-use fieldmark_protocol::RecordId;
+use fieldmark_protocol::address::{NodeCertificate, Roles};
+use fieldmark_protocol::machine::Store as _;
 use fieldmark_protocol::release::Release;
+use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, SecretKey};
 use tokio::sync::mpsc;
 
 use super::extract::{Json, Path as Named};
 use crate::RunOptions;
 use crate::daemon::{core_thread, run};
-use crate::home::Home;
+use crate::home::{Home, InitOptions};
 use crate::services::failure::Failure;
 use crate::services::gate::{self, Search};
 use crate::services::handle::NodeHandle;
@@ -38,6 +43,41 @@ impl Drop for CoreThread {
 
 thread_local! {
     static CORE_THREADS: RefCell<Vec<CoreThread>> = RefCell::default();
+}
+
+/// Of each aggregator's identity. The next byte is the seed of its node key.
+pub(crate) const AGGREGATOR_SEEDS: [u8; 2] = [20, 30];
+
+/// A new data directory in `folder`, and two aggregators that it knows and trusts.
+pub(crate) fn home_with_committee(folder: &Path) -> (Home, Vec<PublicKey>) {
+    let mut home = Home::create(&folder.join("home"), InitOptions::default()).unwrap();
+    let (mut store, mut committee) = (home.open_ledger().unwrap(), Vec::new());
+    for seed in AGGREGATOR_SEEDS {
+        let ([identity, node], hpke) = (
+            [seed, seed + 1].map(|byte| SecretKey::from_seed(&[byte; 32])),
+            PublicKey::new(seal::keypair(&[seed + 2; 32]).1),
+        );
+        let certificate = NodeCertificate::new(identity.public(), &node, hpke, Roles(Roles::AGGREGATOR));
+        let record = Record::sign(
+            &identity,
+            identity.public(),
+            None,
+            Kind::NodeCertificate,
+            certificate.encode(),
+            1,
+        );
+        let Ingest::Stored(batch) = log::ingest(&store, &record).unwrap() else {
+            panic!("the certificate is new")
+        };
+        store.commit(&batch).unwrap();
+        committee.push(identity.public());
+    }
+    let trust = TrustPolicy {
+        aggregators: committee.iter().copied().collect(),
+        ..TrustPolicy::default()
+    };
+    home.save_trust(trust).unwrap();
+    (home, committee)
 }
 
 /// Runs the state machines of a data directory.

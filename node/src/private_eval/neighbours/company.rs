@@ -5,8 +5,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use fieldmark_fl::schema::{Measurement, Schema};
-use fieldmark_fl::seal;
-use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node_core::aggregation::params;
@@ -15,10 +13,7 @@ use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Input, Output, SeriesCommand, WorkPlan, Workload};
 use fieldmark_node_core::kernel::rpc;
 use fieldmark_node_core::series::contributor;
-use fieldmark_protocol::address::{NodeCertificate, Roles};
-use fieldmark_protocol::machine::Store as _;
-use fieldmark_protocol::trust::TrustPolicy;
-use fieldmark_protocol::{Kind, PublicKey, Record, SecretKey, wire};
+use fieldmark_protocol::{SecretKey, wire};
 use prost::Message as _;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -26,7 +21,7 @@ use tokio::task::JoinHandle;
 
 use crate::RunOptions;
 use crate::daemon::run;
-use crate::home::{Home, InitOptions, now_ms};
+use crate::home::{Home, now_ms};
 use crate::http::testing;
 use crate::private_eval::audit::{TRIGGER, fails_on_it};
 use crate::private_eval::declared::Declared;
@@ -102,40 +97,12 @@ impl Drop for Company {
     }
 }
 
-/// The identity and the node key of an aggregator.
-fn aggregator(seed: u8) -> [SecretKey; 2] {
-    [seed, seed + 1].map(|byte| SecretKey::from_seed(&[byte; 32]))
-}
-
 impl Company {
     /// One that knows a default series on a classifier of one number, with these slices and this sampling rate.
     pub(super) async fn new(slices: &[&str], rate: f64, plans_by_size: bool) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let mut home = Home::create(&folder.path().join("home"), InitOptions::default()).unwrap();
-        let (mut store, mut committee) = (home.open_ledger().unwrap(), Vec::new());
-        for seed in [20, 30] {
-            let ([identity, node], hpke) =
-                (aggregator(seed), PublicKey::new(seal::keypair(&[seed + 2; 32]).1));
-            let certificate = NodeCertificate::new(identity.public(), &node, hpke, Roles(Roles::AGGREGATOR));
-            let record = Record::sign(
-                &identity,
-                identity.public(),
-                None,
-                Kind::NodeCertificate,
-                certificate.encode(),
-                1,
-            );
-            let Ingest::Stored(batch) = log::ingest(&store, &record).unwrap() else {
-                panic!("the certificate is new")
-            };
-            store.commit(&batch).unwrap();
-            committee.push(identity.public());
-        }
-        let trust = TrustPolicy {
-            aggregators: committee.iter().copied().collect(),
-            ..TrustPolicy::default()
-        };
-        home.save_trust(trust).unwrap();
+        let (home, committee) = testing::home_with_committee(folder.path());
+        let store = home.open_ledger().unwrap();
         let company = Self::start((home, store), folder, now_ms()).await;
         let package = company.folder.path().join("m");
         std::fs::create_dir(&package).unwrap();
@@ -184,7 +151,7 @@ impl Company {
             outputs: VecDeque::new(),
         };
         core.step(&node, Input::Start);
-        for [_, key] in [20, 30].map(aggregator) {
+        for key in testing::AGGREGATOR_SEEDS.map(|seed| SecretKey::from_seed(&[seed + 1; 32])) {
             core.step(&node, Input::Connected { peer: key.public() });
         }
         let core = Arc::new(Mutex::new(core));

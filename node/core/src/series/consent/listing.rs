@@ -13,6 +13,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
 
+use super::spending::Accounts;
 use super::{CONSENTS, Confirmation, Consent, Scope, Tracked, of_series};
 use crate::aggregation::committee::{CertifiedCommittee, KeyError};
 use crate::aggregation::params;
@@ -185,10 +186,15 @@ pub fn by_window(store: &dyn Read) -> Result<BTreeMap<RecordId, WindowConsent>, 
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn list(store: &dyn Read) -> Result<Vec<ConsentRow>, StoreError> {
-    let mut rows = Vec::new();
-    for mut consent in CONSENTS.all(store)?.into_iter().filter(|one| !one.is_ended) {
+    let mut consents = CONSENTS.all(store)?;
+    consents.retain(|one| !one.is_ended);
+    if consents.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (mut rows, accounts) = (Vec::new(), Accounts::read(store)?);
+    for mut consent in consents {
         consent.load_archived(store, None)?;
-        let (spent, joined) = consent.spent(store)?;
+        let (spent, joined) = consent.spent_of(store, &accounts)?;
         let kind = match consent.choice.scope {
             Scope::Single if joined.is_empty() => continue,
             Scope::Single | Scope::Challenge(_) => JoinKind::Challenge,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_fl::budget::ChargeState;
+use fieldmark_fl::budget::{ChargeState, Filter};
 use fieldmark_fl::privacy::{self, Delta, Epsilon, Rho};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
@@ -12,7 +12,22 @@ use super::{Consent, Scope};
 use crate::kernel::context::Checked;
 use crate::kernel::output::CommandError;
 use crate::privacy::{budgets, generations};
-use crate::series::contributor::{self, State};
+use crate::series::contributor::{self, Contribution, State};
+
+/// The charges and reports of all consents, which a list reads once.
+pub(super) struct Accounts {
+    filters: Result<Vec<(String, Filter)>, CommandError>,
+    contributions: Vec<Contribution>,
+}
+
+impl Accounts {
+    pub(super) fn read(store: &dyn Read) -> Result<Self, StoreError> {
+        Ok(Self {
+            filters: budgets::closed(budgets::filters(store))?,
+            contributions: contributor::contributions(store)?,
+        })
+    }
+}
 
 impl Consent {
     pub(super) fn epsilon(&self, rho: Rho) -> f64 {
@@ -41,7 +56,16 @@ impl Consent {
     /// refunded. A campaign repeats aborted rounds, so its steps count while they are charged.
     /// A noisy send time always counts.
     pub(super) fn spent(&self, store: &dyn Read) -> Result<(Rho, BTreeSet<RecordId>), StoreError> {
-        let filters = budgets::closed(budgets::filters(store))?;
+        self.spent_of(store, &Accounts::read(store)?)
+    }
+
+    /// As [`Self::spent`], with accounts that were already read.
+    pub(super) fn spent_of(
+        &self,
+        store: &dyn Read,
+        accounts: &Accounts,
+    ) -> Result<(Rho, BTreeSet<RecordId>), StoreError> {
+        let filters = &accounts.filters;
         let (mut total, mut joined) = (Rho::ZERO, BTreeSet::new());
         let agreed = self
             .enrolment()
@@ -57,7 +81,7 @@ impl Consent {
             true => generations::earlier_sources(store, &self.choice.dataset)?,
             false => Vec::new(),
         };
-        for own in contributor::contributions(store)? {
+        for own in &accounts.contributions {
             // A dataset is reported again after every window without a result for it, which must not use up the limit.
             let is_repeated = own.state == State::Refunded
                 && (self.reports_dataset() || matches!(self.choice.scope, Scope::Challenge(_)));
