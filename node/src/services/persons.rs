@@ -24,14 +24,24 @@ use crate::support::{blocking, invalid, lock, storage};
 #[derive(Debug, Clone, Default)]
 struct Turn(Arc<Mutex<()>>);
 
+/// As [`send`], for commands that change what persons can afford.
+fn send_in_turn(
+    node: &NodeHandle,
+    roster: &Roster,
+    command: impl Fn(Vec<Person>) -> PrivacyCommand,
+) -> Result<(), CommandError> {
+    let turn = node.state::<Turn>();
+    let _turn = lock(&turn.0);
+    send(node, roster, command)
+}
+
 /// Sends a command for each chunk of persons. It blocks.
 fn send(
     node: &NodeHandle,
     roster: &Roster,
     command: impl Fn(Vec<Person>) -> PrivacyCommand,
 ) -> Result<(), CommandError> {
-    let (turn, runtime) = (node.state::<Turn>(), Handle::current());
-    let _turn = lock(&turn.0);
+    let runtime = Handle::current();
     // The next chunk is merged from the sorted files while the core writes this one.
     let (chunks, ready) = mpsc::sync_channel(1);
     thread::scope(|scope| {
@@ -55,7 +65,7 @@ pub fn admit(
     population: &str,
     admission: u32,
 ) -> Result<(), CommandError> {
-    send(node, roster, |persons| PrivacyCommand::AdmitPersons {
+    send_in_turn(node, roster, |persons| PrivacyCommand::AdmitPersons {
         population: population.to_owned(),
         admission,
         persons: persons.into_iter().map(|person| person.id).collect(),
@@ -83,7 +93,7 @@ pub(crate) fn carry(
     population: &str,
     source: &str,
 ) -> Result<(), CommandError> {
-    send(node, roster, |persons| PrivacyCommand::CarryPersons {
+    send_in_turn(node, roster, |persons| PrivacyCommand::CarryPersons {
         population: population.to_owned(),
         source: source.to_owned(),
         persons: persons
@@ -98,7 +108,7 @@ pub(crate) fn attribute_lost(node: &NodeHandle, data: &Dataset, roster: &Roster)
     let population =
         Population::named(&node.store, &data.source, crate::home::now_ms()).map_err(storage)??;
     let admissions = population.lost_admissions();
-    send(node, roster, |persons| PrivacyCommand::ChargeLost {
+    send_in_turn(node, roster, |persons| PrivacyCommand::ChargeLost {
         population: data.source.clone(),
         admissions: admissions.clone(),
         persons: persons.into_iter().map(|person| person.id).collect(),

@@ -1,7 +1,7 @@
-//! Registering data and admitting persons take turns with isolated reports, so that neither changes when a report leaves.
+//! Registering data and admitting persons take turns with the trials of isolated reports, so that neither changes when a report starts.
 //!
-//! Such [`Work`] waits for the time at which the current report leaves, which ε covers. The next [`Trial`] waits for the work,
-//! whose duration is padded to a time that follows from the dataset's declared size. Turns are granted in the order of arrival.
+//! The next [`Trial`] waits for such [`Work`], whose duration is padded to a time that follows from the dataset's declared size. Turns are
+//! granted in the order of arrival. Admission also waits for the time at which the current report leaves, which ε covers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +42,8 @@ pub(crate) struct Work {
     turn: Option<OwnedRwLockReadGuard<()>>,
     started: Instant,
     planned: Duration,
+    /// Whether a report was under way when it began. None can start later.
+    is_beside_report: bool,
 }
 
 impl Work {
@@ -49,11 +51,48 @@ impl Work {
     pub(crate) async fn begin(node: &NodeHandle) -> Self {
         let turn = node.state::<Turns>().0.read_owned().await;
         await_reports(node).await;
+        Self::new(node, turn)
+    }
+
+    /// As [`Self::begin`] for a registration, which waits only for a trial or a label check. It must [end](Self::end).
+    pub(crate) async fn registration(node: &NodeHandle) -> Self {
+        Self::new(node, node.state::<Turns>().0.read_owned().await)
+    }
+
+    fn new(node: &NodeHandle, turn: OwnedRwLockReadGuard<()>) -> Self {
         Self {
             node: node.clone(),
             turn: Some(turn),
             started: Instant::now(),
             planned: PLANNED_DEFAULT,
+            is_beside_report: is_reporting(node),
+        }
+    }
+
+    /// Beside a report, starts only after it if the data `has_persons`. Their registration changes what they can afford, so a race with
+    /// the report's admission would decide who takes part.
+    pub(crate) async fn yield_if(&mut self, has_persons: impl Future<Output = bool>) {
+        if !self.is_beside_report {
+            return;
+        }
+        // Finding out may read records, so the new start must not depend on how long that takes.
+        let node = self.node.clone();
+        let left = tokio::spawn(async move {
+            await_reports(&node).await;
+            Instant::now()
+        });
+        if !has_persons.await {
+            left.abort();
+        } else if let Ok(left) = left.await {
+            (self.started, self.is_beside_report) = (left, false);
+        }
+    }
+
+    /// Beside a report, waits for the rest of the planned time: how much the report has slowed the work follows from its records.
+    pub(crate) async fn end(mut self) {
+        if self.is_beside_report {
+            timing::pad(self.started, self.planned).await;
+            self.turn = None;
         }
     }
 
@@ -130,10 +169,14 @@ impl Check {
 
 /// Waits until the reports that are under way have left.
 async fn await_reports(node: &NodeHandle) {
-    // The work itself reports a store that cannot be read.
-    while contributor::under_way(&node.store).is_ok_and(|all| busy_until_ms(&all) > now_ms()) {
+    while is_reporting(node) {
         sleep(REPORT_POLL).await;
     }
+}
+
+/// Whether an isolated report has yet to leave. The work itself reports a store that cannot be read.
+fn is_reporting(node: &NodeHandle) -> bool {
+    contributor::under_way(&node.store).is_ok_and(|all| busy_until_ms(&all) > now_ms())
 }
 
 /// The turn of a task's trial.
@@ -259,6 +302,32 @@ mod tests {
         assert!(Trial::begin(&node, batch).now_or_never().is_none());
         finish.send(()).unwrap();
         Trial::begin(&node, batch).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_registration_takes_its_planned_time_only_beside_a_report() {
+        let directory = tempfile::tempdir().unwrap();
+        let (node, _) = start(&directory);
+        assert!(Work::registration(&node).await.end().now_or_never().is_some());
+        let mut work = Work::registration(&node).await;
+        (work.is_beside_report, work.planned) = (true, Duration::from_secs(3_600));
+        assert!(work.end().now_or_never().is_none());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_data_with_persons_starts_again_after_a_report() {
+        let directory = tempfile::tempdir().unwrap();
+        let (node, _) = start(&directory);
+        for has_persons in [false, true] {
+            let mut work = Work::registration(&node).await;
+            let started = work.started;
+            work.is_beside_report = true;
+            work.yield_if(async { has_persons }).await;
+            assert_eq!(
+                (work.started > started, work.is_beside_report),
+                (has_persons, !has_persons)
+            );
+        }
     }
 
     #[tokio::test(flavor = "multi_thread")]

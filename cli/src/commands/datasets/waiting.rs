@@ -1,4 +1,4 @@
-//! Explains why a registration waits: the node reads no new data while it prepares an isolated report.
+//! Explains why a registration or a join is slow while the node prepares an isolated report.
 
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -21,7 +21,11 @@ pub(super) fn explained<T>(home: &Path, out: &Output, request: impl FnOnce() -> 
         scope.spawn(move || {
             while ended.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout) {
                 if let Some(at_ms) = leaves_at_ms(home) {
-                    explain(at_ms, out);
+                    out.note(&format!(
+                        "an isolated report is running, and leaves {} at the latest; data with a person column waits for it, and \
+                         other data takes a time that follows from its declared size",
+                        text::when(at_ms)
+                    ));
                     return;
                 }
             }
@@ -32,21 +36,17 @@ pub(super) fn explained<T>(home: &Path, out: &Output, request: impl FnOnce() -> 
     })
 }
 
-/// Waits until a registration would not have to, so that a join does not count the wait as reading.
+/// Waits before a join reads its data, so that it does not count the wait as reading.
 pub(in crate::commands) fn until_free(home: &Path, out: &Output) {
-    leaves_at_ms(home)
-        .into_iter()
-        .for_each(|at_ms| explain(at_ms, out));
+    if let Some(at_ms) = leaves_at_ms(home) {
+        out.note(&format!(
+            "waiting for an isolated report that leaves {} at the latest, because reading a dataset could delay it",
+            text::when(at_ms)
+        ));
+    }
     while leaves_at_ms(home).is_some() {
         thread::sleep(POLL / 6);
     }
-}
-
-fn explain(leaves_at_ms: u64, out: &Output) {
-    out.note(&format!(
-        "waiting for an isolated report that leaves {} at the latest, because reading a dataset could delay it",
-        text::when(leaves_at_ms)
-    ));
 }
 
 fn leaves_at_ms(home: &Path) -> Option<u64> {

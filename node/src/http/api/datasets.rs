@@ -340,11 +340,17 @@ pub(crate) async fn add(handle: NodeHandle, Json(add): Json<AddDataset>) -> Json
     if !add.path.is_absolute() {
         return Err(Failure::invalid("'path' must be an absolute path"));
     }
-    let work = Work::begin(&handle).await;
+    let work = Work::registration(&handle).await;
     work.detached(|work| add_in_turn(handle, add, work)).await
 }
 
 async fn add_in_turn(handle: NodeHandle, add: AddDataset, mut work: Work) -> JsonResult<AddedDataset> {
+    let has_persons = async {
+        reading(&handle, &add, None)
+            .await
+            .is_ok_and(|options| options.person.is_some())
+    };
+    Box::pin(work.yield_if(has_persons)).await;
     let turn = availability::turn(&handle).await;
     let added = Box::pin(register(handle.clone(), add, None, &|_| Ok(()))).await;
     drop(turn);
@@ -352,6 +358,7 @@ async fn add_in_turn(handle: NodeHandle, add: AddDataset, mut work: Work) -> Jso
         work.plan_for(&added.dataset);
     }
     availability::prune(&handle).await;
+    work.end().await;
     added
 }
 

@@ -40,17 +40,23 @@ pub(crate) async fn refresh(
     Query(asked): Query<RefreshDataset>,
 ) -> JsonResult<AddedDataset> {
     find(&handle, &name)?;
-    let work = Work::begin(&handle).await;
-    work.detached(|work| refresh_in_turn(handle, name, asked, work))
-        .await
+    let work = Work::registration(&handle).await;
+    let in_turn = async move |mut work: Work| {
+        let refreshed = refresh_in_turn(handle, name, asked, &mut work).await;
+        work.end().await;
+        refreshed
+    };
+    work.detached(in_turn).await
 }
 
 async fn refresh_in_turn(
     handle: NodeHandle,
     name: String,
     asked: RefreshDataset,
-    mut work: Work,
+    work: &mut Work,
 ) -> JsonResult<AddedDataset> {
+    work.yield_if(async { find(&handle, &name).is_ok_and(|data| data.persons.is_some()) })
+        .await;
     // A window may have refreshed it during the wait.
     let before = find(&handle, &name)?;
     work.plan_for(&before);
