@@ -2,6 +2,7 @@
 //! differ in one record, with models whose author wants to know whether it is there. Each is found where records are
 //! asked about together or by one process, as local evaluation does it, and no longer in a private task.
 
+mod batches;
 mod graphs;
 mod heads;
 mod networks;

@@ -13,13 +13,15 @@ use fieldmark_tensors::size_class::BySize;
 
 use super::media::Images;
 use super::pace::millis;
+use super::private::batches::{Batches, RESERVE_TAILS};
 use super::structured::Limits;
 use super::sums::Sums;
 use crate::datasets::held_out::Split;
 use crate::support::lock;
 
-/// Most records that go to a stateless graph together, most numbers in their inputs, and most decoded images among them.
+/// Most records that go to a stateless graph together, the same if it takes batches, most numbers in their inputs, and most decoded images among them.
 pub(super) const CHUNK: u32 = 256;
+pub(super) const BATCHED_CHUNK: u32 = 4096;
 const CHUNK_NUMBERS: u64 = 16 << 20;
 const CHUNK_IMAGES: u32 = 64;
 
@@ -30,6 +32,12 @@ pub(super) enum Isolation {
     Forks { reason: String },
     /// It is a stateless graph on the rows of a table.
     TableGraph,
+    /// It is such a graph, in which no row changes or fails another.
+    BatchedGraph {
+        /// What a chunk takes beyond the allowances of its records, for each view.
+        tail: Duration,
+        batches: Batches,
+    },
     /// It is a stateless graph on texts or images.
     NeuralGraph {
         /// What a chunk takes beyond the allowances of its records, for each view.
@@ -66,7 +74,16 @@ impl Timed {
     /// The most records of a chunk, as far as its inputs limit them.
     fn chunk(&self) -> u32 {
         let numbers = input_numbers(&self.signature).max(1);
-        u32::try_from(CHUNK_NUMBERS / numbers).map_or(CHUNK, |records| records.clamp(1, CHUNK))
+        let most = self.batches().map_or(CHUNK, |_| BATCHED_CHUNK);
+        u32::try_from(CHUNK_NUMBERS / numbers).map_or(most, |records| records.clamp(1, most))
+    }
+
+    /// Present if its records run in batches.
+    pub(super) const fn batches(&self) -> Option<&Batches> {
+        match &self.isolation {
+            Isolation::BatchedGraph { batches, .. } => Some(batches),
+            _ => None,
+        }
     }
 }
 
@@ -100,14 +117,15 @@ impl Prepared {
         let chunk = images
             .as_ref()
             .map_or(chunk, |_| (CHUNK_IMAGES / views).clamp(1, chunk));
-        let tails = models.iter().map(|timed| match timed.isolation {
-            Isolation::NeuralGraph { tail, .. } => tail * views,
-            _ => Duration::ZERO,
-        });
         let statistics = &task.statistics;
         // The two samples of a label check are chunked separately.
         let chunks = statistics.scored_max().div_ceil(chunk) + u32::from(statistics.extra.checks_labels);
-        let tails_ms = millis(tails.sum::<Duration>().saturating_mul(chunks));
+        let tails = models.iter().map(|timed| match timed.isolation {
+            Isolation::NeuralGraph { tail, .. } => tail.saturating_mul(chunks),
+            Isolation::BatchedGraph { tail, .. } => tail.saturating_mul(chunks + RESERVE_TAILS),
+            Isolation::Forks { .. } | Isolation::TableGraph => Duration::ZERO,
+        });
+        let tails_ms = millis(tails.sum::<Duration>().saturating_mul(views));
         let decoding = images.iter().map(|images| images.record_max(views));
         let record = models
             .iter()

@@ -6,6 +6,7 @@
 //!
 //! A graph that cannot remember a record needs no process for each: see [`stateless`].
 
+pub(super) mod batches;
 pub(super) mod stateless;
 
 use std::collections::VecDeque;
@@ -62,7 +63,7 @@ impl Alone {
         slices: &[String],
     ) -> Result<Vec<Vec<Predicted>>, CommandError> {
         if timed.fork_reason().is_none() {
-            return self.predict_each(sources, slices).await;
+            return self.predict_each(timed.batches(), sources, slices).await;
         }
         let mut records = Vec::with_capacity(sources.len());
         for source in sources {

@@ -343,7 +343,7 @@ impl<'a> Scorer<'a> {
                 continue;
             }
             let (predictions, _) =
-                stateless::predictions(challenger.model, &challenger.decoder, requests).await?;
+                stateless::predictions((challenger.model, None), &challenger.decoder, requests).await?;
             for ((source, view), prediction) in places.into_iter().zip(predictions) {
                 let outcome = || challenger.outcome(&self.question, source, prediction, view.outlying);
                 *view = contained(&source.target, outcome).unwrap_or(*view);

@@ -278,7 +278,12 @@ pub(super) async fn prepare(
         models.push(timed.await?);
     }
     let kind = given.map_or(DataKind::Table, |given| given.kind);
-    let is_table_graph = |timed: &Timed| matches!(timed.isolation, Isolation::TableGraph);
+    let is_table_graph = |timed: &Timed| {
+        matches!(
+            timed.isolation,
+            Isolation::TableGraph | Isolation::BatchedGraph { .. }
+        )
+    };
     let reading_ms = match data.and_then(|data| data.row_time) {
         Some(row) if !models.is_empty() && models.iter().all(is_table_graph) => {
             pace::snapshot_reading(row, statistics)

@@ -32,7 +32,10 @@ pub(crate) use names::{in_order, labels_in};
 pub(crate) use onnx::{
     CORRECTION_PREFIX, correct, datatype_number, extend, hidden_layer, last_layer, parent_output,
 };
-pub use onnx::{CheckedGraph, DecodedGraph as Graph, Mend, NotStateless, Pooling, TextVector, stateless};
+pub use onnx::{
+    CheckedGraph, DecodedGraph as Graph, Mend, NotStateless, Pooling, RowWise, TextVector, row_wise,
+    stateless,
+};
 pub use retained::Retained;
 pub(crate) use safetensors::stored_tensors;
 

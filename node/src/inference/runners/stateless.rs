@@ -3,11 +3,12 @@
 use std::env::consts::ARCH;
 use std::time::Duration;
 
-use fieldmark_package::inspect;
+use fieldmark_package::inspect::{self, RowWise};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{RecordId, Runtime};
 use fieldmark_serving::Model;
-use fieldmark_tensors::Tensor;
+use fieldmark_supervisor::RunnerSpec;
+use fieldmark_tensors::{Datatype, Elements, Tensor};
 
 use super::Runners;
 use crate::support::spawn_blocking;
@@ -16,6 +17,10 @@ use crate::support::spawn_blocking;
 const MEASURED: [&str; 1] = ["x86_64"];
 /// `unmeasured` gives every record a fork on any machine. In a development build, `assumed` lets tests use checked graphs on any.
 const TIME_BOUNDS: &str = "FIELDMARK_TIME_BOUNDS";
+/// The rows of a batch. It divides 256, so that a random byte gives a uniform position.
+pub(crate) const BATCH_ROWS: usize = 128;
+/// Every position of a batch is allowed the bound, also a filler's. Above this, records that run alone have the shorter plan.
+const BATCH_BOUND_MAX: Duration = Duration::from_micros(50 * BATCH_ROWS as u64);
 
 /// A loaded stateless model.
 #[derive(Debug)]
@@ -24,13 +29,16 @@ pub(crate) struct StatelessModel {
     /// One public record on which it succeeds, and its outputs.
     pub(crate) sample: Vec<Tensor>,
     pub(crate) outputs: Vec<Tensor>,
-    /// How much longer than the sample any record can take.
+    /// How much longer than the sample any request can take.
     pub(crate) bound: Duration,
+    /// Present if it takes only batches of [`BATCH_ROWS`].
+    pub(crate) row_wise: Option<RowWise>,
 }
 
 impl Runners {
-    /// Checks and loads a release. The error is the reason why it needs a process per record.
-    pub(crate) async fn stateless(&self, id: RecordId) -> Result<StatelessModel, String> {
+    /// Checks and loads a release, for batches if it `may_batch` and its graph allows that. The error is the reason why it needs a
+    /// process per record.
+    pub(crate) async fn stateless(&self, id: RecordId, may_batch: bool) -> Result<StatelessModel, String> {
         let release = self.release(id).map_err(|error| error.message)?;
         if release.runtime != Runtime::Onnx {
             return Err("it is not an ONNX model".to_owned());
@@ -48,6 +56,9 @@ impl Runners {
         let bound = checked
             .map_err(|error| error.to_string())?
             .map_err(|reason| reason.to_string())?;
+        if may_batch && let Some(loaded) = Box::pin(self.batched(&release, spec.clone(), &sample)).await {
+            return Ok(loaded);
+        }
         spec.stateless = Some(bound);
         let timed = Box::pin(self.timed(&release, spec, (sample.clone(), 1), Duration::ZERO)).await;
         let (model, _, outputs) = timed.map_err(|error| error.message)?;
@@ -56,8 +67,68 @@ impl Runners {
             sample,
             outputs,
             bound,
+            row_wise: None,
         })
     }
+
+    /// `None` if a row could change or fail another, if batches would be slower, or if the model does not take that many rows.
+    async fn batched(
+        &self,
+        release: &Release,
+        mut spec: RunnerSpec,
+        sample: &[Tensor],
+    ) -> Option<StatelessModel> {
+        let batch = stacked(&[sample; BATCH_ROWS]);
+        let (artifact, shapes) = (spec.artifact.clone(), batch.clone());
+        let checked = spawn_blocking(move || inspect::row_wise(&artifact, &shapes))
+            .await
+            .ok()?;
+        let checked = checked.ok().filter(|checked| checked.bound <= BATCH_BOUND_MAX)?;
+        spec.stateless = Some(checked.bound);
+        let (model, _, outputs) = Box::pin(self.timed(release, spec, (batch, 1), Duration::ZERO))
+            .await
+            .ok()?;
+        Some(StatelessModel {
+            model,
+            sample: sample.to_vec(),
+            outputs: row(&outputs, 0)?,
+            bound: checked.bound,
+            row_wise: Some(checked),
+        })
+    }
+}
+
+/// The batch of records that each have one row of the same inputs.
+pub(crate) fn stacked(records: &[&[Tensor]; BATCH_ROWS]) -> Vec<Tensor> {
+    let [first, ..] = records;
+    let input = |(at, first): (usize, &Tensor)| {
+        let parts = records.iter().filter_map(|record| record.get(at));
+        let elements = if first.datatype == Datatype::Bytes {
+            Elements::Texts(parts.flat_map(Tensor::text_elements).cloned().collect())
+        } else {
+            let mut bytes = Vec::with_capacity(BATCH_ROWS * first.elements.bytes());
+            parts.for_each(|part| part.elements.append_to(&mut bytes));
+            Elements::Dense(bytes.into())
+        };
+        let rows = i64::try_from(BATCH_ROWS).unwrap_or(i64::MAX);
+        Tensor {
+            name: first.name.clone(),
+            datatype: first.datatype,
+            shape: std::iter::once(rows)
+                .chain(first.shape.iter().copied().skip(1))
+                .collect(),
+            elements,
+        }
+    };
+    first.iter().enumerate().map(input).collect()
+}
+
+/// One row of a batch.
+pub(crate) fn row(batch: &[Tensor], position: usize) -> Option<Vec<Tensor>> {
+    batch
+        .iter()
+        .map(|tensor| tensor.rows(position, position + 1))
+        .collect()
 }
 
 /// A checked graph has no time limit, so its send time is private only if the bounds hold on this machine. The error is the reason why

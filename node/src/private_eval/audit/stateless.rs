@@ -46,15 +46,19 @@ fn check(bytes: &[u8]) -> Result<Duration, NotStateless> {
     inspect::stateless(file(bytes).path(), &record(0.5))
 }
 
+/// Loads a graph as a stateless one, without checking it.
+pub(super) async fn runner(artifact: &Path, sample: Vec<Tensor>) -> Runner {
+    let mut spec = RunnerSpec::new("audited", Runtime::Onnx, artifact).private(sample);
+    spec.stateless = Some(Duration::ZERO);
+    let config = SupervisorConfig::beside_current_exe().unwrap();
+    Runner::start(&config, spec).await.unwrap()
+}
+
 /// Runs the records in one process, whether or not the graph is allowed to, and compares each with a fresh process, bit by bit.
 /// The first record is also the sample. Returns which ones succeeded.
 pub(super) async fn compare(bytes: &[u8], records: Vec<Vec<Tensor>>, name: &str) -> Vec<bool> {
     let file = file(bytes);
-    let mut spec = RunnerSpec::new(name, Runtime::Onnx, file.path()).private(records[0].clone());
-    spec.stateless = Some(Duration::ZERO);
-    let runner = Runner::start(&SupervisorConfig::beside_current_exe().unwrap(), spec)
-        .await
-        .unwrap();
+    let runner = runner(file.path(), records[0].clone()).await;
     let shared = runner.infer_each(records.clone()).await.unwrap().outputs;
     for (at, record) in records.into_iter().enumerate() {
         assert_eq!(
@@ -102,18 +106,24 @@ async fn a_crash_or_an_unchecked_shape_costs_only_its_own_record() {
     assert!(succeeded[0] && !succeeded[2] && succeeded[3], "{succeeded:?}");
 }
 
+/// The inputs of the pilot's models.
+pub(super) fn payment(channel: &str) -> Vec<Tensor> {
+    let numbers = ["amount", "hour", "account_days"].map(|name| Tensor {
+        datatype: Datatype::Fp64,
+        elements: Elements::Dense(3.0_f64.to_le_bytes().to_vec().into()),
+        ..Tensor::fp32(name, [1, 1], &[0.0])
+    });
+    [
+        numbers.to_vec(),
+        vec![Tensor::texts("channel", [1, 1], [channel])],
+    ]
+    .concat()
+}
+
 /// `fraud-a` and `fraud-b` are the models of `docs/examples/pilot.py` after `fieldmark import`. `columns` is skl2onnx's graph of a
 /// ColumnTransformer with an imputer, scalers and encoders.
 #[tokio::test(flavor = "multi_thread")]
 async fn converted_pipelines_are_stateless_and_an_unknown_category_fails_alone() {
-    let payment: fn(&str) -> Vec<Tensor> = |word| {
-        let numbers = ["amount", "hour", "account_days"].map(|name| Tensor {
-            datatype: Datatype::Fp64,
-            elements: Elements::Dense(3.0_f64.to_le_bytes().to_vec().into()),
-            ..Tensor::fp32(name, [1, 1], &[0.0])
-        });
-        [numbers.to_vec(), vec![Tensor::texts("channel", [1, 1], [word])]].concat()
-    };
     let columns: fn(&str) -> Vec<Tensor> = |word| {
         let numbers = ["a", "b", "c", "d"].map(|name| Tensor::fp32(name, [1, 1], &[0.5]));
         [
@@ -126,7 +136,7 @@ async fn converted_pipelines_are_stateless_and_an_unknown_category_fails_alone()
     };
     let long = "é".repeat(100_000);
     for (name, row, known) in [
-        ("fraud-a", payment, "web"),
+        ("fraud-a", payment as fn(&str) -> Vec<Tensor>, "web"),
         ("fraud-b", payment, "app"),
         ("columns", columns, "x"),
     ] {
@@ -230,7 +240,15 @@ fn the_bound_covers_slow_paths_that_the_sample_avoids() {
     assert!(matches!(of_depth(34_000), Err(NotStateless::TooLarge)));
 }
 
-async fn report(lone: &Lone, (task, prepared): (&Task, &Prepared), data: &Dataset) -> Vec<u64> {
+/// The rest of the manifest of a generated graph.
+pub(super) fn classifier_manifest() -> String {
+    format!(
+        "labels = ['no', 'yes']\n{}\n[[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\nrole = 'logits'\n",
+        input(1)
+    )
+}
+
+pub(super) async fn report(lone: &Lone, (task, prepared): (&Task, &Prepared), data: &Dataset) -> Vec<u64> {
     let mut sums = empty_sums(&lone.node, task).unwrap();
     let file = prepared.open(&lone.node, data).await.unwrap();
     add_dataset(&lone.node, (task, prepared), (data, file), &mut sums, || {})
@@ -243,10 +261,7 @@ async fn report(lone: &Lone, (task, prepared): (&Task, &Prepared), data: &Datase
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_adds_only_its_own_term_in_a_task_that_mixes_both_paths() {
     let lone = Lone::start();
-    let rest = format!(
-        "labels = ['no', 'yes']\n{}\n[[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\nrole = 'logits'\n",
-        input(1)
-    );
+    let rest = classifier_manifest();
     let layers: [Layer; 5] = [
         graphs::fails,
         graphs::crashes,

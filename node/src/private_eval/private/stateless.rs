@@ -1,4 +1,4 @@
-//! Isolated mode for stateless graphs: a chunk of records shares processes, and each view is a batch of one.
+//! Isolated mode for stateless graphs: a chunk of records shares processes. Each view runs alone, or in [batches](super::batches).
 //!
 //! No time limit cuts a record short here. The allowance is the measured CPU time of this very code, with a margin, plus a static
 //! bound on all that depends on a record's values.
@@ -20,6 +20,7 @@ use fieldmark_supervisor::STATELESS_STRING_BYTES_MAX;
 use fieldmark_tensors::size_class::BySize;
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 
+use super::batches::{self, Batches, PLANNED_ROWS, TAIL_BATCHES};
 use super::{Alone, Predicted, outcome, truncate};
 use crate::inference::largest::Largest;
 use crate::inference::runners::stateless::StatelessModel;
@@ -27,12 +28,14 @@ use crate::private_eval::contained::contained;
 use crate::private_eval::declared::Declared;
 use crate::private_eval::judge::Question;
 use crate::private_eval::pace;
-use crate::private_eval::plan::{CHUNK, Isolation, Timed, input_numbers, view_count};
+use crate::private_eval::plan::{BATCHED_CHUNK, CHUNK, Isolation, Timed, input_numbers, view_count};
 use crate::private_eval::sums::Sums;
 use crate::services::handle::NodeHandle;
 
 /// A small task is timed on a chunk of one in so many of its records, which overestimates its forks.
 const TIMED_FRACTION: u32 = 16;
+/// A task with fewer records would wait longer for the reserve of batches than it gains from them.
+const BATCHED_RECORDS_MIN: u32 = 1 << 15;
 /// The trial takes the quickest of up to so many chunks, and starts none after this much CPU time.
 const ROUNDS_MAX: usize = 5;
 const TIMING: Duration = Duration::from_millis(200);
@@ -56,6 +59,7 @@ impl Alone {
     /// What [`Self::predict`] returns for each of these records.
     pub(super) async fn predict_each(
         &self,
+        batches: Option<&Batches>,
         sources: &[Arc<Source>],
         slices: &[String],
     ) -> Result<Vec<Vec<Predicted>>, CommandError> {
@@ -74,7 +78,9 @@ impl Alone {
                     tokio::task::yield_now().await;
                 }
             }
-            let (predicted, _) = predictions(&self.model, &self.fit.decoder, requests).await?;
+            let positions = batches.map(|_| batches::positions(requests.len())).transpose()?;
+            let batched = batches.zip(positions.as_deref());
+            let (predicted, _) = predictions((&self.model, batched), &self.fit.decoder, requests).await?;
             for (record, view) in records.iter_mut().zip(predicted.into_iter().zip(bins)) {
                 record.push(view);
             }
@@ -123,20 +129,26 @@ fn unknown_label(classes: &[String]) -> String {
     label
 }
 
-/// A stateless model's prediction for each request, which comes with its label, and the runner's CPU time.
+/// A stateless model's prediction for each request, which comes with its label, and the runner's CPU time. A model that takes batches
+/// comes with a position for each request.
 pub(in crate::private_eval) async fn predictions(
-    model: &Model,
+    (model, batched): (&Model, Option<(&Batches, &[usize])>),
     decoder: &Decoder,
     requests: Vec<(&Target, Vec<Tensor>)>,
 ) -> Result<(Vec<Option<Prediction>>, Duration), CommandError> {
     let (targets, inputs): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
-    let result = model.infer_each(inputs).await;
-    let result = result.map_err(|failure| CommandError::new("runner", failure.message))?;
-    let decoded = targets.into_iter().zip(result.outputs).map(|(target, outputs)| {
+    let (outputs, time) = if let Some((batches, positions)) = batched {
+        batches.infer(model, &inputs, positions).await?
+    } else {
+        let result = model.infer_each(inputs).await;
+        let result = result.map_err(|failure| CommandError::new("runner", failure.message))?;
+        (result.outputs, result.cpu_time)
+    };
+    let decoded = targets.into_iter().zip(outputs).map(|(target, outputs)| {
         let all = contained(target, || decoder.decode(&outputs?, 1).ok())?;
         all.filter(|all| all.len() == 1)?.pop()
     });
-    Ok((decoded.collect(), result.cpu_time))
+    Ok((decoded.collect(), time))
 }
 
 /// The trial of one release as a stateless model.
@@ -172,14 +184,35 @@ impl Trial<'_> {
 
     async fn table(&self, node: &NodeHandle, id: RecordId) -> Result<Timed, String> {
         self.check()?;
-        let loaded = Box::pin(node.runners.stateless(id)).await?;
+        let records = self.task.statistics.scored_max();
+        let may_batch = match self.task.kind() {
+            TaskKind::Challenge => records >= BATCHED_RECORDS_MIN,
+            TaskKind::Feedback(_) | TaskKind::Campaign(_) => false,
+        };
+        let mut loaded = Box::pin(node.runners.stateless(id, may_batch)).await?;
         self.decoder
             .decode(&loaded.outputs, 1)
             .map_err(|error| error.to_string())?;
-        let measured = self.measure(&loaded).await.map_err(|error| error.message)?;
-        let view =
-            measured * pace::STATELESS_MARGIN + loaded.bound + self.lookups(self.decoder.classes().len());
-        Ok(self.timed(loaded.model, &BySize::uniform(view), Isolation::TableGraph))
+        let lookups = self.lookups(self.decoder.classes().len());
+        let Some(checked) = loaded.row_wise.take() else {
+            let count = records.div_ceil(TIMED_FRACTION).clamp(1, CHUNK);
+            let view = self.allowed(&loaded, None, count).await? / count + lookups;
+            return Ok(self.timed(loaded.model, &BySize::uniform(view), Isolation::TableGraph));
+        };
+        let batches = Batches {
+            filler: loaded.sample.clone(),
+            checked,
+        };
+        // Whole batches, so that each record bears its share of one.
+        let count = records.div_ceil(TIMED_FRACTION).min(BATCHED_CHUNK) / PLANNED_ROWS * PLANNED_ROWS;
+        let view = self
+            .allowed(&loaded, Some((&batches, PLANNED_ROWS)), count)
+            .await?
+            / count
+            + lookups;
+        let tail = self.allowed(&loaded, Some((&batches, 1)), TAIL_BATCHES).await?;
+        let isolation = Isolation::BatchedGraph { tail, batches };
+        Ok(self.timed(loaded.model, &BySize::uniform(view), isolation))
     }
 
     /// As [`Self::run`] for a model of texts or images, or for its `backbone`.
@@ -326,35 +359,37 @@ impl Trial<'_> {
         Duration::from_nanos(nanos as u64)
     }
 
-    /// The CPU time of one view, in the node and in the runner.
-    async fn measure(&self, loaded: &StatelessModel) -> Result<Duration, CommandError> {
-        let count = self
-            .task
-            .statistics
-            .scored_max()
-            .div_ceil(TIMED_FRACTION)
-            .clamp(1, CHUNK);
+    /// The time that is allowed for `count` views, in the node and in the runner. In batches, so many of them share one.
+    async fn allowed(
+        &self,
+        loaded: &StatelessModel,
+        batched: Option<(&Batches, u32)>,
+        count: u32,
+    ) -> Result<Duration, String> {
+        let together = batched.map_or(1, |(_, together)| together);
+        let positions = Vec::from_iter((0..count).map(|at| (at % together) as usize));
+        let batched = batched.map(|(batches, _)| (batches, positions.as_slice()));
         let mut spent = Duration::ZERO;
         let mut quickest = Duration::MAX;
         for _ in 0..ROUNDS_MAX {
             // A draft that is only estimated may have no valid schema yet.
             let sums = Sums::new(&self.task.statistics, &[]).ok();
-            let (elsewhere, here) = pace::cpu_timed(self.rehearse(loaded, count, sums)).await;
-            let took = here + elsewhere?;
+            let (elsewhere, here) = pace::cpu_timed(self.rehearse((loaded, batched), count, sums)).await;
+            let took = here + elsewhere.map_err(|error| error.message)?;
             quickest = quickest.min(took);
             spent += took;
             if spent > TIMING {
                 break;
             }
         }
-        Ok((quickest + FORK) / count)
+        Ok((quickest + FORK) * pace::STATELESS_MARGIN + loaded.bound * count.div_ceil(together))
     }
 
     /// Does all the work for so many generated records, and returns the time that was not spent in this process. The model gets
     /// its sample, because it might fail early on anything else.
     async fn rehearse(
         &self,
-        loaded: &StatelessModel,
+        (loaded, batched): (&StatelessModel, Option<(&Batches, &[usize])>),
         count: u32,
         sums: Option<Sums>,
     ) -> Result<Duration, CommandError> {
@@ -395,7 +430,7 @@ impl Trial<'_> {
                 .iter()
                 .map(|source| (&source.target, loaded.sample.clone())),
         );
-        let (predicted, runner) = predictions(&loaded.model, self.decoder, requests).await?;
+        let (predicted, runner) = predictions((&loaded.model, batched), self.decoder, requests).await?;
         let judged = |prediction| outcome(&question, self.decoder, (&generated, slice), (prediction, None));
         let views = Vec::from_iter(predicted.into_iter().map(judged));
         // A record is added once for all models and slices, so each view bears its share.

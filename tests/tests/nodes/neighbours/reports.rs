@@ -424,6 +424,53 @@ fn one_person_in_stored_requests_changes_only_bounded_sums() -> Result<()> {
 
 #[test]
 #[ignore = "slow: waits for reports"]
+fn one_row_changes_only_bounded_sums_in_batches_and_beside_a_registration() -> Result<()> {
+    let (harness, name) = (Harness::start()?, "batched");
+    Kind::Table.publish(&harness, name)?;
+    let keys = format!("models = ['{name}']\nrecords_max = 40000\nwindow_seconds = 3600\n{CONTRACT}");
+    harness.network.create(name, &keys)?;
+    let file = |company: &str| format!("{company}-data/{name}/{name}.csv");
+    let replace = |company: &&str| {
+        until("a charge", LIMIT, || {
+            let shown = harness.ask(company, &format!("challenge show {name}")).ok();
+            Ok(shown.filter(|shown| shown["contribution"]["sends_at_ms"].is_u64()))
+        })?;
+        let path = harness.network.path(&file(company));
+        let rows = Vec::from_iter(
+            fs::read_to_string(&path)?
+                .lines()
+                .take(UNITS - 4)
+                .map(str::to_owned),
+        );
+        fs::write(path, rows.join("\n"))?;
+        harness.ask(company, "data refresh own")
+    };
+    let sent = std::thread::scope(|threads| {
+        let replacing = threads.spawn(|| together(&COMPANIES, replace));
+        let sent = compare(&harness, "batches", |company| {
+            let data = Data {
+                kind: Kind::Table,
+                unit: Unit::Record,
+                name,
+                has_more: company == LARGER,
+            };
+            data.write(&harness, company)?;
+            harness.ask(
+                company,
+                &format!("data add {} --name own --budget 30", file(company)),
+            )?;
+            harness.known(company, &format!("challenge show {name}"))?;
+            Ok(vec![format!("challenge join {name} --dataset own --yes")])
+        });
+        replacing.join().ok().context("the refresh panicked")?.and(sent)
+    })?;
+    let records = sent.own.counts.as_ref().map(|counts| counts.records);
+    ensure!(records == Some(UNITS as u64 + 1), "{:?}", sent.own);
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
 fn one_text_or_its_person_changes_only_bounded_sums() -> Result<()> {
     let harness = Harness::start()?;
     series_and_challenges(&harness, Kind::Texts)?;

@@ -35,7 +35,7 @@ pub(super) use import::write;
 pub(crate) use last_layer::last_layer;
 pub use pooling::{Pooling, TextVector};
 pub(super) use retained::add_retained;
-pub use stateless::{CheckedGraph, Graph as DecodedGraph, NotStateless, stateless};
+pub use stateless::{CheckedGraph, Graph as DecodedGraph, NotStateless, RowWise, row_wise, stateless};
 
 use pooling::Pooled;
 use rewrite::{Change, Edit, Field, MessageSpan, Source, rewrite};

@@ -11,6 +11,7 @@ mod layers;
 mod layout;
 mod operand;
 mod operators;
+mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -22,6 +23,7 @@ use fieldmark_tensors::{Datatype, Elements, Tensor};
 
 use super::{TENSORS_MAX, plain, schema};
 use operand::Operand;
+pub use rows::{RowWise, row_wise};
 
 const RANK_MAX: usize = 6;
 /// The elements of a stored tensor, and of one that an operator computes.
@@ -199,6 +201,9 @@ impl Graph {
         let mut scope = Scope::default();
         for (at, input) in record.iter().enumerate() {
             scope.define(&input.name, Operand::of_input(input, at))?;
+            // A string is passed to the runner even if no operator reads it.
+            let passing = operators::step(scope.find(&input.name)?.clone(), 0).nanos;
+            scope.nanos = scope.nanos.saturating_add(passing);
         }
         for weights in &self.0.initializers {
             scope.define(

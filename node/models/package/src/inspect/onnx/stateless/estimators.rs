@@ -37,8 +37,9 @@ pub(super) fn trees(node: &Node, inputs: &[&Operand]) -> Option<Step> {
     Some(estimator.step(forest.slowest_nanos()?))
 }
 
-/// The interface of a classifier or regressor of one row.
+/// The interface of a classifier or regressor.
 struct Estimator {
+    rows: usize,
     features: usize,
     scores: usize,
     /// The datatype of a classifier's labels.
@@ -49,7 +50,7 @@ impl Estimator {
     /// `targets` is the attribute with a regressor's number of outputs.
     fn new(node: &Node, inputs: &[&Operand], targets: &str) -> Option<Self> {
         let [data] = inputs else { return None };
-        let &[1, features] = data.shape.as_slice() else {
+        let &[rows, features] = data.shape.as_slice() else {
             return None;
         };
         // With PROBIT, a binary classifier writes only one of its two scores.
@@ -65,6 +66,7 @@ impl Estimator {
             (None, usize::try_from(integer(node, targets, 1)?).ok()?)
         };
         Some(Self {
+            rows,
             features,
             scores,
             labels,
@@ -75,14 +77,19 @@ impl Estimator {
         self.labels.is_some() && self.scores == 2
     }
 
+    /// A row's values can add so many `nanos`, besides the transformation of its scores.
     fn step(&self, nanos: usize) -> Step {
-        let label = self.labels.map(|datatype| Operand::new(datatype, vec![1]));
+        let label = self
+            .labels
+            .map(|datatype| Operand::new(datatype, vec![self.rows]));
         Step {
             outputs: label
                 .into_iter()
-                .chain([Operand::new(FLOAT, vec![1, self.scores])])
+                .chain([Operand::new(FLOAT, vec![self.rows, self.scores])])
                 .collect(),
-            nanos: nanos.saturating_add(self.scores.saturating_mul(FUNCTION)),
+            nanos: nanos
+                .saturating_add(self.scores.saturating_mul(FUNCTION))
+                .saturating_mul(self.rows),
             unproved_size: None,
         }
     }

@@ -41,25 +41,12 @@ const ENCODER_ATTRIBUTES: &str = "keys_strings keys_int64s keys_floats values_st
 /// The domain, operators, attributes and rule.
 type Entry = (&'static str, &'static str, &'static str, Rule);
 
+/// Operators without attributes that compute each element from those at the same place, after broadcasting.
+const ELEMENTWISE: &str = "Abs Neg Sign Floor Ceil Relu Not And Or Where Min Max Add Sub Mul Sum Div Reciprocal Sqrt Mean Pow Exp Log \
+    Sin Cos Sigmoid Tanh Erf HardSwish IsNaN Equal Less LessOrEqual Greater GreaterOrEqual";
+
 const ALLOWED: &[Entry] = &[
-    (
-        "",
-        "Abs Neg Sign Floor Ceil Relu Not And Or Where Min Max Add Sub Mul Sum",
-        "",
-        elementwise,
-    ),
-    (
-        "",
-        "Div Reciprocal Sqrt Mean Pow Exp Log Sin Cos Sigmoid Tanh Erf HardSwish",
-        "",
-        elementwise,
-    ),
-    (
-        "",
-        "IsNaN Equal Less LessOrEqual Greater GreaterOrEqual",
-        "",
-        elementwise,
-    ),
+    ("", ELEMENTWISE, "", elementwise),
     ("", "Clip", "min max", clip),
     ("", "Cast", "to saturate", cast),
     ("", "Constant", "value", constant),
@@ -179,6 +166,13 @@ pub(super) fn check(node: &Node, inputs: &[&Operand]) -> Result<Step, NotStatele
         .and_then(|()| rule(node, inputs))
         .filter(|step| step.outputs.len() == node.outputs.len() && step.outputs.iter().all(fits))
         .ok_or_else(|| NotStateless::Usage(plain(&node.operator)))
+}
+
+pub(super) fn is_elementwise(operator: &str) -> bool {
+    ELEMENTWISE
+        .split(' ')
+        .chain(["Gelu", "HardSigmoid"])
+        .any(|listed| listed == operator)
 }
 
 /// Whether an attribute has only values of its `AttributeType`, and only short strings.
