@@ -55,7 +55,7 @@ enum Suite {
     Private(programs::PrivateOptions),
     /// Federated training on tables, of a head on MiniLM and BANKING77, and the demo's campaign
     Training(training::Options),
-    /// Models on datasets, beside ONNX Runtime in Python; servers of language models, beside load generators; scores from elsewhere
+    /// Models on datasets, beside their own libraries or ONNX Runtime in Python; servers of language models, beside load generators; scores from elsewhere
     Evaluate(evaluate::Options),
     /// The operators of checked graphs on extreme values, beside the time bounds on which the send time's privacy rests
     Bounds,

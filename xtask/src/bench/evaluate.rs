@@ -2,7 +2,7 @@
 //! Python do the same with ONNX Runtime.
 //!
 //! How fast servers of language models are asked, and scores from elsewhere compared, is measured by another
-//! (`tests/benches/language.rs`), retrieval by `tests/benches/evaluate/retrieval.py`, and five models on a table by `ranking.py` there.
+//! (`tests/benches/language.rs`), retrieval by `tests/benches/evaluate/retrieval.py`, and tables beside their models' own libraries by `libraries.py` there.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -15,7 +15,7 @@ use super::Line;
 use super::programs::bench;
 use crate::process;
 use crate::setup::language_models;
-use crate::setup::packages::{EVALUATION, MODULE, TRANSFORMERS};
+use crate::setup::packages::{ARROW, EVALUATION, MODULE, TRANSFORMERS};
 use crate::workspace::{PROGRAMS, Workspace};
 
 /// What can be measured by itself.
@@ -25,8 +25,8 @@ enum Part {
     Models,
     /// Of those, only the table that is not registered
     TableFile,
-    /// Five models on a table with categories, beside pandas and ONNX Runtime
-    Ranking,
+    /// Tables, beside pandas and each model's own library
+    Libraries,
     /// Peak memory on a table of `--rows` rows, and of ten times as many; measured only on request
     Memory,
     /// The padding of a campaign round that reads a million rows from a snapshot
@@ -84,8 +84,8 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
             .args((options.only == Some(Part::TableFile)).then_some("table-file"));
         is_good &= ends_well(&mut command, options)?;
     }
-    if matches!(options.only, None | Some(Part::Ranking)) {
-        ranking(workspace, binaries.path("fieldmark")?, options)?;
+    if matches!(options.only, None | Some(Part::Libraries)) {
+        is_good &= libraries(workspace, binaries.path("fieldmark")?, options)?;
     }
     if matches!(options.only, None | Some(Part::Round)) {
         let mut command = bench(workspace, "tables");
@@ -118,21 +118,24 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     })
 }
 
-fn ranking(workspace: &Workspace, program: &Path, options: &Options) -> Result<()> {
+fn libraries(workspace: &Workspace, program: &Path, options: &Options) -> Result<bool> {
     let table = workspace
         .root()
         .join(super::training::TABLES)
         .join("adult.csv.gz");
     ensure!(table.is_file(), "{} not found", table.display());
-    let packages = [MODULE.ensure(workspace)?, EVALUATION.ensure(workspace)?];
+    let packages = [
+        workspace.root().join("python"),
+        MODULE.ensure(workspace)?,
+        ARROW.ensure(workspace)?,
+    ];
     let mut command = Command::new("python3");
     command
-        .arg(workspace.root().join("tests/benches/evaluate/ranking.py"))
+        .arg(workspace.root().join("tests/benches/evaluate/libraries.py"))
         .args([program, &table])
         .arg(options.rows.to_string())
         .env("PYTHONPATH", std::env::join_paths(packages)?);
-    let (value, baseline) = serde_json::from_str(&process::capture(&mut command)?)?;
-    Line::new("evaluate/ranking", "rows/s", baseline, Ok(value)).print(options.json)
+    ends_well(&mut command, options)
 }
 
 fn retrieval(workspace: &Workspace, program: &Path, options: &Options) -> Result<()> {

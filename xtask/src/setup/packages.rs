@@ -40,6 +40,14 @@ pub(crate) const MODULE: Packages = Packages {
     prefix: "module",
 };
 
+/// What pandas needs for Parquet. [`MODULE`] lacks it, as a user's environment may.
+pub(crate) const ARROW: Packages = Packages {
+    variable: "FIELDMARK_ARROW",
+    title: "pyarrow (150 MB)",
+    requirements: "tests/python/arrow.txt",
+    prefix: "arrow",
+};
+
 /// MLflow, which goes after [`MODULE`] on the path.
 pub(crate) const MLFLOW: Packages = Packages {
     variable: "FIELDMARK_MLFLOW",
