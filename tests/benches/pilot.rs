@@ -76,7 +76,7 @@ fn measure(rows: u64, per_person: bool) -> Result<Measured> {
     let (units, options) = if per_person {
         (rows.div_ceil(3), "--person customer_id")
     } else {
-        (rows, "")
+        (rows, "--person none")
     };
     let network = Consortium::start()?;
     for name in MODELS {
