@@ -73,7 +73,9 @@ def estimator(name: str, words: list[str]) -> Any:
     if name == "lightgbm":
         return lightgbm.LGBMClassifier(n_estimators=TREES, verbose=-1)
     if name == "forest":
-        return encoded(OrdinalEncoder(handle_unknown="use_encoded_value", unknown_value=-1), RandomForestClassifier(random_state=0))
+        return encoded(
+            OrdinalEncoder(handle_unknown="use_encoded_value", unknown_value=-1), RandomForestClassifier(random_state=0)
+        )
     linear = LogisticRegression(max_iter=500)
     return encoded(OneHotEncoder(handle_unknown="ignore"), linear) if words else linear
 
@@ -151,7 +153,11 @@ class Bench:
         def theirs() -> list[float]:
             frame = held if held is not None else (pandas.read_csv if form == "csv" else pandas.read_parquet)(path)
             labels, features = frame["label"], frame.drop(columns="label")
-            outputs = [model.predict_proba(as_input(model, features))[:, 1]] if model else [features[own] for own in features.columns[1:]]
+            outputs = (
+                [model.predict_proba(as_input(model, features))[:, 1]]
+                if model
+                else [features[own] for own in features.columns[1:]]
+            )
             return [(accuracy_score(labels, own > 0.5), float(roc_auc_score(labels, own)))[1] for own in outputs]
 
         return ours, theirs
@@ -164,7 +170,9 @@ class Bench:
             (found, cpu, wall), (expected, their_cpu, their_wall) = timed(ours), timed(theirs)
             if not np.allclose(sorted(found), sorted(expected), rtol=0, atol=1e-4):
                 sys.exit(f"{case}: the AUROC is {found}, but {expected} in Python")
-            pairs.append({"value": cpu, "baseline": their_cpu, "ratio": their_cpu / cpu, "wall": wall, "baseline_wall": their_wall})
+            pairs.append(
+                {"value": cpu, "baseline": their_cpu, "ratio": their_cpu / cpu, "wall": wall, "baseline_wall": their_wall}
+            )
         median = sorted(pairs, key=lambda pair: pair["ratio"])[RUNS // 2]
         return {"name": f"evaluate/{case}", "unit": "CPU s", "baseline_name": "pandas and the model's library", **median}
 

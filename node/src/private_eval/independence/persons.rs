@@ -57,9 +57,8 @@ impl Lone {
         roster.each(take).unwrap();
         let scored = persons.iter().map(Vec::len).max().unwrap();
         assert!(scored <= (task.statistics.scored_max() / task.statistics.records_max) as usize);
-        let values = self
-            .drawn_report(task, mode, &data, Some(RecordSet::of_persons(persons)))
-            .await;
+        let values =
+            Box::pin(self.drawn_report(task, mode, &data, Some(RecordSet::of_persons(persons)))).await;
         let schema = Schema::new(&schema_params(task)).unwrap();
         schema.release(&Measurement::new(&schema, values).unwrap())
     }
