@@ -98,11 +98,11 @@ fn only_trust_in_an_authors_models_selects_trusted_mode() -> Result<()> {
 
 #[test]
 #[ignore = "slow: waits for nodes"]
-fn a_dataset_is_registered_only_after_an_isolated_report_has_left() -> Result<()> {
+fn only_a_dataset_with_persons_waits_for_an_isolated_report() -> Result<()> {
     let network = with_classifier()?;
     network.create(
         "tickets",
-        "models = ['keywords']\nrecords_max = 200\nwindow_seconds = 86400",
+        "models = ['keywords']\nrecords_max = 600\nwindow_seconds = 86400\nplans_by_size = false",
     )?;
     let author = &network.people.named(OPERATOR)?.identity;
     network.ask(ACME, &format!("trust add --vendor {author}"))?;
@@ -110,8 +110,16 @@ fn a_dataset_is_registered_only_after_an_isolated_report_has_left() -> Result<()
     let sends_at_ms = until("the report to be planned", SCORED_MAX, || {
         Ok(network.ask(ACME, "challenge show tickets")?["contribution"]["sends_at_ms"].as_u64())
     })?;
-    network.ask(ACME, &format!("data add {ACME}.csv --name copy"))?;
-    assert!(SystemTime::now() >= UNIX_EPOCH + Duration::from_millis(sends_at_ms));
+    let has_left = || SystemTime::now() >= UNIX_EPOCH + Duration::from_millis(sends_at_ms);
+    fs::write(network.path("orders.csv"), "id,x,label\na,1,yes\nb,2,no\n")?;
+    network.ask(ACME, "data add orders.csv --name orders --rows-max 10")?;
+    assert!(!has_left());
+    fs::write(
+        network.path("visits.csv"),
+        "id,guest,y,label\nc,p,3,yes\nd,q,4,no\n",
+    )?;
+    network.ask(ACME, "data add visits.csv --name visits --person guest")?;
+    assert!(has_left());
     Ok(())
 }
 
