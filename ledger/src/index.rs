@@ -29,6 +29,7 @@
 //! | `v` schedule, ~seq, id | | the same, last signed first |
 //! | `H` ~created, id | | challenges, newest first |
 //! | `h` task, id | | challenges of a task |
+//! | `x` previous, id | | challenges that name another as previous |
 //! | `M` name, 0, id | | challenges by name |
 //! | `B` task, window, kind, log, seq, id | author | committee records, aborts and cosignatures of a batch |
 //! | `i` release, author, ~created, id | | issues on a release, by author, newest first |
@@ -77,6 +78,7 @@ pub(crate) enum Index {
     WindowsBySeq = b'v',
     ChallengesByTime = b'H',
     ChallengesByTask = b'h',
+    ChallengesByPrevious = b'x',
     ChallengesByName = b'M',
     Batches = b'B',
     Issues = b'i',
@@ -93,10 +95,15 @@ pub(crate) enum Index {
 
 /// Raised with every index that earlier programs did not write, and with every runtime, limit or task version whose records they
 /// could not read.
-const LAYOUT: u32 = 7;
+const LAYOUT: u32 = 8;
 const LAYOUT_KEY: &[u8] = &[0];
 /// Records whose entries are written at a time.
 const PAGE: usize = 512;
+
+/// Whether the store has all entries. One that an earlier release wrote lacks some until a node opens it.
+pub(crate) fn is_complete(store: &dyn Read) -> Result<bool, StoreError> {
+    Ok(store.get(Column::Views, LAYOUT_KEY)?.as_deref() == Some(&LAYOUT.to_be_bytes()))
+}
 
 /// Entries that an earlier program did not write, because it did not know their index or could not read their record: one
 /// batch after the other, nothing where all are there.
@@ -104,8 +111,7 @@ const PAGE: usize = 512;
 /// # Errors
 /// [`StoreError`] when the store fails. Records that cannot be read are left out.
 pub fn renew(store: &dyn Read) -> Result<Vec<Batch>, StoreError> {
-    let layout = LAYOUT.to_be_bytes();
-    if store.get(Column::Views, LAYOUT_KEY)?.as_deref() == Some(&layout) {
+    if is_complete(store)? {
         return Ok(Vec::new());
     }
     let (mut batches, mut from) = (Vec::new(), Vec::new());
@@ -123,7 +129,7 @@ pub fn renew(store: &dyn Read) -> Result<Vec<Batch>, StoreError> {
         batches.push(batch);
     }
     let mut done = Batch::new();
-    done.put(Column::Views, LAYOUT_KEY, layout);
+    done.put(Column::Views, LAYOUT_KEY, LAYOUT.to_be_bytes());
     batches.push(done);
     Ok(batches)
 }
@@ -298,6 +304,20 @@ fn indexed_kind(kind: Kind) -> [u8; 4] {
     kind.number().to_be_bytes()
 }
 
+/// The indexes that find a record by the id of another one alone, with that id.
+fn found_by(body: &Body) -> impl Iterator<Item = (Index, RecordId)> {
+    let entries = match body {
+        Body::Challenge(challenge) => [
+            Some((Index::ChallengesByTask, challenge.task)),
+            challenge.previous.map(|id| (Index::ChallengesByPrevious, id)),
+        ],
+        Body::Task(task) => [task.campaign_id().map(|id| (Index::Steps, id)), None],
+        Body::Withdrawal(withdrawal) => [Some((Index::Withdrawals, withdrawal.release)), None],
+        _ => [None, None],
+    };
+    entries.into_iter().flatten()
+}
+
 /// Writes every index entry of a record that is being stored.
 pub(crate) fn put(batch: &mut Batch, record: &Record) {
     let (header, id) = (record.header(), record.id());
@@ -324,6 +344,9 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
     if let Some((index, about)) = in_log_order(&body) {
         put(index, &[about.as_bytes(), author, &seq, id], &[]);
     }
+    for (index, about) in found_by(&body) {
+        put(index, &[about.as_bytes(), id], &[]);
+    }
     match &body {
         Body::Profile(profile) => {
             put(Index::Profiles, &[author, id], &[]);
@@ -341,7 +364,6 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
             put(Index::Revocations, &[node, author, id], &records);
         }
         Body::Release(_) => put(Index::ReleasesByAuthor, &[author, id], &[]),
-        Body::Withdrawal(withdrawal) => put(Index::Withdrawals, &[withdrawal.release.as_bytes(), id], &[]),
         Body::Endorsement(word) => put(Index::Endorsements, &[word.subject.as_bytes(), author, id], &[]),
         Body::Task(task) => {
             put(Index::TasksByTime, &[&newest_first, id], &[]);
@@ -354,11 +376,7 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
                 put(Index::WindowsByNumber, &[&schedule, &window, id], &[]);
                 put(Index::WindowsBySeq, &[&schedule, &last_first, id], &[]);
             }
-            if let Some(campaign) = task.campaign_id() {
-                put(Index::Steps, &[campaign.as_bytes(), id], &[]);
-            }
         }
-        Body::Challenge(challenge) => put(Index::ChallengesByTask, &[challenge.task.as_bytes(), id], &[]),
         Body::Issue(issue) => {
             let release = issue.release.as_bytes();
             put(Index::Issues, &[release, author, &newest_first, id], &[]);

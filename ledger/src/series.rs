@@ -44,11 +44,46 @@ pub fn every_window(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Window
     let Some(own) = tasks::challenge(store, challenge)? else {
         return Ok(Vec::new());
     };
-    let mut challenges = tasks::challenges(store)?;
-    challenges.retain(|other| other.author == own.author);
-    let has_own = |windows: &Vec<Window>| windows.iter().any(|window| window.challenge.id == own.id);
+    let challenges = match index::is_complete(store)? {
+        true => linked(store, &own)?,
+        false => tasks::challenges(store)?,
+    };
+    let has_own = |windows: &Vec<Window>| windows.iter().any(|window| window.challenge.id == *challenge);
     let found = group(store, challenges)?.into_iter().find(has_own);
     Ok(found.unwrap_or_default())
+}
+
+/// A challenge, and all of its author that links and schedules connect with it. Reads no others.
+fn linked(store: &dyn Read, own: &ChallengeView) -> Result<Vec<ChallengeView>, StoreError> {
+    let (mut found, mut schedules) = (BTreeMap::new(), BTreeSet::new());
+    let mut next = vec![own.id];
+    while let Some(id) = next.pop() {
+        if found.contains_key(&id) {
+            continue;
+        }
+        let Some(view) = tasks::challenge(store, &id)?.filter(|view| view.author == own.author) else {
+            continue;
+        };
+        next.extend(view.challenge.previous);
+        let mut hits = index::all(store, Index::ChallengesByPrevious, &[id.as_bytes()])?;
+        let task = tasks::task(store, &view.challenge.task)?;
+        if let Some(schedule) = task.as_ref().and_then(identity::schedule)
+            && schedules.insert(schedule.clone())
+        {
+            for task in index::all(store, Index::WindowsByNumber, &[&schedule])? {
+                hits.extend(index::all(
+                    store,
+                    Index::ChallengesByTask,
+                    &[task.id()?.as_bytes()],
+                )?);
+            }
+        }
+        for hit in hits {
+            next.push(hit.id()?);
+        }
+        found.insert(id, view);
+    }
+    Ok(found.into_values().collect())
 }
 
 /// The last `limit` windows that were signed on the schedule of a recurring task, in the order of signing. Reads no others.
@@ -238,6 +273,7 @@ mod tests {
     use crate::testing::{Signer, World, task};
     use fieldmark_protocol::Kind;
     use fieldmark_protocol::challenge::{Challenge, Slice};
+    use fieldmark_protocol::machine::Store as _;
 
     /// Poses a window that names another as its previous one.
     fn next(signer: &mut Signer, world: &mut World, previous: RecordId, opens_at_ms: u64) -> RecordId {
@@ -273,9 +309,14 @@ mod tests {
         let third = next(&mut operator, &mut world, second, 21_000);
         let mut stranger = Signer::identity(77);
         let alone = next(&mut stranger, &mut world, first, 5_000);
-        let store = world.store();
+        let (earlier, mut store) = (world.store(), world.store());
+        for batch in index::renew(&earlier).unwrap() {
+            store.commit(&batch).unwrap();
+        }
+        assert!(index::is_complete(&store).unwrap() && !index::is_complete(&earlier).unwrap());
         let found = |id: &RecordId| -> Vec<RecordId> {
             let windows = windows(&store, id).unwrap();
+            assert_eq!(windows, super::windows(&earlier, id).unwrap());
             windows.iter().map(|window| window.challenge.id).collect()
         };
         for id in [first, second, third] {

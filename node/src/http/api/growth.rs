@@ -99,9 +99,8 @@ async fn grow(node: &NodeHandle, (folder, committee): (&Path, &[PublicKey]), num
 /// The reads of every route that answers without a parameter, and of those for the model with many versions.
 async fn reads(node: &NodeHandle) -> BTreeMap<String, u64> {
     let routes = super::routes().into_openapi().paths.paths.into_iter();
-    // The first never ends. The second computes every leaderboard, each of which reads all challenges of its operator.
-    let others = ["/events", "/site"];
-    let paths = routes.filter(|(path, item)| item.get.is_some() && !others.contains(&path.as_str()));
+    // The stream of events never ends.
+    let paths = routes.filter(|(path, item)| item.get.is_some() && path != "/events");
     let mut counts = BTreeMap::new();
     for (path, _) in paths {
         let path = path.replace("{reference}", "versioned");
@@ -124,6 +123,7 @@ async fn no_list_reads_the_store_more_than_in_proportion_to_its_content() {
     Box::pin(grow(&node, (folder.path(), &committee), FEW..10 * FEW)).await;
     let many = reads(&node).await;
     assert!(few.len() >= 25 && few.keys().eq(many.keys()), "{few:?} {many:?}");
+    assert!(few.contains_key("/site"), "{few:?}");
     let counts = few.iter().zip(many.values());
     let faster = Vec::from_iter(counts.filter(|((_, few), many)| **many > 12 * **few + BACKGROUND_READS));
     assert!(faster.is_empty(), "{faster:?}");
