@@ -5,6 +5,7 @@
 //! It has the cases that need a virtual clock, an injected fault or hostile terms. `tests/tests/nodes/neighbours.rs` has the others.
 
 mod company;
+mod load;
 mod refitted;
 
 use fieldmark_api::datasets::AddDataset;

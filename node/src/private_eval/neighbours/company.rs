@@ -89,6 +89,8 @@ pub(super) struct Company {
     core: Arc<Mutex<Core>>,
     commands: JoinHandle<()>,
     pub(super) folder: TempDir,
+    /// How long other load delays the end of its scoring.
+    pub(super) delay_ms: u64,
 }
 
 impl Drop for Company {
@@ -167,6 +169,7 @@ impl Company {
             core,
             commands,
             folder,
+            delay_ms: 0,
         }
     }
 
@@ -237,6 +240,7 @@ impl Company {
                 JobResult::Tried(tried.map(|_| upload.plan).map_err(|error| error.message))
             }
             ModelJob::Evaluate { batch, dataset, .. } => {
+                lock(&self.core).now += self.delay_ms;
                 let (values, counts, workload) = Box::pin(private_eval::measure(&self.node, *batch, dataset))
                     .await
                     .unwrap();

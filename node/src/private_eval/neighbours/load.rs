@@ -1,0 +1,51 @@
+//! Neighbouring datasets on a machine whose other load delays their scoring, each by another time.
+
+use proptest::test_runner::TestRunner;
+
+use super::company::{Company, Upload};
+use super::{FIELD, Row, Unit, join_with_dataset, rows};
+
+async fn delayed(company: &Company, rows: &[Row], delay_ms: u64) -> Upload {
+    let mut company = Box::pin(company.copy()).await;
+    company.delay_ms = delay_ms;
+    Box::pin(join_with_dataset(&company, rows, false)).await.unwrap();
+    Box::pin(company.upload()).await.unwrap()
+}
+
+const fn duration_ms(upload: &Upload) -> u64 {
+    upload.times_ms[0] - upload.from_ms
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs a model on six nodes"]
+async fn under_load_the_send_time_shows_only_the_number_of_doublings() {
+    let rows = rows(6, &mut TestRunner::deterministic());
+    let neighbour = Unit::First.added_to(&rows);
+    let company = Box::pin(Company::new(FIELD.0, FIELD.1, false)).await;
+    let idle = Box::pin(delayed(&company, &rows, 0)).await;
+    let planned_ms = duration_ms(&idle);
+    for factor in [2, 4] {
+        let without = Box::pin(delayed(&company, &rows, factor * planned_ms * 6 / 10)).await;
+        let with = Box::pin(delayed(&company, &neighbour, factor * planned_ms * 9 / 10)).await;
+        assert_eq!([&without, &with].map(duration_ms), [factor * planned_ms; 2]);
+        assert_eq!(without.sums, idle.sums);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs a model on four nodes"]
+async fn load_doubles_a_noisy_send_time_and_changes_no_workload() {
+    let rows = rows(6, &mut TestRunner::deterministic());
+    let company = Box::pin(Company::new(FIELD.0, FIELD.1, true)).await;
+    let idle = Box::pin(delayed(&company, &rows, 0)).await;
+    // An odd number, so that it is no doubled duration.
+    let delay_ms = (idle.plan.worst_ms / 3) | 1;
+    assert!(duration_ms(&idle) < delay_ms, "{idle:?}");
+    let without = Box::pin(delayed(&company, &rows, delay_ms)).await;
+    let with = Box::pin(delayed(&company, &Unit::First.added_to(&rows), delay_ms)).await;
+    assert_eq!((&without.sums, without.used_ms), (&idle.sums, idle.used_ms));
+    for upload in [without, with] {
+        let doubled = delay_ms + 1..2 * delay_ms;
+        assert!(doubled.contains(&duration_ms(&upload)), "{upload:?}");
+    }
+}
