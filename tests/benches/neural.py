@@ -1,5 +1,6 @@
 """Times a feedback report on a neural model in isolated mode, from `feedback join` until it is sent, with real nodes on loopback.
-`campaign-1k` times a whole campaign on its last layer instead.
+`campaign-1k` times a whole campaign on its last layer instead. `load-1k` times one report on the idle machine, and then five beside
+two busy processes for each core. Its baseline is the idle time, multiplied by the slowdown of ONNX Runtime under that load.
 
 The baseline is ONNX Runtime on one thread at batch 1, on the same graph and records, without tokenising, decoding or preprocessing.
 
@@ -10,15 +11,15 @@ node, so the check is that no record fails, and that the leaderboard's score is 
 import argparse
 import csv
 import json
+import os
 import random
-import socket
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass, replace
@@ -27,6 +28,7 @@ from typing import Any
 
 import numpy as np
 import onnxruntime
+from nodes import Node, parties, start_network
 from PIL import Image, ImageOps, JpegImagePlugin
 from tokenizers import Tokenizer
 
@@ -38,6 +40,7 @@ class Case:
     records: int
     goal: float
     is_campaign: bool = False
+    is_loaded: bool = False
 
 
 @dataclass(frozen=True)
@@ -77,72 +80,16 @@ CASES = {
     "distilbert-10k": Case(DISTILBERT, has_images=False, records=10_000, goal=3),
     "resnet-1k": Case("hf:microsoft/resnet-18", has_images=True, records=1_000, goal=4),
     "campaign-1k": Case(DISTILBERT, has_images=False, records=1_000, goal=10, is_campaign=True),
+    "load-1k": Case(DISTILBERT, has_images=False, records=1_000, goal=1.5, is_loaded=True),
 }
 RECORDS_DEFAULT = 1_000
+LOADED_RUNS, BUSY_PER_CORE = 5, 2
 # A window is released only with a second company's report, which is not timed.
 PARTNER_RECORDS = 20
-PARTIES = ("--committee", "lab,helper", "--eligible", "company,partner")
+COMPANIES = ["company", "partner"]
+PARTIES = parties(COMPANIES)
 SERIES = "bench"
 DATASET = "records"
-
-
-class CommandError(Exception):
-    pass
-
-
-class Node:
-    def __init__(self, program: Path, home: Path) -> None:
-        self.home = home
-        self.command = [str(program), "--home", str(home), "--json"]
-
-    def __call__(self, *words: object) -> Any:
-        command = [*self.command, *map(str, words)]
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise CommandError(f"{' '.join(command)} failed: {done.stdout}{done.stderr}")
-        return json.loads(done.stdout)
-
-    def retry(self, *words: object) -> Any:
-        """Repeats a command that fails until the node has started, or a record has reached it."""
-        deadline = time.monotonic() + 30
-        while True:
-            try:
-                return self(*words)
-            except CommandError:
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.5)
-
-    def spawn(self, stack: ExitStack, *words: str) -> Path:
-        """Runs a command until the stack closes, and returns the file with its output."""
-        path = self.home.with_suffix(f".{words[0]}.log")
-        with path.open("w") as log:
-            process = subprocess.Popen([*self.command, *words], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        stack.enter_context(process)
-        stack.callback(process.terminate)
-        return path
-
-
-def start_network(program: Path, folder: Path, stack: ExitStack) -> list[Node]:
-    roles = {
-        "lab": ["aggregator", "provider"],
-        "helper": ["aggregator"],
-        "company": ["company"],
-        "partner": ["company"],
-    }
-    nodes = [Node(program, folder / name) for name in roles]
-    peers: list[str] = []
-    for node in nodes:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            address = f"/ip4/127.0.0.1/tcp/{free.getsockname()[1]}"
-        node("init", "--name", node.home.name, *(f"--role={role}" for role in roles[node.home.name]))
-        node.spawn(stack, "node", "run", "--no-mdns", "--listen", address, "--blobs", "127.0.0.1:0", *peers)
-        node.retry("status")
-        peers += ["--bootstrap", address]
-    committee = [node("status")["identity"] for node in nodes[:2]]
-    for node in nodes:
-        node.retry("trust", "add", *committee)
-    return nodes
 
 
 def texts(data: Path, count: int) -> list[str]:
@@ -202,8 +149,8 @@ def requests(case: Case, package: Path, folder: Path) -> Iterator[dict[str, Any]
         yield {"input_ids": ids, "attention_mask": np.ones_like(ids), "token_type_ids": np.zeros_like(ids)}
 
 
-def baseline(case: Case, package: Path, folder: Path) -> float:
-    """The CPU time of ONNX Runtime, which other programs cannot inflate."""
+def baseline(case: Case, package: Path, folder: Path, clock: Callable[[], float] = time.thread_time) -> float:
+    """The time of ONNX Runtime. Other programs cannot inflate it on the default clock."""
     graph = next(package.rglob("*.onnx"), None)
     if graph is None:
         sys.exit(f"{case.model} was not exported to ONNX")
@@ -213,9 +160,9 @@ def baseline(case: Case, package: Path, folder: Path) -> float:
     seconds = 0.0
     for request in requests(case, package, folder):
         inputs = {declared.name: request[declared.name] for declared in session.get_inputs()}
-        started = time.thread_time()
+        started = clock()
         session.run(None, inputs)
-        seconds += time.thread_time() - started
+        seconds += clock() - started
     return seconds
 
 
@@ -232,7 +179,9 @@ def wait_for(state: str, events: Path, started: float, timeout: float) -> float:
 def report(case: Case, options: argparse.Namespace, package: Path, datasets: list[Path]) -> Run:
     """One report in a new network, whose nodes have timed nothing yet."""
     with ExitStack() as stack:
-        lab, _, company, partner = start_network(options.fieldmark, Path(tempfile.mkdtemp(dir=package.parent)), stack)
+        lab, _, company, partner = start_network(
+            options.fieldmark, Path(tempfile.mkdtemp(dir=package.parent)), stack, COMPANIES
+        )
         model = manifest(package)["model"]["name"]
         lab("publish", package)
         size = [] if case.records == RECORDS_DEFAULT else ["--records-max", case.records]
@@ -284,7 +233,9 @@ def report(case: Case, options: argparse.Namespace, package: Path, datasets: lis
 def campaign(options: argparse.Namespace, package: Path, datasets: list[Path]) -> CampaignRun:
     """A whole campaign on the last layer in a new network. The partner joins first, and has few records."""
     with ExitStack() as stack:
-        lab, _, company, partner = start_network(options.fieldmark, Path(tempfile.mkdtemp(dir=package.parent)), stack)
+        lab, _, company, partner = start_network(
+            options.fieldmark, Path(tempfile.mkdtemp(dir=package.parent)), stack, COMPANIES
+        )
         model = manifest(package)["model"]["name"]
         lab("publish", package)
         terms = [*PARTIES, "--companies", 2, "--records", RECORDS_DEFAULT]
@@ -305,6 +256,18 @@ def campaign(options: argparse.Namespace, package: Path, datasets: list[Path]) -
     return CampaignRun(sent, joined, first_round, finished["released"], parent["hi"] >= 0.97)
 
 
+def under_load(case: Case, options: argparse.Namespace, package: Path, datasets: list[Path]) -> tuple[list[Run], float]:
+    """The reports beside busy processes, and their baseline."""
+    plain = baseline(case, package, package.parent / "company", time.perf_counter)
+    idle = report(case, options, package, datasets)
+    with ExitStack() as stack:
+        for _ in range(BUSY_PER_CORE * len(os.sched_getaffinity(0))):
+            stack.callback(stack.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"])).kill)
+        slowdown = baseline(case, package, package.parent / "company", time.perf_counter) / plain
+        print(f"the idle report took {idle.sent:.1f} s; the load slows ONNX Runtime {slowdown:.2f} times", file=sys.stderr)
+        return [report(case, options, package, datasets) for _ in range(LOADED_RUNS)], idle.sent * slowdown
+
+
 def measure(name: str, options: argparse.Namespace, scratch: Path) -> bool:
     case = CASES[name]
     case = replace(case, model=options.model or case.model, records=options.records or case.records)
@@ -316,20 +279,25 @@ def measure(name: str, options: argparse.Namespace, scratch: Path) -> bool:
         for owner, records in [("company", case.records), ("partner", PARTNER_RECORDS)]
     ]
     runs: list[Run | CampaignRun] = []
-    baselines = []
-    for _ in range(options.runs):
-        baselines.append(baseline(case, package, scratch / "company"))
-        print(f"{name}: ONNX Runtime took {baselines[-1]:.1f} s", file=sys.stderr)
-        runs.append(campaign(options, package, datasets) if case.is_campaign else report(case, options, package, datasets))
-        print(f"{name}: {runs[-1]}", file=sys.stderr)
-    value = statistics.median(run.sent for run in runs)
-    plain = statistics.median(baselines)
+    if case.is_loaded:
+        loaded, plain = under_load(case, options, package, datasets)
+        runs += loaded
+        value, baseline_name = max(run.sent for run in runs), "the idle time, multiplied by the slowdown of ONNX Runtime"
+    else:
+        baselines = []
+        for _ in range(options.runs):
+            baselines.append(baseline(case, package, scratch / "company"))
+            print(f"{name}: ONNX Runtime took {baselines[-1]:.1f} s", file=sys.stderr)
+            runs.append((campaign if case.is_campaign else report)(case, options, package, datasets))
+            print(f"{name}: {runs[-1]}", file=sys.stderr)
+        value, plain = statistics.median(run.sent for run in runs), statistics.median(baselines)
+        baseline_name = "ONNX Runtime on one thread at batch 1"
     line = {
         "name": f"neural/{name}",
         "value": value,
         "unit": "s",
         "baseline": plain,
-        "baseline_name": "ONNX Runtime on one thread at batch 1",
+        "baseline_name": baseline_name,
         "ratio": value / plain,
         "goal": case.goal,
         "records": case.records,

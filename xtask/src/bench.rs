@@ -57,6 +57,8 @@ enum Suite {
     Training(training::Options),
     /// Models on datasets, beside their own libraries or ONNX Runtime in Python; servers of language models, beside load generators; scores from elsewhere
     Evaluate(evaluate::Options),
+    /// The commands that read data or a model, on small and large inputs, from the command line and from Python
+    Commands(programs::Options),
     /// The operators of checked graphs on extreme values, beside the time bounds on which the send time's privacy rests
     Bounds,
     /// The kernel for tree ensembles, beside their own libraries, ONNX Runtime and lleaves
@@ -87,6 +89,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         // Its arithmetic is optimised in every build, and the demo is timed as `cargo xtask demo` builds it.
         Suite::Training(options) => training::run(ordinary, options),
         Suite::Evaluate(options) => evaluate::run(workspace, options),
+        Suite::Commands(options) => programs::commands(workspace, options),
         Suite::Bounds => programs::bounds(ordinary),
         Suite::Trees => programs::trees(ordinary),
         Suite::Blobs(options) => blobs::run(workspace, options),

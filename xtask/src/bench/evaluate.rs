@@ -12,10 +12,10 @@ use clap::{Args, ValueEnum};
 use fieldmark_tests::LANGUAGE_MODELS;
 
 use super::Line;
-use super::programs::bench;
+use super::programs::{bench, on_release_build};
 use crate::process;
 use crate::setup::language_models;
-use crate::setup::packages::{ARROW, EVALUATION, MODULE, TRANSFORMERS};
+use crate::setup::packages::{EVALUATION, TRANSFORMERS};
 use crate::workspace::{PROGRAMS, Workspace};
 
 /// What can be measured by itself.
@@ -25,7 +25,7 @@ enum Part {
     Models,
     /// Of those, only the table that is not registered
     TableFile,
-    /// Tables, beside pandas and each model's own library
+    /// Tables in the release build, beside pandas and each model's own library
     Libraries,
     /// Peak memory on a table of `--rows` rows, and of ten times as many; measured only on request
     Memory,
@@ -70,8 +70,14 @@ pub(crate) struct Options {
 /// # Errors
 /// When the build or the installation of the Python packages fails.
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
-    let binaries = workspace.build(PROGRAMS)?;
     let mut is_good = true;
+    if matches!(options.only, None | Some(Part::Libraries)) {
+        is_good &= libraries(workspace, options)?;
+    }
+    if options.only == Some(Part::Libraries) {
+        return Ok(exit_code(is_good));
+    }
+    let binaries = workspace.build(PROGRAMS)?;
     if matches!(
         options.only,
         None | Some(Part::Models | Part::TableFile | Part::Memory)
@@ -83,9 +89,6 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
             .args((options.only == Some(Part::Memory)).then_some("memory"))
             .args((options.only == Some(Part::TableFile)).then_some("table-file"));
         is_good &= ends_well(&mut command, options)?;
-    }
-    if matches!(options.only, None | Some(Part::Libraries)) {
-        is_good &= libraries(workspace, binaries.path("fieldmark")?, options)?;
     }
     if matches!(options.only, None | Some(Part::Round)) {
         let mut command = bench(workspace, "tables");
@@ -111,31 +114,20 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     if matches!(options.only, None | Some(Part::Retrieval)) {
         retrieval(workspace, binaries.path("fieldmark")?, options)?;
     }
-    Ok(if is_good {
+    Ok(exit_code(is_good))
+}
+
+const fn exit_code(is_good: bool) -> ExitCode {
+    if is_good {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
-    })
+    }
 }
 
-fn libraries(workspace: &Workspace, program: &Path, options: &Options) -> Result<bool> {
-    let table = workspace
-        .root()
-        .join(super::training::TABLES)
-        .join("adult.csv.gz");
-    ensure!(table.is_file(), "{} not found", table.display());
-    let packages = [
-        workspace.root().join("python"),
-        MODULE.ensure(workspace)?,
-        ARROW.ensure(workspace)?,
-    ];
-    let mut command = Command::new("python3");
-    command
-        .arg(workspace.root().join("tests/benches/evaluate/libraries.py"))
-        .args([program, &table])
-        .arg(options.rows.to_string())
-        .env("PYTHONPATH", std::env::join_paths(packages)?);
-    ends_well(&mut command, options)
+fn libraries(workspace: &Workspace, options: &Options) -> Result<bool> {
+    let mut command = on_release_build(workspace, "evaluate/libraries.py", "adult.csv.gz")?;
+    ends_well(command.arg(options.rows.to_string()), options)
 }
 
 fn retrieval(workspace: &Workspace, program: &Path, options: &Options) -> Result<()> {

@@ -4,13 +4,13 @@
 use std::path::{self, Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 
-use crate::process;
 use crate::setup::language_models;
-use crate::setup::packages::{EVALUATION, LLEAVES, MODULE, TRANSFORMERS};
-use crate::workspace::{PROGRAMS, Workspace};
+use crate::setup::packages::{ARROW, EVALUATION, LLEAVES, MODULE, TRANSFORMERS};
+use crate::workspace::{FEATURES, PROGRAMS, Workspace};
+use crate::{demo, process};
 
 /// What a bench program is asked for.
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ pub(crate) struct PrivateOptions {
     #[arg(long, value_name = "DIR")]
     distilbert: Option<PathBuf>,
     /// Measure only the cost of forks, the pilot's challenge in isolated mode, trusted mode, or all or one of the neural models
-    #[arg(long, value_parser = ["forks", "pilot", "trusted", "neural", "distilbert-1k", "distilbert-10k", "resnet-1k", "campaign-1k"])]
+    #[arg(long, value_parser = ["forks", "pilot", "trusted", "neural", "distilbert-1k", "distilbert-10k", "resnet-1k", "campaign-1k", "load-1k"])]
     only: Option<String>,
 }
 
@@ -93,6 +93,34 @@ fn neural(workspace: &Workspace, program: &Path, options: &PrivateOptions) -> Re
         command.args(["--case", case]);
     }
     run_command(&mut command, &options.program)
+}
+
+/// Times the commands that read data or a model, from the command line and from Python.
+pub(super) fn commands(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
+    run_command(
+        &mut on_release_build(workspace, "commands.py", "bank-rare.csv.gz")?,
+        options,
+    )
+}
+
+/// Builds the programs for ONNX models in the release profile. Returns a script of `tests/benches`, which gets `fieldmark` and a public table.
+pub(super) fn on_release_build(workspace: &Workspace, script: &str, table: &str) -> Result<Command> {
+    let table = workspace.root().join(super::training::TABLES).join(table);
+    ensure!(table.is_file(), "{} not found", table.display());
+    let mut targets = vec!["--release", "--exclude", FEATURES];
+    targets.extend(demo::PROGRAMS.iter().flat_map(|name| ["--bin", name]));
+    let binaries = workspace.build(&targets)?;
+    let packages = [
+        workspace.root().join("python"),
+        MODULE.ensure(workspace)?,
+        ARROW.ensure(workspace)?,
+    ];
+    let mut command = Command::new("python3");
+    command
+        .arg(workspace.root().join("tests/benches").join(script))
+        .args([binaries.path("fieldmark")?, &table])
+        .env("PYTHONPATH", std::env::join_paths(packages)?);
+    Ok(command)
 }
 
 /// Times ONNX Runtime's kernels, and compares them with the bounds of the graph check.
