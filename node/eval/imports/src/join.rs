@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_results::Sample;
+use rustc_hash::FxHashMap;
 
 use crate::error::ScoresError;
-use crate::run::{Found, Run, View};
+use crate::run::{Found, Run, View, is_rising};
 
 /// Joins runs by the ids of their records. Those that a model lacks are left out and counted.
 ///
@@ -48,7 +49,7 @@ pub(crate) fn join(mut runs: Vec<Run>) -> Result<Samples, ScoresError> {
         joined.add(take(&mut run.answers), &run, several_tasks)?;
         unlabelled.add(take(&mut run.unlabelled), &run, several_tasks)?;
     }
-    let unlabelled = unlabelled.without(&joined);
+    let unlabelled = unlabelled.without(&mut joined);
     sample.unlabelled = sample.unlabelled.max(unlabelled.len() as u64);
     let mut columns = take(&mut joined.columns);
     let (models, records) = joined.common(&about, &mut sample.notes)?;
@@ -179,7 +180,8 @@ struct Joined {
     prints: Vec<Option<(u64, usize)>>,
     files: Vec<PathBuf>,
     views: Vec<Option<Box<View>>>,
-    places: HashMap<(Box<str>, Option<Box<View>>), usize>,
+    /// Of the first records; see [`Self::index`].
+    places: FxHashMap<(Box<str>, Option<Box<View>>), usize>,
 }
 
 impl Joined {
@@ -191,6 +193,8 @@ impl Joined {
         });
         let file = self.files.len();
         self.files.push(run.file.clone());
+        self.records
+            .reserve(answers.len().saturating_sub(self.records.len()));
         let mut next = 0;
         for mut found in answers {
             if several_tasks {
@@ -225,10 +229,21 @@ impl Joined {
         {
             return next;
         }
-        let key = (found.id.clone(), found.view.clone());
-        let place = *self.places.entry(key).or_insert(self.records.len());
-        if place < self.records.len() {
-            return place;
+        let place = self.records.len();
+        if !self.places.is_empty()
+            || self
+                .records
+                .last()
+                .is_some_and(|last| !is_rising(&last.id, &found.id))
+        {
+            self.index();
+            let known = *self
+                .places
+                .entry((found.id.clone(), found.view.clone()))
+                .or_insert(place);
+            if known < place {
+                return known;
+            }
         }
         self.views.push(found.view.clone());
         self.prints.push(None);
@@ -239,6 +254,18 @@ impl Joined {
             ..Scored::default()
         });
         place
+    }
+
+    /// Makes all records available in `places`. That is not needed for as long as their ids rise.
+    fn index(&mut self) {
+        let all = self
+            .records
+            .iter()
+            .zip(&self.views)
+            .enumerate()
+            .skip(self.places.len());
+        self.places
+            .extend(all.map(|(at, (record, view))| ((record.id.as_str().into(), view.clone()), at)));
     }
 
     fn check(&mut self, found: &Found, place: usize, file: usize) -> Result<(), ScoresError> {
@@ -297,7 +324,10 @@ impl Joined {
     }
 
     /// The records that the other lacks.
-    fn without(mut self, other: &Self) -> Vec<Scored> {
+    fn without(mut self, other: &mut Self) -> Vec<Scored> {
+        if !self.records.is_empty() {
+            other.index();
+        }
         self.records
             .retain(|record| !other.places.contains_key(&(record.id.as_str().into(), None)));
         self.records

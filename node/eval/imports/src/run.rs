@@ -98,6 +98,11 @@ pub(crate) fn has_nulls(path: &Path) -> bool {
     ["parquet", "pq", "json", "jsonl"].into_iter().any(is_extension)
 }
 
+/// Whether an id comes after another, by its length or else its letters, as numbers do. Ids that only rise are distinct.
+pub(crate) fn is_rising(id: &str, next: &str) -> bool {
+    (id.len(), id) < (next.len(), next)
+}
+
 /// A number that is equal for equal records.
 pub(crate) fn print(of: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();

@@ -138,15 +138,27 @@ fn needs_outputs(metric: &Definition) -> bool {
 /// Reads the per-record scores that have the name of a metric of the registry, or else the predictions to compute it from.
 fn read_for(metric: &Definition, files: &[PathBuf], options: &Options) -> anyhow::Result<Samples> {
     let has_truth = |samples: &Samples| samples.records.iter().any(|record| record.truth.is_some());
-    let stated = match fieldmark_imports::read(files, options) {
-        Ok(samples) if !has_truth(&samples) => return Ok(samples),
-        stated => stated,
-    };
     let unstated = Options {
         metric: (metric.kinds == [Kind::Value]).then(|| ABSOLUTE_ERROR.name.to_owned()),
         ..options.clone()
     };
-    match (stated, fieldmark_imports::read(files, &unstated)) {
+    // The likelier reading comes first, and mostly makes the other unnecessary.
+    let mut outputs = None;
+    if needs_outputs(metric) {
+        match fieldmark_imports::read(files, &unstated) {
+            Ok(read) if !read.sample.score_classes.is_empty() && has_truth(&read) => return Ok(read),
+            read => outputs = Some(read),
+        }
+    }
+    let stated = match fieldmark_imports::read(files, options) {
+        Ok(samples) if !has_truth(&samples) => return Ok(samples),
+        stated => stated,
+    };
+    let outputs = match outputs {
+        Some(outputs) => outputs,
+        None => fieldmark_imports::read(files, &unstated),
+    };
+    match (stated, outputs) {
         (_, Ok(outputs)) if !outputs.sample.score_classes.is_empty() => Ok(outputs),
         (Ok(samples), _) if targets(&samples).is_some() => Ok(samples),
         (Ok(_), _) if needs_outputs(metric) => Err(CommandError::usage(format!(

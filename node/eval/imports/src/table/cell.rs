@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use fieldmark_node_data::trimmed;
 use icu_normalizer::ComposingNormalizerBorrowed;
 
 use crate::run::narrowed;
@@ -68,13 +69,16 @@ const EMPTY: [&str; 14] = [
 
 impl Cell {
     pub(super) fn of(cell: &str) -> Self {
-        let cell = cell.trim();
+        let cell = trimmed(cell);
         // Most cells are one digit.
         match cell {
             "0" => return Self::Score(0.0),
             "1" => return Self::Score(1.0),
             "" => return Self::Empty,
             _ => {}
+        }
+        if let Some(score) = cell.parse().ok().map(narrowed).filter(|score| score.is_finite()) {
+            return Self::Score(score);
         }
         let cell = &*normalized(cell);
         if let Some(number) = number(cell).map(narrowed).filter(|number| number.is_finite()) {
@@ -118,10 +122,10 @@ pub(super) fn normalized(text: &str) -> Cow<'_, str> {
 }
 
 /// A name or a label as it is compared, apart from case: [`normalized`], and without a final full stop.
-pub(super) fn comparable(text: &str) -> String {
+pub(super) fn comparable(text: &str) -> Cow<'_, str> {
     let text = normalized(text);
     let bare = text.strip_suffix(['.', '。']).filter(|bare| !bare.is_empty());
-    bare.unwrap_or(&text).to_owned()
+    bare.map(|bare| bare.to_owned().into()).unwrap_or(text)
 }
 
 /// A number, a percentage or a fraction, also with a decimal comma.

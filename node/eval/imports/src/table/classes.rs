@@ -65,7 +65,7 @@ pub(super) fn leave_out_others(table: &mut Table, stated: &[String]) -> Result<(
     if stated.is_empty() {
         let is_prediction = |c: &&Column| c.role == Role::Prediction || says_predicted(&c.name);
         let predicted = spellings(table, &target, table.columns.iter().filter(is_prediction));
-        others.retain(|label, _| !predicted.contains(&target.spelling(label)));
+        others.retain(|label, _| !predicted.contains(&*target.spelling(label)));
     }
     if others.is_empty() {
         return Ok(());
@@ -124,7 +124,7 @@ pub(super) fn check_predicted(
         let is_frequent =
             are_all_expected && *count >= UNPREDICTED_ROWS_MIN && !number(label).is_some_and(is_between);
         (is_frequent || is_in(PLACEHOLDERS, &plain(label)))
-            && !known.contains(&target.spelling(label))
+            && !known.contains(&*target.spelling(label))
             && !reading.mapping.labels.values().any(|class| class == label)
     });
     if labels.is_empty() {
@@ -238,7 +238,7 @@ fn spellings<'c>(
     cells
         .into_iter()
         .filter(|cell| !cell.is_empty())
-        .map(|cell| target.spelling(cell))
+        .map(|cell| target.spelling(cell).into_owned())
         .collect()
 }
 

@@ -1,5 +1,7 @@
 //! The columns of a table: what each is called, and a profile of its cells.
 
+use fieldmark_node_data::trimmed;
+
 use super::cell::Cell;
 use super::names::{self, MetricName, Role};
 
@@ -53,7 +55,7 @@ impl Column {
     }
 
     pub(super) fn cell<'r>(&self, row: &'r [String]) -> &'r str {
-        row.get(self.at).map(|cell| cell.trim()).unwrap_or_default()
+        row.get(self.at).map(|cell| trimmed(cell)).unwrap_or_default()
     }
 
     /// Whether the column may hold the scores of a model.

@@ -1,11 +1,14 @@
 //! Which record and which model each row of a table belongs to.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
+
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use super::cell::{comparable, normalized};
 use super::columns::{Column, names_of};
 use super::names::{Role, plain};
 use super::{Table, TableProblem};
+use crate::run::is_rising;
 
 /// The cell that names a model, if there is one, and the settings that distinguish its configurations.
 pub(super) type Model = (String, String);
@@ -14,8 +17,9 @@ pub(super) type Model = (String, String);
 pub(super) struct Keys {
     pub(super) ids: Vec<String>,
     /// Empty unless ids start again in each task.
-    pub(super) tasks: Vec<String>,
-    pub(super) models: Vec<Model>,
+    tasks: Vec<String>,
+    /// Empty unless a column names the models or their settings.
+    models: Vec<Model>,
     /// Columns that are part of the keys.
     pub(super) used: Vec<usize>,
     pub(super) notes: Vec<String>,
@@ -54,8 +58,19 @@ pub(super) fn id_columns(table: &Table, stated: Option<&str>) -> Result<Vec<usiz
 
 /// The number of different combinations of cells in some columns.
 pub(super) fn distinct(table: &Table, columns: &[&Column]) -> usize {
-    let keys = table.rows.iter().map(|row| cells(columns, row));
-    keys.collect::<HashSet<_>>().len()
+    let rows = table.rows.iter();
+    match columns {
+        [only]
+            if rows
+                .clone()
+                .map(|row| only.cell(row))
+                .is_sorted_by(|one, next| is_rising(one, next)) =>
+        {
+            rows.len()
+        }
+        [only] => FxHashSet::from_iter(rows.map(|row| only.cell(row))).len(),
+        _ => FxHashSet::from_iter(rows.map(|row| cells(columns, row))).len(),
+    }
 }
 
 fn cells<'r>(columns: &[&Column], row: &'r [String]) -> Vec<&'r str> {
@@ -108,6 +123,7 @@ impl Keys {
             tasks: table
                 .rows
                 .iter()
+                .take_while(|_| !tasks.is_empty())
                 .map(|row| comparable(&cells(&tasks, row).join("/")).to_lowercase())
                 .collect(),
             models: models(table)?,
@@ -135,16 +151,27 @@ impl Keys {
     /// The rows of each model and task.
     pub(super) fn groups(&self) -> BTreeMap<(&Model, &String), Vec<usize>> {
         let mut groups: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-        for (row, key) in self.models.iter().zip(&self.tasks).enumerate() {
-            groups.entry(key).or_default().push(row);
+        for row in 0..self.ids.len() {
+            groups.entry(self.group(row)).or_default().push(row);
         }
         groups
     }
 
+    /// The model and the task of a row.
+    fn group(&self, row: usize) -> (&Model, &String) {
+        static UNNAMED: Model = (String::new(), String::new());
+        (
+            self.models.get(row).unwrap_or(&UNNAMED),
+            self.tasks.get(row).unwrap_or(&UNNAMED.0),
+        )
+    }
+
     fn number_rows(&mut self, table: &Table) {
-        let mut counts: HashMap<&str, usize> = HashMap::new();
-        for (model, _) in &self.models {
-            let count = counts.entry(model).or_default();
+        let mut counts: FxHashMap<&str, usize> = FxHashMap::default();
+        for row in 0..table.rows.len() {
+            let count = counts
+                .entry(self.models.get(row).map_or("", |(model, _)| model))
+                .or_default();
             *count += 1;
             self.ids.push(count.to_string());
         }
@@ -157,10 +184,13 @@ impl Keys {
 
     fn read_ids(&mut self, table: &Table) {
         let (own, mut missing) = (table.id_columns(), 0);
+        self.ids.reserve_exact(table.rows.len());
         for (at, row) in table.rows.iter().enumerate() {
             if own.iter().all(|column| column.cell(row).is_empty()) {
                 missing += 1;
                 self.ids.push(format!("row {}", at + 1));
+            } else if let [only] = own.as_slice() {
+                self.ids.push(only.cell(row).to_owned());
             } else {
                 self.ids.push(cells(&own, row).join("/"));
             }
@@ -175,15 +205,17 @@ impl Keys {
 
     /// Each row that has the id, the model and the cells in `also` of an earlier row, after that earlier row.
     fn repeats(&self, table: &Table, also: &[&Column]) -> Vec<[usize; 2]> {
-        let mut first = HashMap::with_capacity(self.ids.len());
-        let rows = self
-            .ids
-            .iter()
-            .zip(&self.tasks)
-            .zip(&self.models)
-            .zip(&table.rows)
-            .enumerate();
-        let pairs = rows.map(|(at, (key, row))| [*first.entry((key, cells(also, row))).or_insert(at), at]);
+        if self.ids.is_sorted_by(|one, next| is_rising(one, next)) {
+            return Vec::new();
+        }
+        let mut first = FxHashMap::with_capacity_and_hasher(self.ids.len(), FxBuildHasher);
+        let rows = self.ids.iter().zip(&table.rows).enumerate();
+        let pairs = rows.map(|(at, (id, row))| {
+            [
+                *first.entry((id, self.group(at), cells(also, row))).or_insert(at),
+                at,
+            ]
+        });
         pairs.filter(|[first, at]| first != at).collect()
     }
 
@@ -192,6 +224,7 @@ impl Keys {
         let repeats = self.repeats(table, &[]);
         let varies = |column: &&Column| differing(table, column, &repeats).is_some();
         let settings: Vec<&Column> = table.all(Role::Setting).filter(varies).collect();
+        self.models.resize(table.rows.len(), Model::default());
         for ((_, variant), row) in self.models.iter_mut().zip(&table.rows) {
             let describe = |column: &&Column| match column.cells.texts {
                 0 => format!("{} {}", column.name, column.cell(row)),
@@ -278,7 +311,7 @@ fn differing(table: &Table, column: &Column, repeats: &[[usize; 2]]) -> Option<u
 
 fn models(table: &Table) -> Result<Vec<Model>, TableProblem> {
     let Some(column) = table.with(Role::Model) else {
-        return Ok(vec![Default::default(); table.rows.len()]);
+        return Ok(Vec::new());
     };
     let model = |(at, row): (usize, &Vec<String>)| match column.cell(row) {
         "" => Err(table.invalid_cell(column, at, "the name of a model")),

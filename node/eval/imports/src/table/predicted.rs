@@ -1,8 +1,9 @@
 //! Tables that hold predictions beside the ground truth, and how they are told from tables of scores if no name decides.
 
-use std::collections::HashSet;
+use std::borrow::Cow;
 
 use fieldmark_node_data::whole_number;
+use rustc_hash::FxHashSet;
 
 use super::cell::{Cell, comparable};
 use super::columns::{Column, names_of};
@@ -20,7 +21,7 @@ const EXACT_SHARE_MIN: f64 = 0.25;
 pub(super) struct Target<'t> {
     pub(super) column: &'t Column,
     /// Its values, as [`Self::spelling`] gives them.
-    values: HashSet<String>,
+    values: FxHashSet<String>,
     /// Whether two of its values differ only in case.
     is_case_sensitive: bool,
 }
@@ -138,14 +139,17 @@ impl Predicted<'_> {
 impl<'t> Target<'t> {
     pub(super) fn of(table: &Table, column: &'t Column) -> Self {
         let cells = table.rows.iter().map(|row| column.cell(row));
-        let exact: HashSet<&str> = cells.filter(|cell| !cell.is_empty()).collect();
-        let folded: HashSet<String> = exact.iter().map(|cell| cell.to_lowercase()).collect();
+        let exact: FxHashSet<&str> = cells.filter(|cell| !cell.is_empty()).collect();
+        let folded: FxHashSet<String> = exact.iter().map(|cell| cell.to_lowercase()).collect();
         let mut target = Self {
             column,
-            values: HashSet::new(),
+            values: FxHashSet::default(),
             is_case_sensitive: folded.len() < exact.len() && column.cells.texts > 0,
         };
-        target.values = exact.iter().map(|cell| target.spelling(cell)).collect();
+        target.values = exact
+            .iter()
+            .map(|cell| target.spelling(cell).into_owned())
+            .collect();
         target
     }
 
@@ -153,7 +157,7 @@ impl<'t> Target<'t> {
     pub(super) fn classes(&self, table: &Table) -> Vec<String> {
         let mut left = self.values.clone();
         let cells = table.rows.iter().map(|row| self.column.cell(row));
-        let firsts = cells.filter(|cell| !left.is_empty() && left.remove(&self.spelling(cell)));
+        let firsts = cells.filter(|cell| !left.is_empty() && left.remove(&*self.spelling(cell)));
         let mut classes = Vec::from_iter(firsts.map(str::to_owned));
         classes.sort_by_cached_key(|class| (self.spelling(class).parse::<i64>().ok(), class.clone()));
         classes
@@ -180,11 +184,17 @@ impl<'t> Target<'t> {
     }
 
     /// A value without what does not change its meaning: case, Unicode form, a full stop, and the `.0` that pandas adds beside missing values.
-    pub(super) fn spelling(&self, cell: &str) -> String {
+    pub(super) fn spelling<'c>(&self, cell: &'c str) -> Cow<'c, str> {
         match whole_number(cell) {
-            Some(whole) => whole.to_owned(),
+            Some(whole) => whole.into(),
             None if self.is_case_sensitive => comparable(cell),
-            None => comparable(cell).to_lowercase(),
+            None if cell
+                .bytes()
+                .all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) =>
+            {
+                comparable(cell)
+            }
+            None => comparable(cell).to_lowercase().into(),
         }
     }
 
@@ -208,7 +218,7 @@ impl<'t> Target<'t> {
         for row in &table.rows {
             let cell = column.cell(row);
             found.filled += usize::from(!cell.is_empty());
-            if self.values.contains(&self.spelling(cell)) {
+            if self.values.contains(&*self.spelling(cell)) {
                 found.known += 1;
                 let is_correct = self.is_correct(cell, self.column.cell(row));
                 found.correct += usize::from(is_correct);

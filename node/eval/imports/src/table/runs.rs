@@ -208,6 +208,7 @@ pub(super) fn of(
                 has_final_scale: column.cells.ratios > 0 || are_predictions,
                 sample: std::mem::take(&mut sample),
                 columns: names_of(&attributes),
+                answers: Vec::with_capacity(rows.len()),
                 ..Run::default()
             };
             for &at in &rows {
