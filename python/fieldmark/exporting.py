@@ -18,8 +18,12 @@ def scratch() -> Iterator[Path]:
         yield Path(folder)
 
 
-def table(data: Any, folder: Path, name: str = "data") -> str:
-    """Returns `data` if it is a path or name; otherwise writes the table to `folder` and returns the file's path."""
+def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = False) -> str:
+    """Returns `data` if it is a path or name; otherwise writes the table to `folder` and returns the file's path.
+
+    A table that `is_temporary` is written as Parquet if pyarrow is installed, which is many times faster. A dataset that the
+    node keeps is not, because its version must not depend on the installed packages.
+    """
     if isinstance(data, str | os.PathLike):
         return os.fspath(data)
     file = folder / f"{name}.csv"
@@ -34,12 +38,42 @@ def table(data: Any, folder: Path, name: str = "data") -> str:
             with suppress(ImportError, ValueError, TypeError):
                 frame.to_parquet(file.with_suffix(".parquet"), index=False)
                 return str(file.with_suffix(".parquet"))
+        if is_temporary and _is_plain(frame):
+            with suppress(ImportError, ValueError, TypeError, NotImplementedError):
+                return _parquet(frame, file.with_suffix(".parquet"))
         frame.to_csv(file, index=False)
     elif hasattr(data, "to_pandas"):
-        return table(data.to_pandas(), folder, name)
+        return table(data.to_pandas(), folder, name, is_temporary=is_temporary)
     else:
         kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
         raise FieldmarkError(f"{name} must be {kinds}, not {type(data).__name__}", "usage")
+    return str(file)
+
+
+def _is_plain(frame: Any) -> bool:
+    """Whether `to_csv` writes its column names and categories as `str` does."""
+    categories = [dtype.categories for dtype in frame.dtypes if dtype.name == "category"]
+    has_words = all(own.inferred_type == "string" for own in categories)
+    return has_words and not frame.empty and all(isinstance(name, str | int) for name in frame.columns)
+
+
+def _parquet(frame: Any, file: Path) -> str:
+    """Writes the cells that `to_csv` would, but numbers in binary. A note makes the reader apply the rules of CSV."""
+    import pyarrow
+    import pyarrow.parquet
+
+    def cells(column: Any) -> Any:
+        kind = column.dtype.name.lower()
+        if kind == "float32":
+            # 0.7 must not become 0.699999988.
+            return pyarrow.array(column).cast(pyarrow.string()).cast(pyarrow.float64())
+        if kind == "float64" or kind.removeprefix("u") in {"int8", "int16", "int32", "int64"}:
+            return pyarrow.array(column)
+        return pyarrow.array(column.astype(str).mask(column.isna()), pyarrow.large_string(), from_pandas=True)
+
+    columns = [cells(column) for _, column in frame.items()]
+    written = pyarrow.table(columns, names=[str(name) for name in frame.columns], metadata={"fieldmark.rules": "csv"})
+    pyarrow.parquet.write_table(written, file, compression="none", use_dictionary=False, write_statistics=False)
     return str(file)
 
 
@@ -47,7 +81,8 @@ def _has_word_na(frame: Any) -> bool:
     """Whether `NA` is among the words of a column, as North America is among regions."""
 
     def has_word(column: Any) -> bool:
-        words = {cell for cell in column if isinstance(cell, str)}
+        is_typed = column.dtype.name.startswith(("str", "category"))
+        words = {cell for cell in (column.unique() if is_typed else column) if isinstance(cell, str)}
         return "NA" in words and any(word[:1].isalpha() for word in words - {"NA"})
 
     return any(has_word(column) for _, column in frame.items() if column.dtype.kind in "OTU")

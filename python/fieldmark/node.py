@@ -477,7 +477,7 @@ class Node(Access, Challenges, Datasets, Joining, Networks, Refitting, Results, 
             *mappings(label_map, columns),
         ]
         with sandboxed(isolation), exporting.scratch() as folder:
-            dataset = None if data is None else exporting.table(data, folder)
+            dataset = None if data is None else exporting.table(data, folder, is_temporary=True)
             saved = [] if scores is None else exporting.tables(scores, folder, "scores")
             written = folder / "predictions.jsonl" if predictions is True else Path(predictions) if predictions else None
             files = [*option("dataset", dataset), *(f"--scores={file}" for file in saved), *option("predictions", written)]

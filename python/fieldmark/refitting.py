@@ -77,8 +77,9 @@ class Refitting(Connection):
             *mappings(label_map, columns),
         ]
         with sandboxed(isolation), exporting.scratch() as folder:
-            words += option("dataset", exporting.table(data, folder))
-            words += [] if score_on is None else option("score-on", exporting.table(score_on, folder, "score_on"))
+            words += option("dataset", exporting.table(data, folder, is_temporary=True))
+            if score_on is not None:
+                words += option("score-on", exporting.table(score_on, folder, "score_on", is_temporary=True))
             command = ["refit", *words, "--", _model(model)]
             try:
                 return Refit(ask([*self._home, *command]))

@@ -24,7 +24,7 @@ use crate::layers::{self, RUNNER};
 use crate::process::{self, Stages, seconds};
 use crate::setup;
 use crate::setup::language_models;
-use crate::setup::packages::{CLIENTS, MLFLOW, MODULE, OLDEST_TRANSFORMERS, TRANSFORMERS, VERIFIER};
+use crate::setup::packages::{ARROW, CLIENTS, MLFLOW, MODULE, OLDEST_TRANSFORMERS, TRANSFORMERS, VERIFIER};
 use crate::workspace::{Binaries, DEMO_PROFILE, FEATURES, PROGRAMS, Workspace};
 
 mod root;
@@ -254,6 +254,7 @@ fn command(workspace: &Workspace, options: &Options) -> Command {
 fn prepare(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
     let mut variables = language_models::variables()?;
     for packages in [
+        ARROW,
         CLIENTS,
         MLFLOW,
         MODULE,

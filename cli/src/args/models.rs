@@ -320,7 +320,7 @@ pub(crate) struct RunnerArgs {
     /// Memory limit per runner, such as 512MiB or 4GiB [default: 2GiB, or as much as a language model needs]
     #[arg(long, value_name = "SIZE", hide_short_help = true)]
     pub(crate) memory: Option<Bytes>,
-    /// Intra-op threads [default: 1; one per core, up to 32, for a language model, a conversion and `challenge join`]
+    /// Intra-op threads [default: 1; one per core, up to 32, for a language model, a conversion, `evaluate` and `challenge join`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256), hide_short_help = true)]
     pub(crate) threads: Option<u32>,
     /// Compute device: auto, cpu, cuda:0, amd:0, intel:0, …

@@ -365,6 +365,15 @@ impl Columns {
         !self.spelled.is_empty()
     }
 
+    /// The names of those columns, in the order of a row's spellings.
+    pub(crate) fn spelled_names(&self) -> Vec<String> {
+        let features = self.features.iter().map(|(at, name)| (at, name));
+        let all = features.chain(self.attributes.iter().map(|(at, name, _)| (at, name)));
+        all.filter(|(at, _)| self.spelled.contains(at))
+            .map(|(_, name)| name.clone())
+            .collect()
+    }
+
     /// Whether `NA` in the person column is an identifier.
     pub(crate) fn na_is_person(&self) -> bool {
         self.options

@@ -23,6 +23,23 @@ pub enum Location {
 const PLACE_BITS: u32 = 40;
 
 impl Location {
+    /// Its kind and its number, as snapshots store them.
+    pub(crate) const fn parts(self) -> (u8, u64) {
+        match self {
+            Self::Line(line) => (0, line),
+            Self::Row(row) => (1, row),
+            Self::Index(index) => (2, index),
+        }
+    }
+
+    pub(crate) const fn of_parts(kind: u8, number: u64) -> Self {
+        match kind {
+            0 => Self::Line(number),
+            1 => Self::Row(number),
+            _ => Self::Index(number),
+        }
+    }
+
     /// The same place in one of several files, counted from 1.
     pub(crate) fn in_part(self, part: u64) -> Self {
         let part = part << PLACE_BITS;

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use litemap::LiteMap;
 
 use crate::annotated::{self, Corpus};
+use crate::batch::Replay;
 use crate::columns::SchemaColumn;
 use crate::decoder::ImageLimits;
 use crate::derive::Derive;
@@ -26,15 +27,13 @@ use crate::several;
 use crate::snapshot::Snapshot;
 use crate::sort::Sorted;
 use crate::source::{SliceName, Source, View};
-use crate::spool::{self, Ordered, Replay, Unordered};
+use crate::spool::{self, Ordered, Unordered};
 use crate::summary::Summary;
 use crate::truth;
 
+mod batches;
 mod inferred;
-mod numeric;
 mod snapshots;
-
-pub use numeric::NumericRow;
 
 /// Rows of a table that mostly tell how the others are written.
 const START_ROWS: usize = 4096;
@@ -212,7 +211,7 @@ impl DatasetFile {
     /// # Errors
     /// As [`Self::roster`].
     pub fn roster_with(&self, secret: &[u8; 32], quota: Option<Quota<'_>>) -> Result<Roster, DataError> {
-        let mut rows = self.rows(Decoding::Skipped)?;
+        let mut rows = self.parsed_rows(Decoding::Skipped)?;
         let roster = Roster::read(&self.path, &mut *rows, secret, self.options.sort_bytes(), quota)?;
         self.check_version(&mut *rows)?;
         Ok(roster)
@@ -224,6 +223,15 @@ impl DatasetFile {
             Some(snapshot) => Ok(Box::new(snapshot.rows(&self.options.used)?)),
             None => format::open_decoding(&self.path, &self.options, decoding),
         }
+    }
+
+    /// The same from its temporary copy, if it has one. That has no cells, and no unlabelled rows.
+    fn parsed_rows(&self, decoding: Decoding<&ImageLimits>) -> Result<Box<dyn Rows>, DataError> {
+        let rows = self.rows(decoding)?;
+        Ok(match self.scanned.copy.clone() {
+            Some(copy) => Box::new(Replay::new(rows, copy)),
+            None => rows,
+        })
     }
 
     /// After the last row.
@@ -240,6 +248,13 @@ impl DatasetFile {
     #[must_use]
     pub const fn without_persons(mut self) -> Self {
         self.options.no_person = self.options.person.is_none();
+        self
+    }
+
+    /// Releases its temporary copy, for a caller that keeps the dataset for long.
+    #[must_use]
+    pub fn without_copy(mut self) -> Self {
+        self.scanned.copy = None;
         self
     }
 
@@ -433,10 +448,9 @@ impl DatasetFile {
     ///
     /// # Errors
     /// As [`Self::records_with`].
-    pub fn unlabelled_records(mut self, secret: &[u8; 32]) -> Result<Option<Records>, DataError> {
+    pub fn unlabelled_records(self, secret: &[u8; 32]) -> Result<Option<Records>, DataError> {
         let mut rows = self.rows(Decoding::InProcess)?;
-        // The copy and the order are those of the labelled rows.
-        self.scanned.copy = None;
+        // The order is that of the labelled rows.
         let is_possible = self.scanned.order().is_none() && rows.select_unlabelled();
         is_possible.then(|| self.start_on(rows, Some(secret))).transpose()
     }
@@ -463,15 +477,12 @@ impl DatasetFile {
             .image_limits
             .as_ref()
             .map_or(Decoding::InProcess, Decoding::Limited);
-        let rows = self.rows(decoding)?;
+        let rows = self.parsed_rows(decoding)?;
         self.start_on(rows, secret)
     }
 
-    fn start_on(mut self, mut rows: Box<dyn Rows>, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
+    fn start_on(self, mut rows: Box<dyn Rows>, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
         self.only.iter().for_each(|only| rows.restrict(only));
-        if let Some(copy) = self.scanned.copy.take() {
-            rows = Box::new(Replay::new(&self.path, rows, copy));
-        }
         let summary = &self.scanned.summary;
         let derive = Derive::new(&self.path, &self.options, summary, rows.columns(), secret)?;
         let has_spellings = rows.columns().has_spellings();

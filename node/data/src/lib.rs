@@ -30,6 +30,7 @@
 mod annotated;
 mod annotations;
 mod audio;
+mod batch;
 mod columns;
 mod content;
 mod contract;
@@ -105,6 +106,7 @@ pub use annotated::{
 pub use annotations::{Audio, Entities, Entity, Object, Query, Relevance};
 pub use audio::isolated::{audio_time, serve_audio};
 pub use audio::{AUDIO_SAMPLES_MAX, AudioError, decode_audio, decode_audio_within, sample_wav};
+pub use batch::{Batch, ByCell};
 pub use columns::SchemaColumn;
 pub use content::{detect_extension, read_text_file};
 pub use contract::ContractSchema;
@@ -115,7 +117,7 @@ pub use fieldmark_images::Picture;
 pub use fieldmark_images::sample::shapes;
 pub use fieldmark_results::names::{alike, match_columns, plain as plain_name, position as column_position};
 pub use fields::Fields;
-pub use file::{DatasetFile, NumericRow, Records};
+pub use file::{DatasetFile, Records};
 pub use form::Form;
 pub use format::{LargestImage, has_encoded_images, largest_image};
 pub use image_times::{ImageTimes, deriving_time, image_times, image_unit_time, thread_time};
@@ -151,7 +153,7 @@ pub use table_file::TableFile;
 pub use texts::{pair, standing_out};
 pub use truth::columns_of_labels;
 pub use used::{UsedColumns, as_written, is_spelling, shortest_form};
-pub use value::{Decimal, GAPS, is_gap, is_missing_id, is_sql_null, whole_number};
+pub use value::{Decimal, GAPS, is_gap, is_missing_id, is_sql_null, trimmed, whole_number};
 pub use weights::{VALID_WEIGHT, ignored_weights_warning, may_be_weights, named_weights, sample_weight};
 
 use std::path::Path;

@@ -4,6 +4,7 @@
 //! datasets save them; the others are left out, except for [`crate::TableFile::load`]. Brotli is refused. The crate reserves, without
 //! touching it, what a page's header announces: up to 2 GiB of addresses, no memory.
 
+use std::cell::OnceCell;
 use std::fs::File;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ use serde_json::Value;
 use crate::error::{DataError, Location, io_error, shortened};
 use crate::npz::hash;
 use crate::table::{Cell, Cells, Declared, Table};
+use crate::value::Decimal;
 pub(crate) use columns::FILE;
 use columns::{Column, Columns};
 use nested::Nested;
@@ -30,13 +32,15 @@ mod nested;
 mod notes;
 mod values;
 
-/// Most cells of a batch.
-const BATCH_CELLS: usize = 1 << 20;
+/// Most cells of a batch. Its rows are gathered from all columns, so it should stay in the second-level cache.
+const BATCH_CELLS: usize = 1 << 15;
 /// Columns that a note names.
 const NAMED_MAX: usize = 5;
 /// Most rows of a batch, and of one with pictures.
 const BATCH_ROWS: usize = 1024;
 const BATCH_PICTURES: usize = 16;
+/// Fewest rows of a batch without pictures, so that a wide table is not decoded value by value.
+const BATCH_ROWS_MIN: usize = 16;
 
 const RESAVE: &str = "save it again, for example with pyarrow.parquet.write_table";
 
@@ -62,6 +66,8 @@ pub(crate) struct ParquetTable {
     open: Vec<ColumnReader>,
     left_in_group: usize,
     batch: Vec<Values>,
+    /// By column and row, the text of each floating-point number. Only the rules of CSV need it, and not for plain features.
+    float_texts: Vec<OnceCell<Vec<String>>>,
     batch_rows: usize,
     /// The row of the batch that is read next; the current one is before it.
     at: usize,
@@ -191,6 +197,7 @@ impl ParquetTable {
             open: Vec::new(),
             left_in_group: 0,
             batch: Vec::new(),
+            float_texts: Vec::new(),
             batch_rows: 0,
             at: 0,
             number: 0,
@@ -250,7 +257,7 @@ impl ParquetTable {
         }
         let most = if self.pictures { BATCH_PICTURES } else { BATCH_ROWS };
         let rows = (BATCH_CELLS / self.open.len().max(1))
-            .clamp(1, most)
+            .clamp(BATCH_ROWS_MIN, most)
             .min(self.left_in_group);
         let mut batch = Vec::with_capacity(self.open.len());
         for (reader, column) in self.open.iter_mut().zip(&self.columns) {
@@ -264,6 +271,7 @@ impl ParquetTable {
             batch.push(found);
         }
         self.left_in_group -= rows;
+        self.float_texts = vec![OnceCell::new(); batch.len()];
         (self.batch, self.batch_rows, self.at) = (batch, rows, 0);
         Ok(true)
     }
@@ -302,12 +310,35 @@ impl ParquetTable {
         Ok(())
     }
 
+    fn float_text(&self, column: usize, row: usize) -> Option<&str> {
+        let values = self.batch.get(column)?;
+        let text = |row| match values.cell(row) {
+            Cell::Number(number) => as_python_writes(number),
+            _ => String::new(),
+        };
+        let texts = self
+            .float_texts
+            .get(column)?
+            .get_or_init(|| (0..self.batch_rows).map(text).collect());
+        texts.get(row).map(String::as_str)
+    }
+
     fn damaged(&self, error: &ParquetError) -> DataError {
         broken(
             &self.path,
             format!("cannot read row group {} ({error})", self.group),
             RESAVE,
         )
+    }
+}
+
+/// `2.0`, `1e-05` and `1e+16`.
+fn as_python_writes(number: f64) -> String {
+    let text = format!("{number:?}");
+    let parts = text.split_once('e');
+    match parts.and_then(|(digits, power)| Some((digits, power.parse::<i32>().ok()?))) {
+        Some((digits, power)) => format!("{digits}e{power:+03}"),
+        None => text,
     }
 }
 
@@ -318,7 +349,7 @@ impl Cells for ParquetTable {
             .columns
             .get(column)
             .and_then(|flat| schema.columns().get(flat.place));
-        values::dtype(leaf?)
+        values::dtype(leaf.filter(|_| !self.notes.is_csv)?)
     }
 
     fn cell(&self, column: usize) -> Cell<'_> {
@@ -330,6 +361,9 @@ impl Cells for ParquetTable {
         let is_name = || self.names.get(column).is_some_and(|name| name == FILE);
         match cell {
             Cell::Missing if self.pictures && is_name() => Cell::Text(&self.unnamed),
+            Cell::Number(number) if self.notes.is_csv && !number.is_nan() => {
+                self.float_text(column, row).map_or(cell, Cell::Text)
+            }
             Cell::Moment(moment, raw) => {
                 let zone = self.zones.get(column).and_then(Option::as_ref);
                 let offset =
@@ -341,6 +375,13 @@ impl Cells for ParquetTable {
             }
             cell => cell,
         }
+    }
+
+    fn plain_numbers(&self, columns: &[(usize, String)], decimal: Decimal, numbers: &mut Vec<f64>) {
+        let row = self.at.saturating_sub(1);
+        numbers.extend(
+            (columns.iter()).map_while(|(at, _)| self.batch.get(*at)?.cell(row).plain_number(decimal)),
+        );
     }
 }
 
@@ -360,6 +401,7 @@ impl Table for ParquetTable {
                 .is_some_and(|name| self.notes.index.contains(name))
         };
         match declared {
+            _ if self.notes.is_csv => Declared::Texts,
             Declared::Numbers if is_index() => Declared::Index,
             declared => declared,
         }
@@ -373,7 +415,14 @@ impl Table for ParquetTable {
         noted.map_or(&[], Vec::as_slice)
     }
 
+    fn written(&self) -> Option<(&'static str, char)> {
+        self.notes.is_csv.then_some(("UTF-8", ','))
+    }
+
     fn json(&self, column: usize) -> Option<Value> {
+        if self.notes.is_csv {
+            return None;
+        }
         let Some(flat) = self.columns.get(column) else {
             return self
                 .nested
@@ -421,7 +470,10 @@ impl Table for ParquetTable {
                 }
             }
         }
-        let location = Location::Index(self.number);
+        let location = match self.notes.is_csv {
+            true => Location::Line(self.number + 2),
+            false => Location::Index(self.number),
+        };
         if self.pictures {
             self.unnamed = location.record_id();
         }

@@ -81,6 +81,13 @@ impl Buffers {
     }
 }
 
+/// A text in the memory of another.
+#[inline]
+pub(crate) fn refilled(mut buffer: String, text: &str) -> String {
+    text.clone_into(&mut buffer);
+    buffer
+}
+
 impl Row {
     /// Checks id, slice, label and group. Features are checked where they are parsed, where their column
     /// has a name. A label in free text has no limits.

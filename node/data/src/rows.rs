@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::batch::Batch;
 use crate::columns::Columns;
 use crate::contract::Dropped;
 use crate::contract::notation::Notation;
@@ -37,8 +38,8 @@ pub(crate) trait Rows {
         }
         Ok(true)
     }
-    /// The next row as [`crate::spool::encode`] wrote it; `None` at the end, and always unless the rows are stored that way.
-    fn next_encoded(&mut self) -> Result<Option<&[u8]>, DataError> {
+    /// The next batch, for a caller that has taken no row; `None` at the end, and always unless the rows are stored that way.
+    fn next_batch(&mut self) -> Result<Option<Batch>, DataError> {
         Ok(None)
     }
     /// The views of all other records need not be decoded.

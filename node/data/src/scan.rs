@@ -3,12 +3,12 @@
 //! Memory does not grow with the rows: what must be compared over the whole file (rows of one record,
 //! records that are the same) goes as small entries through [`crate::sort`].
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::annotated::Findings;
+use crate::batch::{BatchFile, Recorder};
 use crate::derive::{self, Rules};
 use crate::error::{DataError, Location, io_error};
 use crate::limits::{GROUPS_MAX, LABELS_MAX, ROWS_MAX};
@@ -19,8 +19,8 @@ use crate::rows::Rows;
 use crate::snapshot::Header;
 use crate::sort::{Sorted, Sorter};
 use crate::source::{Target, TargetKind};
-use crate::spool::Recorder;
 use crate::summary::{DataKind, Summary};
+use crate::table::Table;
 
 mod entry;
 mod explain;
@@ -52,7 +52,7 @@ pub(crate) struct Scanned {
     scattered: Option<Sorted<ENTRY>>,
     sort_bytes: usize,
     /// The parsed rows, where they were kept.
-    pub(crate) copy: Option<File>,
+    pub(crate) copy: Option<BatchFile>,
     /// See [`Rows::unlabelled`].
     pub(crate) unlabelled: Option<String>,
     pub(crate) unlabelled_rows: u64,
@@ -90,7 +90,7 @@ impl Scanned {
             errors: Vec::new(),
             scattered: None,
             sort_bytes: self.sort_bytes,
-            copy: None,
+            copy: self.copy.clone(),
             unlabelled: self.unlabelled.clone(),
             unlabelled_rows: self.unlabelled_rows,
             dropped: self.dropped.clone(),
@@ -133,8 +133,8 @@ pub(crate) fn scan(
     let rules = Rules::new(path, options, rows.columns())?;
     derive::corruptions(path, options, rows.columns().is_text())?;
     let mut scan = Scan::new(path, rows, options);
-    if keeps_rows && !rows.columns().is_text() && rows.columns().roles.file.is_none() {
-        scan.recorder = Recorder::new(path, options);
+    if keeps_rows {
+        scan.recorder = Recorder::new(path, rows.columns());
     }
     while let Some(row) = rows.next_row() {
         match row {
@@ -152,6 +152,16 @@ pub(crate) fn scan(
     scan.finish(rows, options)
 }
 
+/// Whether the place of each row is its id, and no other row has that place, as those of one request do.
+fn are_rows_records(rows: &dyn Rows, options: &ReadOptions) -> bool {
+    let roles = &rows.columns().roles;
+    let is_flat = |table: &dyn Table| (0..table.names().len()).all(|at| table.json_path(at).is_none());
+    roles.are_by_row()
+        && roles.file.is_none()
+        && options.target.kind().is_none()
+        && rows.table().is_some_and(is_flat)
+}
+
 struct Scan {
     path: PathBuf,
     rows: u64,
@@ -164,7 +174,7 @@ struct Scan {
     errors: Vec<DataError>,
     refused: u64,
     /// The kind of location that the rows have.
-    locate: fn(u64) -> Location,
+    location_kind: u8,
     target: TargetKind,
     /// Rows whose record is another than that of the row before.
     starts: u64,
@@ -177,6 +187,8 @@ struct Scan {
     counts_copies: bool,
     /// Without a slice column, a second row of a record is a duplicate whatever it holds.
     has_slices: bool,
+    /// If so, no two rows have to be compared.
+    are_rows_records: bool,
     recorder: Option<Recorder>,
 }
 
@@ -194,7 +206,7 @@ impl Scan {
             profiler: Profiler::new(rows.columns()),
             errors: Vec::new(),
             refused: 0,
-            locate: Location::Row,
+            location_kind: 0,
             target: options.target,
             starts: 0,
             last_id: String::new(),
@@ -202,6 +214,7 @@ impl Scan {
             grouped: Grouped::new(),
             counts_copies: !options.ignores_copies,
             has_slices: rows.columns().roles.slice.is_some(),
+            are_rows_records: are_rows_records(rows, options),
             recorder: None,
         }
     }
@@ -251,14 +264,14 @@ impl Scan {
                 group.ok_or_else(|| self.too_many("groups", GROUPS_MAX))?
             }
         };
-        let id: [u8; 16] = id_hash(&row.record_id);
-        self.follow(&row.record_id);
-        let (locate, location): (fn(u64) -> Location, u64) = match row.location {
-            Location::Line(line) => (Location::Line, line),
-            Location::Row(number) => (Location::Row, number),
-            Location::Index(index) => (Location::Index, index),
+        let id = if self.are_rows_records {
+            u128::from(self.rows).to_be_bytes()
+        } else {
+            self.follow(&row.record_id);
+            id_hash(&row.record_id)
         };
-        self.locate = locate;
+        let (kind, location) = row.location.parts();
+        self.location_kind = kind;
         let entry = Entry {
             id,
             row: self.rows,
@@ -274,7 +287,9 @@ impl Scan {
             group,
         };
         let failed = |e| io_error(&self.path, "sort the rows of", e);
-        self.entries.push(entry.encode()).map_err(failed)?;
+        if !self.are_rows_records {
+            self.entries.push(entry.encode()).map_err(failed)?;
+        }
         if self.is_rising {
             self.grouped.take(entry);
         }
@@ -333,8 +348,8 @@ impl Scan {
         for problem in &grouped.problems {
             self.errors.push(DataError::Duplicate {
                 path: path.clone(),
-                location: (self.locate)(problem.location),
-                first: (self.locate)(problem.first),
+                location: Location::of_parts(self.location_kind, problem.location),
+                first: Location::of_parts(self.location_kind, problem.first),
                 record: String::new(),
                 slice: problem
                     .slice

@@ -272,17 +272,6 @@ impl Rows for SnapshotRows {
         )
     }
 
-    fn next_encoded(&mut self) -> Result<Option<&[u8]>, DataError> {
-        // Spellings are not in the encoded rows.
-        let Some(left) = self.left.checked_sub(1).filter(|_| self.cells.is_none()) else {
-            return Ok(None);
-        };
-        self.left = left;
-        let row = self.fill().and(self.rows.advance());
-        row.map(Some)
-            .map_err(|error| unreadable(&self.snapshot.path, &error))
-    }
-
     #[inline]
     fn recycle(&mut self, buffers: Buffers) {
         self.buffers = buffers;

@@ -1,168 +1,23 @@
 //! Rows as bytes, for temporary files and snapshots. A change to [`encode`] needs a new snapshot format, and changes which record
 //! stands for a person.
 
-use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _};
-use std::path::{Path, PathBuf};
-use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread::JoinHandle;
+use std::io;
+use std::path::Path;
 
 use fieldmark_images::Picture;
 
 use crate::annotations::{Audio, Query};
-use crate::columns::Columns;
-use crate::content::extension;
 use crate::error::{DataError, Location, io_error};
-use crate::options::ReadOptions;
-use crate::row::{Buffers, CLEAN, Row};
-use crate::rows::Rows;
+use crate::row::{Buffers, CLEAN, Row, refilled};
 use crate::source::{Preference, Target, View};
 
 mod reorder;
 
 pub(crate) use reorder::{Ordered, Unordered};
 
-/// Most bytes of a copy of the parsed rows. The limit matters where the temporary directory is in memory.
-const COPY_BYTES_MAX: u64 = 512 << 20;
-/// Bytes written or read at a time.
-const BUFFER_BYTES: usize = 128 << 10;
-/// Most buffers that wait to be written.
-const QUEUED_MAX: usize = 16;
 /// In place of a length of one byte: eight bytes follow, or there is no text.
 const LONG: u8 = 254;
 const ABSENT: u8 = 255;
-
-/// Copies the rows of a CSV or Parquet file while they are checked, so that they need not be parsed again.
-#[derive(Debug)]
-pub(crate) struct Recorder {
-    /// Full buffers go to a thread, because writing them takes half as long as parsing their rows.
-    full: SyncSender<Vec<u8>>,
-    writer: JoinHandle<io::Result<File>>,
-    buffer: Vec<u8>,
-    written: u64,
-}
-
-impl Recorder {
-    /// `None` for other formats, for files whose copy would probably exceed the limit, and without a temporary directory.
-    pub(crate) fn new(path: &Path, options: &ReadOptions) -> Option<Self> {
-        let is_csv = options.layout.as_ref()?.separator.is_some();
-        (is_csv || matches!(extension(path).as_str(), "parquet" | "pq")).then_some(())?;
-        let metadata = path.metadata().ok()?;
-        if !metadata.is_file() || metadata.len() > COPY_BYTES_MAX / 2 {
-            return None;
-        }
-        let mut file = tempfile::tempfile().ok()?;
-        let (full, buffers) = sync_channel::<Vec<u8>>(QUEUED_MAX);
-        let write = move || {
-            buffers.iter().try_for_each(|buffer| file.write_all(&buffer))?;
-            file.rewind().map(|()| file)
-        };
-        Some(Self {
-            full,
-            writer: std::thread::Builder::new().spawn(write).ok()?,
-            buffer: Vec::new(),
-            written: 0,
-        })
-    }
-
-    /// Appends a row; `None` when the copy is too large or cannot be written, and must be discarded.
-    pub(crate) fn push(&mut self, row: &Row) -> Option<()> {
-        let start = self.buffer.len();
-        self.buffer.extend_from_slice(&[0; 4]);
-        encode(row, &mut self.buffer);
-        let (length, bytes) = self.buffer.get_mut(start..)?.split_first_chunk_mut()?;
-        *length = u32::try_from(bytes.len()).ok()?.to_le_bytes();
-        if self.buffer.len() >= BUFFER_BYTES {
-            self.flush()?;
-        }
-        Some(())
-    }
-
-    fn flush(&mut self) -> Option<()> {
-        self.written += self.buffer.len() as u64;
-        if self.written > COPY_BYTES_MAX {
-            return None;
-        }
-        let empty = Vec::with_capacity(self.buffer.capacity());
-        self.full.send(std::mem::replace(&mut self.buffer, empty)).ok()
-    }
-
-    /// The copy, for [`Replay`].
-    pub(crate) fn finish(mut self) -> Option<File> {
-        self.flush()?;
-        drop(self.full);
-        self.writer.join().ok()?.ok()
-    }
-}
-
-/// The rows of a copy. The original is still hashed at the end, so a change to it is noticed.
-pub(crate) struct Replay {
-    path: PathBuf,
-    original: Box<dyn Rows>,
-    copy: BufReader<File>,
-    bytes: Vec<u8>,
-    buffers: Buffers,
-}
-
-impl Replay {
-    pub(crate) fn new(path: &Path, original: Box<dyn Rows>, copy: File) -> Self {
-        Self {
-            path: path.to_owned(),
-            original,
-            copy: BufReader::with_capacity(BUFFER_BYTES, copy),
-            bytes: Vec::new(),
-            buffers: Buffers::default(),
-        }
-    }
-
-    /// Reads the next row into `bytes`; false at the end.
-    fn read(&mut self) -> io::Result<bool> {
-        if self.copy.fill_buf()?.is_empty() {
-            return Ok(false);
-        }
-        let mut length = [0; 4];
-        self.copy.read_exact(&mut length)?;
-        self.bytes.resize(u32::from_le_bytes(length) as usize, 0);
-        self.copy.read_exact(&mut self.bytes)?;
-        Ok(true)
-    }
-}
-
-impl Rows for Replay {
-    fn next_row(&mut self) -> Option<Result<Row, DataError>> {
-        let buffers = std::mem::take(&mut self.buffers);
-        let row = self
-            .next_encoded()
-            .transpose()?
-            .map(|bytes| decode(bytes, buffers));
-        Some(row.and_then(|row| row.map_err(|error| unreadable(&self.path, error))))
-    }
-
-    fn next_encoded(&mut self) -> Result<Option<&[u8]>, DataError> {
-        let is_read = self.read().map_err(|error| unreadable(&self.path, error))?;
-        Ok(is_read.then_some(self.bytes.as_slice()))
-    }
-
-    fn recycle(&mut self, buffers: Buffers) {
-        self.buffers = buffers;
-    }
-
-    fn columns(&self) -> &Columns {
-        self.original.columns()
-    }
-
-    fn missing(&self) -> &[u64] {
-        self.original.missing()
-    }
-
-    fn version(&mut self) -> Result<String, DataError> {
-        self.original.version()
-    }
-
-    fn notes(&self) -> Vec<String> {
-        self.original.notes()
-    }
-}
 
 pub(crate) fn unreadable(path: &Path, error: io::Error) -> DataError {
     io_error(path, "read the temporary copy of", error)
@@ -170,11 +25,7 @@ pub(crate) fn unreadable(path: &Path, error: io::Error) -> DataError {
 
 /// Appends a row to `out`.
 pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
-    let (kind, number) = match row.location {
-        Location::Line(line) => (0, line),
-        Location::Row(number) => (1, number),
-        Location::Index(index) => (2, index),
-    };
+    let (kind, number) = row.location.parts();
     out.push(kind);
     out.extend(number.to_le_bytes());
     text(out, Some(&row.record_id));
@@ -262,13 +113,7 @@ pub(crate) fn text(out: &mut Vec<u8>, text: Option<&str>) {
 #[inline(always)]
 pub(crate) fn decode(bytes: &[u8], mut buffers: Buffers) -> io::Result<Row> {
     let mut left = Left(bytes);
-    let kind = left.byte()?;
-    let number = u64::from_le_bytes(left.take()?);
-    let location = match kind {
-        0 => Location::Line(number),
-        1 => Location::Row(number),
-        _ => Location::Index(number),
-    };
+    let location = Location::of_parts(left.byte()?, u64::from_le_bytes(left.take()?));
     let record_id = left.needed(buffers.id)?;
     let slice = left.text()?.map_or(CLEAN.into(), |slice| slice.to_owned().into());
     let target = match left.byte()? {
@@ -279,9 +124,17 @@ pub(crate) fn decode(bytes: &[u8], mut buffers: Buffers) -> io::Result<Row> {
         _ => Target::Preference(Preference::Tie),
     };
     let group = left.text()?.map(str::to_owned);
-    let mut attributes = Vec::new();
-    for _ in 0..left.length()?.ok_or_else(broken)? {
-        attributes.push(left.text()?.map(str::to_owned));
+    let mut attributes = buffers.attributes;
+    attributes.resize(
+        left.length()?
+            .filter(|count| *count <= bytes.len())
+            .ok_or_else(broken)?,
+        None,
+    );
+    for own in &mut attributes {
+        *own = left
+            .text()?
+            .map(|text| refilled(own.take().unwrap_or_default(), text));
     }
     let mut spellings = Vec::new();
     for _ in 0..left.length()?.ok_or_else(broken)? {
@@ -329,48 +182,6 @@ pub(crate) fn decode(bytes: &[u8], mut buffers: Buffers) -> io::Result<Row> {
     })
 }
 
-/// What identifies and labels a row of numbers, borrowed from it.
-#[derive(Debug, Default)]
-pub(crate) struct Head<'b> {
-    pub(crate) id: &'b [u8],
-    pub(crate) class: Option<&'b [u8]>,
-    pub(crate) value: f64,
-    pub(crate) attributes: Vec<Option<&'b str>>,
-    pub(crate) spellings: Vec<(&'b str, &'b str)>,
-}
-
-/// As [`decode`] for a row of numbers with a class or a value, without copying any text.
-#[inline]
-pub(crate) fn decode_numeric<'b>(bytes: &'b [u8], numbers: &mut Vec<f64>) -> io::Result<Head<'b>> {
-    let mut left = Left(bytes);
-    let _location = left.take::<9>()?;
-    let mut head = Head {
-        id: left.bytes()?.ok_or_else(broken)?,
-        ..Head::default()
-    };
-    let _slice = left.bytes()?;
-    match left.byte()? {
-        0 => head.class = left.bytes()?,
-        _ => head.value = f64::from_le_bytes(left.take()?),
-    }
-    let _group = left.bytes()?;
-    let attributes = left.length()?.ok_or_else(broken)?;
-    head.attributes.reserve_exact(attributes.min(bytes.len()));
-    for _ in 0..attributes {
-        head.attributes.push(left.text()?);
-    }
-    for _ in 0..left.length()?.ok_or_else(broken)? {
-        head.spellings
-            .push(left.text()?.zip(left.text()?).ok_or_else(broken)?);
-    }
-    let [1, words @ ..] = left.0 else {
-        return Err(broken());
-    };
-    numbers.clear();
-    numbers.extend(words.as_chunks().0.iter().map(|word| f64::from_le_bytes(*word)));
-    Ok(head)
-}
-
 /// The bytes that are not decoded yet.
 pub(crate) struct Left<'b>(pub(crate) &'b [u8]);
 
@@ -416,10 +227,8 @@ impl<'b> Left<'b> {
     }
 
     #[inline]
-    fn needed(&mut self, mut buffer: String) -> io::Result<String> {
-        buffer.clear();
-        buffer.push_str(self.text()?.ok_or_else(broken)?);
-        Ok(buffer)
+    fn needed(&mut self, buffer: String) -> io::Result<String> {
+        Ok(refilled(buffer, self.text()?.ok_or_else(broken)?))
     }
 }
 

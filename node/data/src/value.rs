@@ -50,7 +50,8 @@ pub const GAPS: [&str; 19] = [
 
 /// A text without spaces around it; most have none, which their first and last letters tell.
 #[inline]
-pub(crate) fn trimmed(text: &str) -> &str {
+#[must_use]
+pub fn trimmed(text: &str) -> &str {
     match text.as_bytes() {
         [b'!'..=b'~'] | [b'!'..=b'~', .., b'!'..=b'~'] => text,
         _ => text.trim(),

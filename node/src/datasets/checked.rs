@@ -47,7 +47,7 @@ impl Checked {
         let key = key(file.path(), file.reading());
         let mut files = lock(&self.0);
         files.retain(|(known, _)| *known != key);
-        files.push_back((key, file));
+        files.push_back((key, file.without_copy()));
         if files.len() > KEPT_MAX {
             files.pop_front();
         }

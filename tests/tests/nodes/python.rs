@@ -112,6 +112,18 @@ fn the_scoring_client_of_mlflow_gets_what_mlflow_predicts() -> Result<()> {
     succeed(python.arg(here("mlflow/scoring.py")))
 }
 
+#[test]
+#[ignore = "slow: downloads pyarrow"]
+fn a_data_frame_gives_the_same_result_through_parquet_and_csv() -> Result<()> {
+    let [Some(packages), Some(arrow)] = [MODULE, "FIELDMARK_ARROW"].map(fieldmark_tests::prepared) else {
+        return Ok(());
+    };
+    let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    let mut python = converting(&programs, folder.path(), &packages)?;
+    let path = std::env::join_paths([folder.path().join("site"), packages, arrow])?;
+    succeed(python.env("PYTHONPATH", path).arg(here("python/typed_frames.py")))
+}
+
 /// As [`python`]. The converter's environment is kept between runs, but its results are not.
 fn converting(programs: &Programs, folder: &Path, packages: &Path) -> Result<Command> {
     let environments = fieldmark_tests::user_cache()?.join("environments");

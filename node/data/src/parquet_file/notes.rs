@@ -1,5 +1,5 @@
 //! What writers note beside Parquet's own schema, where it changes what columns mean: durations and time zones (Arrow), the index
-//! of a data frame (pandas), and names of classes (Hugging Face's datasets).
+//! of a data frame (pandas), names of classes (Hugging Face's datasets), and the rules of a temporary file (Fieldmark's Python module).
 //!
 //! A note that cannot be read is as none: it may be another program's.
 
@@ -30,6 +30,8 @@ pub(super) struct Notes {
     pub(super) index: BTreeSet<String>,
     /// Names of classes, by the column that has their numbers.
     pub(super) classes: BTreeMap<String, Vec<String>>,
+    /// Whether it is read as the CSV file that pandas would write, so that a DataFrame gives the same result with and without pyarrow.
+    pub(super) is_csv: bool,
 }
 
 impl Notes {
@@ -41,6 +43,7 @@ impl Notes {
             zones: noted("ARROW:schema").and_then(zones).unwrap_or_default(),
             index: json("pandas").as_ref().and_then(index).unwrap_or_default(),
             classes: json("huggingface").as_ref().and_then(classes).unwrap_or_default(),
+            is_csv: noted("fieldmark.rules") == Some("csv"),
         }
     }
 }

@@ -1,20 +1,17 @@
-//! Evaluates a table of numbers and categories in blocks of columns: the inputs of each model, class codes and persons. A row
-//! becomes a record only if it has a new category, and never a prediction with strings.
+//! Evaluates a table of numbers and categories in batches. No row becomes a record, and a prediction has strings only if it is saved.
 //!
-//! One thread fills blocks, others score the models' outputs, and the caller adds the rows to the analysis in their order. The
-//! requests and the result are those of [`crate::reading`], which takes all other data, and every private task.
+//! One thread makes the requests, others score the models' outputs, and the caller adds the rows to the analysis in their order. The
+//! result is that of [`crate::reading`], which takes all other data, unless a model's output depends on how rows are divided into requests.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
-use fieldmark_eval::{Label, RecordInfo, Row, RowPrediction};
+use fieldmark_eval::{Label, RecordInfo, Row, RowPrediction, Scored};
 use fieldmark_fl::registry::Observation;
-use fieldmark_node_data::{DatasetFile, NumericRow};
+use fieldmark_node_data::{Batch, ByCell, DatasetFile, PersonKey, Target};
 use fieldmark_prediction::conditions::ValueMatcher;
-use fieldmark_prediction::{
-    BlockInputs, ByCell, DatasetSchema, Decoder, DistinctCells, RecordError, Regressor, Request,
-};
+use fieldmark_prediction::{Decoder, Record, RecordError, Regressor, Request};
 use fieldmark_protocol::PersonId;
 use fieldmark_protocol::task::ColumnLevels;
 use fieldmark_results::CommandError;
@@ -26,9 +23,10 @@ use tokio::task::spawn_blocking;
 
 use crate::findings::input_cell;
 use crate::host::invalid;
-use crate::observer::{ClassIndex, ClassIndices};
-use crate::reading::{CHUNK, CHUNK_BYTES, Selection, at_once, interrupted};
-use crate::runner::{Candidate, Inputs, returned_nan};
+use crate::observer::ClassIndices;
+use crate::packaged::Sink;
+use crate::reading::{Selection, at_once, interrupted};
+use crate::runner::{Candidate, Inputs, Output, returned_nan};
 use crate::scoring::Scoring;
 
 /// The evaluation of a table of which every model takes numbers and categories.
@@ -38,22 +36,17 @@ pub(crate) struct Blocks {
     scorers: Vec<Arc<Scorer>>,
 }
 
-/// Consecutive rows, by column.
-#[derive(Default)]
+/// A batch, with what has been computed from it.
 struct Block {
-    /// Each ends with a line break, which no id contains. Only errors read them.
-    ids: Vec<u8>,
-    classes: Vec<u16>,
-    values: Vec<f64>,
-    persons: Vec<Option<PersonId>>,
-    /// The features that findings read, row by row.
-    ranged: Vec<f64>,
-    /// The attributes that findings read, row by row, and where each ends.
-    cells: String,
-    cell_ends: Vec<usize>,
+    batch: Batch,
+    persons: ByCell<Option<PersonId>>,
+    /// The attributes that models take, as findings read them.
+    inputs: Vec<ByCell<String>>,
     /// By model.
     requests: Vec<Request>,
     outcomes: Vec<Vec<Outcome>>,
+    /// By model; empty unless predictions are saved, or labels are checked.
+    outputs: Vec<Vec<Output>>,
 }
 
 /// One model's result for a row.
@@ -63,85 +56,47 @@ struct Outcome {
     class: Option<usize>,
 }
 
-/// Makes blocks of rows.
+/// Makes blocks of batches.
 struct Filler {
-    models: Vec<FilledModel>,
-    distinct: DistinctCells,
-    ranged_width: usize,
-    /// The attributes that findings read: those that models take, and the indices of the others.
-    inputs: Vec<((ColumnLevels, ValueMatcher), ByCell<String>)>,
-    attributes: Vec<usize>,
-    /// A request ends where one of records would, because a model's output can depend on the other rows of its batch.
-    chunk_rows: usize,
-    request_rows: usize,
+    models: Vec<(String, Arc<Inputs>)>,
+    inputs: Vec<(ColumnLevels, ValueMatcher)>,
+    rows_max: usize,
     selection: Selection,
-    secret: [u8; 32],
-}
-
-/// What the current block has for one model.
-struct FilledModel {
-    name: String,
-    block: BlockInputs,
-    /// Columns with a category that it does not know. They are counted together with their rows.
-    unknown: Vec<(String, String)>,
-    inputs: Arc<Inputs>,
+    key: PersonKey,
 }
 
 /// Reads the outputs of one model.
 enum Scorer {
-    /// With the class of each code.
-    Classes(Box<ClassIndices>, Vec<ClassIndex>),
+    Classes(Box<ClassIndices>),
     Values(Regressor),
 }
 
 impl Blocks {
-    /// `None` if the data, a model or the analysis needs whole records.
+    /// `None` if the data, a model or the findings need whole records.
     pub(crate) fn new(scoring: &Scoring<'_>, file: &DatasetFile) -> Option<Self> {
-        let observer = scoring
-            .observer
-            .filter(|_| file.has_numeric_rows() && !scoring.needs_records())?;
-        let row_bytes = file.summary().columns.len() * size_of::<f64>();
-        let chunk_rows = CHUNK_BYTES.div_ceil(row_bytes.max(1)).min(CHUNK);
-        let mut distinct = DistinctCells::new(&DatasetSchema::of(file))?;
-        let mut models = Vec::new();
-        let mut scorers = Vec::new();
+        let observer =
+            (scoring.observer).filter(|_| file.has_batches() && scoring.conditions.levels.is_none())?;
+        let (mut models, mut scorers, mut rows_max) = (Vec::new(), Vec::new(), usize::MAX);
         for (Candidate { fit, .. }, indices) in scoring.candidates.iter().zip(&observer.indices) {
-            models.push(FilledModel {
-                name: fit.name.clone(),
-                block: fit.inputs.preparation.in_blocks(row_bytes, &mut distinct)?,
-                unknown: Vec::new(),
-                inputs: Arc::clone(&fit.inputs),
-            });
-            scorers.push(Arc::new(if let Decoder::Value(regressor) = &fit.decoder {
-                Scorer::Values(regressor.clone())
-            } else {
-                let indices = indices.as_ref()?;
-                let classes = file
-                    .summary()
+            rows_max = rows_max.min(fit.inputs.preparation.batch_rows_max()?);
+            models.push((fit.name.clone(), Arc::clone(&fit.inputs)));
+            let knows_all = |own: &ClassIndices| {
+                file.summary()
                     .labels
                     .iter()
-                    .map(|label| indices.labels.get(label).copied());
-                Scorer::Classes(Box::new(indices.clone()), classes.collect::<Option<_>>()?)
+                    .all(|label| own.labels.contains_key(label))
+            };
+            scorers.push(Arc::new(match &fit.decoder {
+                Decoder::Value(regressor) => Scorer::Values(regressor.clone()),
+                _ => Scorer::Classes(Box::new(indices.clone().filter(knows_all)?)),
             }));
         }
-        let request_rows = models
-            .iter()
-            .map(|model| model.block.rows_max)
-            .min()?
-            .min(chunk_rows);
-        let inputs = scoring.conditions.inputs.iter();
         let filler = Filler {
             models,
-            inputs: inputs
-                .map(|input| (input.clone(), distinct.cache(&input.0.name)))
-                .collect(),
-            distinct,
-            request_rows,
-            ranged_width: scoring.conditions.width,
-            attributes: scoring.conditions.others.iter().map(|(at, _)| *at).collect(),
-            chunk_rows,
+            inputs: scoring.conditions.inputs.clone(),
+            rows_max,
             selection: scoring.run.selection.clone(),
-            secret: scoring.run.secret,
+            key: PersonKey::new(&scoring.run.secret),
         };
         Some(Self { filler, scorers })
     }
@@ -152,10 +107,14 @@ impl Blocks {
         file: DatasetFile,
         scoring: &mut Scoring<'_>,
         advance: &(dyn Fn(usize) + Sync),
+        sink: &mut Option<Sink<'_>>,
     ) -> Result<(), CommandError> {
         let (send, mut blocks) = mpsc::channel(1);
         let reader = spawn_blocking(move || self.filler.read(file, &send));
-        let candidates = scoring.candidates;
+        let (candidates, keeps_outputs) = (
+            scoring.candidates,
+            sink.is_some() || scoring.analysis.checks_labels(),
+        );
         let mut working = FuturesOrdered::new();
         let started = Instant::now();
         // A block passes the models in turn, so the time of one request decides how many blocks keep them busy.
@@ -164,10 +123,10 @@ impl Blocks {
             tokio::select! {
                 biased;
                 Some(block) = blocks.recv(), if working.len() < at_once(started, done) => {
-                    working.push_back(Block::predict(block, candidates, &self.scorers, advance));
+                    working.push_back(Block::predict(block, candidates, &self.scorers, keeps_outputs, advance));
                 }
                 Some(block) = working.next() => {
-                    block?.add_to(scoring)?;
+                    block?.add_to(scoring, sink)?;
                     done += requests;
                 }
                 else => return reader.await.map_err(interrupted)?,
@@ -178,83 +137,53 @@ impl Blocks {
 
 impl Filler {
     /// Sends blocks until the table ends, or nobody takes them.
-    fn read(mut self, file: DatasetFile, send: &mpsc::Sender<Block>) -> Result<(), CommandError> {
+    fn read(self, file: DatasetFile, send: &mpsc::Sender<Block>) -> Result<(), CommandError> {
         let spelled = self
             .models
             .iter()
-            .flat_map(|model| model.inputs.preparation.spelled_columns());
+            .flat_map(|(_, inputs)| inputs.preparation.spelled_columns());
         let file = file.with_spellings(&Vec::from_iter(spelled));
-        let secret = self.secret;
-        let mut block = Block::default();
-        let mut indices = 0..;
-        let mut in_chunk = 0;
-        let mut pushed = Ok(());
-        let mut visit = |row: &NumericRow<'_>| {
-            if !indices.next().is_some_and(|at| self.selection.contains(at)) {
-                return true;
-            }
-            pushed = self.push(&mut block, row);
-            in_chunk = if in_chunk + 1 < self.chunk_rows {
-                in_chunk + 1
-            } else {
-                0
-            };
-            let is_full = in_chunk == 0 || block.persons.len() == self.request_rows;
-            pushed.is_ok() && (!is_full || self.send(&mut block, send))
+        let is_selected = |at| self.selection.contains(at);
+        let selection = (!matches!(self.selection, Selection::All)).then_some(&is_selected as _);
+        let mut sent = Ok(true);
+        let mut visit = |batch| {
+            // A receiver that has left has an error of its own.
+            sent = self.block(batch).map(|block| send.blocking_send(block).is_ok());
+            matches!(sent, Ok(true))
         };
-        file.read_numeric_rows(&secret, &mut visit).map_err(invalid)?;
-        if pushed.is_ok() && !block.persons.is_empty() {
-            self.send(&mut block, send);
-        }
-        pushed
+        file.read_batches(self.rows_max, selection, &mut visit)
+            .map_err(invalid)?;
+        sent.map(drop)
     }
 
-    fn push(&mut self, block: &mut Block, row: &NumericRow<'_>) -> Result<(), CommandError> {
-        if block.persons.is_empty() {
-            block.ranged.reserve_exact(self.chunk_rows * self.ranged_width);
-        }
-        block.ids.extend_from_slice(row.id);
-        block.ids.push(b'\n');
-        block.classes.push(row.class);
-        block.values.push(row.value);
-        block.persons.push(row.person);
-        block
-            .ranged
-            .extend_from_slice(row.numbers.get(..self.ranged_width).unwrap_or_default());
-        let coded = self.distinct.next(row);
-        for (input, cache) in &mut self.inputs {
-            block
-                .cells
-                .push_str(cache.get(&coded, |record| input_cell(input, record.words).into_owned()));
-            block.cell_ends.push(block.cells.len());
-        }
-        for at in &self.attributes {
-            block.cells.extend(row.attributes.get(*at).copied().flatten());
-            block.cell_ends.push(block.cells.len());
-        }
-        for FilledModel {
-            name, block, unknown, ..
-        } in &mut self.models
-        {
-            let id = || String::from_utf8_lossy(row.id);
-            block
-                .push(&coded, &mut |column, word| {
-                    unknown.push((column.to_owned(), word.to_owned()))
-                })
-                .map_err(|error| invalid(format!("{name}, record '{}': {error}", id())))?;
-        }
-        Ok(())
+    fn block(&self, batch: Batch) -> Result<Block, CommandError> {
+        let request = |(name, inputs): &(String, Arc<Inputs>)| {
+            let mut unknown = Vec::new();
+            let request = inputs.preparation.of_batch(&batch, &mut unknown);
+            inputs.unknown().add(batch.rows(), unknown.into_iter());
+            request.ok_or_else(|| invalid(format!("{name}, {}", blamed(inputs, &batch).unwrap_or_default())))
+        };
+        let cells = |input: &(ColumnLevels, _)| {
+            batch.by_cell(&input.0.name, |_, words| input_cell(input, words).into_owned())
+        };
+        Ok(Block {
+            requests: self.models.iter().map(request).collect::<Result<_, _>>()?,
+            inputs: self.inputs.iter().map(cells).collect(),
+            persons: batch.persons(&self.key),
+            outcomes: Vec::new(),
+            outputs: Vec::new(),
+            batch,
+        })
     }
+}
 
-    /// False if the receiver has left, which then has an error of its own.
-    fn send(&mut self, block: &mut Block, send: &mpsc::Sender<Block>) -> bool {
-        let rows = block.persons.len();
-        for model in &mut self.models {
-            model.inputs.unknown().add(rows, model.unknown.drain(..));
-            block.requests.push(model.block.request(rows));
-        }
-        send.blocking_send(std::mem::take(block)).is_ok()
-    }
+/// The first record that cannot be given to a model, with the reason.
+fn blamed(inputs: &Inputs, batch: &Batch) -> Option<String> {
+    (0..batch.rows()).find_map(|row| {
+        let (view, words) = &batch.record(row)?;
+        let error = inputs.preparation.tensors(&[Record { view, words }]).err()?;
+        Some(format!("record '{}': {error}", batch.id(row)))
+    })
 }
 
 impl Block {
@@ -263,6 +192,7 @@ impl Block {
         mut self,
         candidates: &[Candidate],
         scorers: &[Arc<Scorer>],
+        keeps_outputs: bool,
         advance: &(dyn Fn(usize) + Sync),
     ) -> Result<Self, CommandError> {
         let requests = std::mem::take(&mut self.requests);
@@ -270,90 +200,108 @@ impl Block {
             let inferred = candidate
                 .infer(std::mem::take(&mut request.inputs), request.records)
                 .await;
-            let (outputs, _) = inferred.map_err(|failure| candidate.failed(failure))?;
+            let (outputs, took) = inferred.map_err(|failure| candidate.failed(failure))?;
+            if keeps_outputs {
+                self.outputs.push(candidate.decoded(&request, &outputs, took)?);
+            }
             let scorer = Arc::clone(scorer);
             let scored = spawn_blocking(move || {
-                let outcomes = scorer.score(&self, &request, &outputs)?;
+                let outcomes = scorer.score(&self.batch, &request, &outputs)?;
                 self.outcomes.push(outcomes);
                 Ok(self)
             });
-            let failed =
-                |error: RecordError| CommandError::new("runner", format!("{}: {error}", candidate.fit.name));
-            self = scored.await.map_err(interrupted)?.map_err(failed)?;
-            advance(self.persons.len());
+            self = (scored.await.map_err(interrupted)?).map_err(|error| candidate.misread(&error))?;
+            advance(self.batch.rows());
         }
         Ok(self)
     }
 
-    fn add_to(&self, scoring: &mut Scoring<'_>) -> Result<(), CommandError> {
-        let (mut scores, mut predictions, mut observations) = (Vec::new(), Vec::new(), Vec::new());
+    fn add_to(&self, scoring: &mut Scoring<'_>, sink: &mut Option<Sink<'_>>) -> Result<(), CommandError> {
+        let (batch, run) = (&self.batch, scoring.run);
+        let labels = batch.by_label(|label| (label.to_owned(), scoring.analysis.class(label)));
         // By model and its own class. A class without a label gets its code when it is first predicted.
-        let mut codes = Vec::from_iter(
-            scoring
-                .candidates
-                .iter()
-                .map(|model| vec![None; model.fit.decoder.classes().len()]),
-        );
-        let mut ranged = self.ranged.chunks(scoring.conditions.width.max(1));
-        let cells = self.cells();
-        let mut cells =
-            cells.chunks((scoring.conditions.inputs.len() + scoring.conditions.others.len()).max(1));
-        for (at, (class, person)) in self.classes.iter().zip(&self.persons).enumerate() {
-            let mut label = Label::Class(*class);
-            let outcomes = self.outcomes.iter().filter_map(|outcomes| outcomes.get(at));
-            for ((Candidate { fit, .. }, codes), outcome) in
-                scoring.candidates.iter().zip(&mut codes).zip(outcomes)
-            {
-                match outcome.observation {
-                    Observation::Class(observed) => {
-                        let code = outcome.class.and_then(|own| {
-                            let find = || scoring.analysis.class(fit.label(fit.decoder.classes().get(own)?));
-                            *codes.get_mut(own)?.get_or_insert_with(find)
-                        });
-                        scores.push(f64::from(observed.predicted == Some(observed.truth)));
-                        predictions.push(code.map_or(RowPrediction::Other, |code| RowPrediction::Class {
-                            code,
-                            bin: None,
-                        }));
-                    }
-                    Observation::Value { target, predicted } if (predicted - target).is_finite() => {
-                        label = Label::Value(target);
-                        scores.push((predicted - target).abs());
-                        predictions.push(RowPrediction::Value(predicted));
-                    }
-                    _ => return Err(returned_nan(&fit.name, &self.id(at))),
-                }
-                observations.push(outcome.observation);
+        let classes = scoring.candidates.iter().map(|model| model.fit.decoder.classes());
+        let mut codes = Vec::from_iter(classes.map(|classes| vec![None; classes.len()]));
+        let mut cells = Vec::new();
+        for row in 0..batch.rows() {
+            self.score(row, scoring, &mut codes)?;
+            let outputs = self.outputs.iter().filter_map(|outputs| outputs.get(row));
+            if scoring.analysis.checks_labels() {
+                scoring.code(outputs.clone());
             }
-            scoring.analysis.begin(RecordInfo {
-                person: *person,
-                ..RecordInfo::default()
-            })?;
+            let site = run.site.as_ref().and_then(|column| column.of_row(batch, row));
+            let record = RecordInfo {
+                person: self.persons.get(row).copied().flatten(),
+                weight: run.weight.as_ref().map(|column| column.of_row(batch, row)),
+                site: site.as_deref(),
+            };
+            scoring.begin(record)?;
+            let others = scoring
+                .conditions
+                .others
+                .iter()
+                .map(|(at, _)| batch.attribute(*at, row));
+            let inputs = self.inputs.iter().map(|cells| cells.get(row).map(String::as_str));
+            let group = scoring.conditions.reads_group.then(|| batch.group(row));
+            cells.clear();
+            cells.extend(inputs.chain(others).chain(group).map(Option::unwrap_or_default));
+            let (name, class) = labels.get(row).map_or(("", None), |(name, class)| (name, *class));
             scoring.analysis.add(&Row {
-                label,
+                label: (batch.value(row).map(Label::Value).or(class.map(Label::Class))).unwrap_or_default(),
                 slices: &[0],
-                scores: &scores,
-                predictions: &predictions,
-                observations: &observations,
-                numbers: ranged.next().unwrap_or_default(),
-                cells: cells.next().unwrap_or_default(),
+                scores: &scoring.scores,
+                predictions: &scoring.predictions,
+                observations: &scoring.observations,
+                numbers: batch.numbers(row),
+                cells: &cells,
                 ..Row::default()
             });
-            scores.clear();
-            predictions.clear();
-            observations.clear();
+            if let Some(sink) = sink {
+                let truth = batch.value(row).map(|value| Target::Value(value).to_string());
+                sink(Scored {
+                    truth: Some(truth.map_or(name.into(), Cow::Owned).into()),
+                    ..scoring.scored(batch.id(row), record, outputs)
+                })?;
+            }
         }
         Ok(())
     }
 
-    fn cells(&self) -> Vec<&str> {
-        let starts = [&0].into_iter().chain(&self.cell_ends);
-        let cell = |(start, end): (&usize, &usize)| self.cells.get(*start..*end).unwrap_or_default();
-        starts.zip(&self.cell_ends).map(cell).collect()
-    }
-
-    fn id(&self, at: usize) -> Cow<'_, str> {
-        String::from_utf8_lossy(self.ids.split(|byte| *byte == b'\n').nth(at).unwrap_or_default())
+    /// Fills the buffers of a row.
+    #[inline]
+    fn score(
+        &self,
+        row: usize,
+        scoring: &mut Scoring<'_>,
+        codes: &mut [Vec<Option<Option<u16>>>],
+    ) -> Result<(), CommandError> {
+        scoring.scores.clear();
+        scoring.predictions.clear();
+        scoring.observations.clear();
+        let outcomes = self.outcomes.iter().filter_map(|outcomes| outcomes.get(row));
+        for ((Candidate { fit, .. }, codes), outcome) in scoring.candidates.iter().zip(codes).zip(outcomes) {
+            let (score, prediction) = match outcome.observation {
+                Observation::Class(observed) => {
+                    let code = outcome.class.and_then(|own| {
+                        let find = || scoring.analysis.class(fit.label(fit.decoder.classes().get(own)?));
+                        *codes.get_mut(own)?.get_or_insert_with(find)
+                    });
+                    let prediction = code.map(|code| RowPrediction::Class { code, bin: None });
+                    (
+                        f64::from(observed.predicted == Some(observed.truth)),
+                        prediction.unwrap_or_default(),
+                    )
+                }
+                Observation::Value { target, predicted } if (predicted - target).is_finite() => {
+                    ((predicted - target).abs(), RowPrediction::Value(predicted))
+                }
+                _ => return Err(returned_nan(&fit.name, self.batch.id(row))),
+            };
+            scoring.scores.push(score);
+            scoring.predictions.push(prediction);
+            scoring.observations.push(outcome.observation);
+        }
+        Ok(())
     }
 }
 
@@ -361,33 +309,33 @@ impl Scorer {
     /// Scores with a NaN give [`Observation::Unlabelled`].
     fn score(
         &self,
-        block: &Block,
+        batch: &Batch,
         request: &Request,
         outputs: &[Tensor],
     ) -> Result<Vec<Outcome>, RecordError> {
         Ok(match self {
-            Self::Classes(indices, classes) => {
+            Self::Classes(indices) => {
+                let truths = batch.by_label(|label| indices.labels.get(label).copied());
                 let answers = request.answers(indices.classifier.read(outputs)?)?;
-                Vec::from_iter(answers.iter().zip(&block.classes).map(|(scores, code)| {
+                Vec::from_iter(answers.iter().enumerate().map(|(row, scores)| {
                     Outcome {
-                        observation: (classes.get(usize::from(*code)))
-                            .and_then(|truth| indices.observe(*truth, scores))
-                            .unwrap_or_default(),
+                        observation: (truths
+                            .get(row)
+                            .and_then(|truth| indices.observe((*truth)?, scores)))
+                        .unwrap_or_default(),
                         class: scores.class(),
                     }
                 }))
             }
             Self::Values(regressor) => {
                 let answers = request.answers(regressor.read(outputs)?)?;
-                Vec::from_iter(
-                    answers
-                        .iter()
-                        .zip(&block.values)
-                        .map(|(&predicted, &target)| Outcome {
-                            observation: Observation::Value { target, predicted },
-                            class: None,
-                        }),
-                )
+                Vec::from_iter(answers.into_iter().enumerate().map(|(row, predicted)| Outcome {
+                    observation: Observation::Value {
+                        target: batch.value(row).unwrap_or(f64::NAN),
+                        predicted,
+                    },
+                    class: None,
+                }))
             }
         })
     }

@@ -72,10 +72,7 @@ impl BoundModels {
                 "this command does not take models on a server; pass a release, a file or an hf: name";
             return Err(CommandError::usage(message).into());
         }
-        let (models, name) = (
-            models.on_all_cores(),
-            request.name.as_deref().unwrap_or(request.data()),
-        );
+        let name = request.name.as_deref().unwrap_or(request.data());
         let signatures = models.signatures();
         if let Some(column) = weights::column(&**host, request, &file, &signatures)? {
             let message = format!(

@@ -8,10 +8,10 @@ use std::fs::{self, DirBuilder};
 use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use fieldmark_tensors::{Tensor, packed};
+use fieldmark_tensors::{Tensor, binary, packed};
 use tempfile::NamedTempFile;
 
 /// A faster request is cheaper to repeat than to store.
@@ -29,6 +29,8 @@ pub(crate) struct Checkpoints {
     is_resuming: bool,
     /// Predictions taken from them.
     reused: AtomicUsize,
+    /// Whether the last request was quick.
+    was_fast: AtomicBool,
 }
 
 impl Checkpoints {
@@ -46,6 +48,7 @@ impl Checkpoints {
             is_resuming: may_resume && directory.is_dir(),
             directory,
             reused: AtomicUsize::new(0),
+            was_fast: AtomicBool::new(false),
         }
     }
 
@@ -53,10 +56,7 @@ impl Checkpoints {
         let mut hasher = blake3::Hasher::new();
         for tensor in inputs {
             hasher.update(format!("{:?} {:?}", tensor.name, tensor.shape).as_bytes());
-            hasher.update(blake3::hash(&tensor.elements.to_bytes()).as_bytes());
-            for text in tensor.text_elements() {
-                hasher.update(blake3::hash(text).as_bytes());
-            }
+            hasher.update(blake3::hash(&binary::encode(&tensor.elements).unwrap_or_default()).as_bytes());
         }
         self.directory.join(hasher.finalize().to_hex())
     }
@@ -72,9 +72,15 @@ impl Checkpoints {
         Some(outputs)
     }
 
+    /// A copy of the inputs for [`Self::store`]. It is not worth its time after a quick request.
+    pub(crate) fn kept(&self, inputs: &[Tensor]) -> Option<Vec<Tensor>> {
+        (!self.was_fast.load(Ordering::Relaxed)).then(|| inputs.to_vec())
+    }
+
     /// Stores the outputs of a request if it was slow.
-    pub(crate) fn store(&self, inputs: &[Tensor], outputs: &[Tensor], took: Duration) {
-        if took >= SLOW {
+    pub(crate) fn store(&self, inputs: Option<&[Tensor]>, outputs: &[Tensor], took: Duration) {
+        self.was_fast.store(took < SLOW, Ordering::Relaxed);
+        if let Some(inputs) = inputs.filter(|_| took >= SLOW) {
             self.write(inputs, outputs, BYTES_MAX);
         }
     }
@@ -114,8 +120,8 @@ mod tests {
         let open = |model, may_resume| Checkpoints::new(root.path(), model, "data", may_resume);
         let tensors = |value| [Tensor::fp32("x", [1, 1], &[value])];
         let first = open("a", true);
-        first.store(&tensors(1.0), &tensors(10.0), SLOW);
-        first.store(&tensors(2.0), &tensors(20.0), Duration::ZERO);
+        first.store(Some(&tensors(1.0)), &tensors(10.0), SLOW);
+        first.store(Some(&tensors(2.0)), &tensors(20.0), Duration::ZERO);
         let second = open("a", true);
         assert_eq!(second.load(&tensors(1.0), 7), Some(tensors(10.0).to_vec()));
         assert_eq!(second.load(&tensors(2.0), 7), None);

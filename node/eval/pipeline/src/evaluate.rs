@@ -206,7 +206,9 @@ pub(crate) fn open(
         .extension()
         .is_some_and(|extension| extension == "parquet" || extension == "pq");
     let table = (is_parquet || path.is_dir()).then(|| fieldmark_node_data::TableFile::new(&path, reading));
-    let mut models = Models::beside(servers, host, names, table, &spinner)?.on_gpus();
+    let mut models = Models::beside(servers, host, names, table, &spinner)?
+        .on_gpus()
+        .on_all_cores();
     if reading.text_pair.is_some() {
         models.add_text_pair();
     }

@@ -25,8 +25,6 @@ const DETECTED_TEXTS_MAX: usize = 20_000;
 pub(crate) struct RecordReader {
     /// The levels of texts, images and recordings.
     pub(crate) levels: Option<DatasetConditions>,
-    /// How many of the first features.
-    pub(crate) width: usize,
     /// A row's cells: first the attributes that models take,
     pub(crate) inputs: Vec<(ColumnLevels, ValueMatcher)>,
     /// then the others, each with its index among the dataset's attributes,

@@ -149,7 +149,7 @@ impl Models {
             own.query_prompt = options.query_prompt.clone().or(own.query_prompt.take());
             own.document_prompt = options.document_prompt.clone().or(own.document_prompt.take());
         }
-        self.on_all_cores()
+        self
     }
 
     /// Gives Transformers text classifiers a second text. Nothing in a checkpoint says whether it was trained on pairs.

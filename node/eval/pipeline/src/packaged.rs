@@ -167,8 +167,8 @@ pub(crate) async fn compare_in_detail(
         let before = done.fetch_add(more, Ordering::Relaxed);
         advance(records(before + more) - records(before));
     };
-    if let Some(blocks) = Blocks::new(&scoring, &file).filter(|_| sink.is_none()) {
-        Box::pin(blocks.evaluate(file, &mut scoring, &advance)).await?;
+    if let Some(blocks) = Blocks::new(&scoring, &file) {
+        Box::pin(blocks.evaluate(file, &mut scoring, &advance, &mut sink)).await?;
     } else {
         let take = |predicted: &Predicted| {
             let mut records = predicted.records();

@@ -18,7 +18,7 @@ use crate::runner::{Candidate, Fit, Output};
 /// Most source records evaluated at a time.
 pub(crate) const CHUNK: usize = 4096;
 /// Bytes of views from which a chunk takes no further record.
-pub(crate) const CHUNK_BYTES: usize = 64 << 20;
+const CHUNK_BYTES: usize = 64 << 20;
 /// Chunks in progress at once, so that models have the next one while predictions are scored.
 const AT_ONCE: usize = 2;
 /// The same while a chunk takes less than `FAST`: two would then leave the scoring idle.

@@ -421,21 +421,41 @@ impl Candidate {
                 .infer(std::mem::take(&mut request.inputs), request.records)
                 .await
                 .map_err(|failure| self.failed(failure))?;
-            let decoded = self.fit.decoder.decode(&outputs, request.rows);
-            let decoded = decoded.and_then(|decoded| request.answers(decoded));
-            let decoded = decoded.map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
-            let latency = took.map(|took| took.div_f64(request.records.max(1) as f64));
-            all.extend(decoded.into_iter().zip(bins).map(|(prediction, bin)| Output {
-                prediction,
-                bin,
-                latency,
-            }));
+            let outputs = self.decoded(&request, &outputs, took)?.into_iter();
+            all.extend(outputs.zip(bins).map(|(output, bin)| Output { bin, ..output }));
             advance(request.records);
         }
         let interrupted = |_| CommandError::new("storage", "preparing the inputs was interrupted");
         let prepared = preparing.await.map_err(interrupted)?;
         prepared.map_err(|(record, error)| invalid(format!("{name}, record '{record}': {error}")))?;
         Ok(all)
+    }
+
+    /// Its predictions for a request that `took` so long, without drift bins.
+    pub(crate) fn decoded(
+        &self,
+        request: &Request,
+        outputs: &[Tensor],
+        took: Option<Duration>,
+    ) -> Result<Vec<Output>, CommandError> {
+        let decoded = self.fit.decoder.decode(outputs, request.rows);
+        let decoded = decoded.and_then(|decoded| request.answers(decoded));
+        let latency = took.map(|took| took.div_f64(request.records.max(1) as f64));
+        let output = |prediction| Output {
+            prediction,
+            bin: None,
+            latency,
+        };
+        Ok(decoded
+            .map_err(|error| self.misread(&error))?
+            .into_iter()
+            .map(output)
+            .collect())
+    }
+
+    /// The error for outputs that are not what the model declares.
+    pub(crate) fn misread(&self, error: &RecordError) -> CommandError {
+        CommandError::new("runner", format!("{}: {error}", self.fit.name))
     }
 
     /// The error for a request that its runner refused. An encoder may fail on a category that it does not know.
@@ -455,13 +475,13 @@ impl Candidate {
             return Ok((outputs, None));
         }
         let (kept, started) = (
-            checkpoints.map(|checkpoints| (checkpoints, inputs.clone())),
+            checkpoints.and_then(|checkpoints| checkpoints.kept(&inputs)),
             Instant::now(),
         );
         let outputs = self.model.infer(inputs).await?;
         let took = started.elapsed();
-        if let Some((checkpoints, inputs)) = kept {
-            checkpoints.store(&inputs, &outputs, took);
+        if let Some(checkpoints) = checkpoints {
+            checkpoints.store(kept.as_deref(), &outputs, took);
         }
         Ok((outputs, Some(took)))
     }

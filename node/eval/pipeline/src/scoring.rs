@@ -39,9 +39,9 @@ pub(crate) struct Scoring<'s> {
     /// By model; empty unless the correlation between views is reported.
     agreements: Vec<Agreement>,
     /// Buffers for one row, by model.
-    scores: Vec<f64>,
-    predictions: Vec<RowPrediction>,
-    observations: Vec<Observation>,
+    pub(crate) scores: Vec<f64>,
+    pub(crate) predictions: Vec<RowPrediction>,
+    pub(crate) observations: Vec<Observation>,
     /// A buffer for whether each model was correct in each slice of a record.
     correct: Vec<bool>,
 }
@@ -117,13 +117,16 @@ impl<'s> Scoring<'s> {
         })
     }
 
-    /// Whether it reads more of a record than its features, label, person and attributes.
-    pub(crate) fn needs_records(&self) -> bool {
-        self.conditions.levels.is_some()
-            || self.conditions.reads_group
-            || self.run.site.is_some()
-            || self.run.weight.is_some()
-            || self.analysis.checks_labels()
+    /// Begins the next record.
+    #[inline]
+    pub(crate) fn begin(&mut self, record: RecordInfo<'_>) -> Result<(), CommandError> {
+        if let Some(number) = &mut self.number {
+            *number = 1
+                + (*number..)
+                    .find(|at| self.run.selection.contains(*at))
+                    .unwrap_or(0);
+        }
+        self.analysis.begin(record)
     }
 
     /// Adds a record with its outputs, by model and slice.
@@ -143,13 +146,7 @@ impl<'s> Scoring<'s> {
             weight: self.run.weight.as_ref().map(|column| column.of(source)),
             site: site.as_deref(),
         };
-        self.analysis.begin(record)?;
-        if let Some(number) = &mut self.number {
-            *number = 1
-                + (*number..)
-                    .find(|at| self.run.selection.contains(*at))
-                    .unwrap_or(0);
-        }
+        self.begin(record)?;
         let name = source.target.class().map(|label| truth(self.candidates, label));
         let class = name.and_then(|name| self.analysis.class(name));
         let shown = || name.map_or_else(|| source.target.to_string(), str::to_owned);
@@ -195,7 +192,7 @@ impl<'s> Scoring<'s> {
                     text: view.and_then(text),
                     truth: Some(shown().into()),
                     view: (self.summary.file_slices.len() > 1).then(|| name.as_str().into()),
-                    ..self.scored(source, record, row)
+                    ..self.scored(&source.record_id, record, row)
                 })?;
             }
         }
@@ -226,7 +223,7 @@ impl<'s> Scoring<'s> {
         self.code(outputs.iter().flatten());
         self.analysis.add_unlabelled(record, &self.predictions);
         sink.iter_mut()
-            .try_for_each(|sink| sink(self.scored(source, record, outputs.iter().flatten())))
+            .try_for_each(|sink| sink(self.scored(&source.record_id, record, outputs.iter().flatten())))
     }
 
     pub(crate) fn finish(
@@ -293,7 +290,7 @@ impl<'s> Scoring<'s> {
         Ok(())
     }
 
-    fn code<'o>(&mut self, row: impl Iterator<Item = &'o Output>) {
+    pub(crate) fn code<'o>(&mut self, row: impl Iterator<Item = &'o Output>) {
         self.predictions.clear();
         for (Candidate { fit, .. }, Output { prediction, .. }) in self.candidates.iter().zip(row) {
             let bin = match prediction {
@@ -315,9 +312,9 @@ impl<'s> Scoring<'s> {
     }
 
     /// The per-record results of the last row.
-    fn scored<'o>(
+    pub(crate) fn scored<'o>(
         &self,
-        source: &Source,
+        id: &str,
         record: RecordInfo<'_>,
         row: impl Iterator<Item = &'o Output>,
     ) -> Scored {
@@ -338,7 +335,7 @@ impl<'s> Scoring<'s> {
         Scored {
             id: self
                 .number
-                .map_or_else(|| source.record_id.clone(), |number| number.to_string()),
+                .map_or_else(|| id.to_owned(), |number| number.to_string()),
             person: record.person,
             weight: record.weight,
             site: record.site.map(Into::into),

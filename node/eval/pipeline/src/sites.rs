@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::path::Path;
 
-use fieldmark_node_data::{DatasetFile, GAPS, ReadOptions, Source, alike, column_names, is_sql_null};
+use fieldmark_node_data::{Batch, DatasetFile, GAPS, ReadOptions, Source, alike, column_names, is_sql_null};
 use fieldmark_prediction::Signature;
 use fieldmark_results::CommandError;
 
@@ -24,7 +24,8 @@ pub struct SiteColumn {
 /// Where a record has its site.
 #[derive(Debug, Clone, Copy)]
 enum Place {
-    Attribute,
+    /// At this index of its attributes.
+    Attribute(usize),
     Group,
     /// At this index of its numbers.
     Feature(usize),
@@ -63,7 +64,11 @@ impl SiteColumn {
     ) -> Result<Self, CommandError> {
         let (summary, wanted) = (file.summary(), stated.strip_prefix("attr.").unwrap_or(stated));
         let attributes = file.profile().attributes.iter();
-        let mut columns = Vec::from_iter(attributes.map(|column| (column.name.as_str(), Place::Attribute)));
+        let mut columns = Vec::from_iter(
+            attributes
+                .map(|column| column.name.as_str())
+                .zip((0..).map(Place::Attribute)),
+        );
         columns.extend((!summary.groups.is_empty()).then_some(("group", Place::Group)));
         columns.extend(
             summary
@@ -113,7 +118,7 @@ impl SiteColumn {
     /// A record's site. Corruptions change features, so those come from a slice of the file.
     pub(crate) fn site<'s>(&self, source: &'s Source, file_slices: &[String]) -> Option<Cow<'s, str>> {
         let site = match self.place {
-            Place::Attribute => Cow::Borrowed(source.attributes.get(&self.name)?.as_str()),
+            Place::Attribute(_) => Cow::Borrowed(source.attributes.get(&self.name)?.as_str()),
             Place::Group => Cow::Borrowed(source.group.as_deref()?),
             Place::Feature(at) => {
                 let view = file_slices
@@ -122,6 +127,19 @@ impl SiteColumn {
                 Cow::Owned(view.numbers()?.get(at)?.to_string())
             }
         };
+        self.present(site)
+    }
+
+    /// The site of a row in a batch.
+    pub(crate) fn of_row<'b>(&self, batch: &'b Batch, row: usize) -> Option<Cow<'b, str>> {
+        self.present(match self.place {
+            Place::Attribute(at) => batch.attribute(at, row)?.into(),
+            Place::Group => batch.group(row)?.into(),
+            Place::Feature(at) => batch.numbers(row).get(at)?.to_string().into(),
+        })
+    }
+
+    fn present<'s>(&self, site: Cow<'s, str>) -> Option<Cow<'s, str>> {
         let is_missing = site.is_empty() || is_sql_null(&site) || self.missing.contains(&&*site);
         (!is_missing).then_some(site)
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fieldmark_node_data::{
-    DatasetFile, ReadOptions, Source, VALID_WEIGHT, alike, column_names, may_be_weights, named_weights,
-    open_with, sample_weight,
+    Batch, DatasetFile, ReadOptions, Source, VALID_WEIGHT, alike, column_names, may_be_weights,
+    named_weights, open_with, sample_weight,
 };
 use fieldmark_prediction::Signature;
 use fieldmark_results::{CommandError, DataRefusal, advised};
@@ -103,6 +103,12 @@ impl WeightColumn {
     /// A record's weight. A file that has changed since [`Self::find`] ends its reading with an error.
     pub(crate) fn of(&self, source: &Source) -> f64 {
         let cell = self.column.site(source, &self.file_slices);
+        cell.as_deref().and_then(sample_weight).unwrap_or(0.0)
+    }
+
+    /// The same for a row of a batch.
+    pub(crate) fn of_row(&self, batch: &Batch, row: usize) -> f64 {
+        let cell = self.column.of_row(batch, row);
         cell.as_deref().and_then(sample_weight).unwrap_or(0.0)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_node_data::{UsedColumns, alike, is_gap, shortest_form};
+use fieldmark_node_data::{UsedColumns, alike, is_boolean_word, is_gap, shortest_form};
 use fieldmark_protocol::manifest::Input;
 
 use crate::{DateUnit, Signature};
@@ -166,6 +166,9 @@ pub(crate) struct Vocabulary {
     /// Whether all numbers among them are in their shortest form. That holds for numeric categories, and for every model that
     /// earlier versions of `fieldmark.publish` converted, whose category `1067` stands for `01067`.
     is_normalised: bool,
+    /// By their shortest form, if all numbers among them are written as floats (`1.0`) or all as booleans. Parquet and spreadsheets
+    /// keep only the value of such a cell.
+    by_value: BTreeMap<String, String>,
 }
 
 impl Vocabulary {
@@ -177,8 +180,26 @@ impl Vocabulary {
             }
         }
         let is_shortest = |text: &String| shortest_form(text).is_none_or(|shortest| shortest == *text);
+        let numbers = known
+            .iter()
+            .filter_map(|(text, category)| Some((shortest_form(text)?, text, category)));
+        let is_float = |(value, text, _): (String, &String, _)| match value.contains('.') {
+            true => *text == value,
+            false => *text == value + ".0",
+        };
+        let has_one_notation =
+            numbers.clone().all(is_float) || numbers.clone().all(|(_, text, _)| is_boolean_word(text));
+        let mut by_value = BTreeMap::from_iter(
+            numbers
+                .clone()
+                .map(|(value, _, category)| (value, category.clone())),
+        );
+        if !has_one_notation || by_value.len() < numbers.count() {
+            by_value.clear();
+        }
         Self {
             is_normalised: known.keys().all(is_shortest),
+            by_value,
             known,
         }
     }
@@ -202,6 +223,7 @@ impl Vocabulary {
         self.known
             .get(written)
             .or_else(normalised)
+            .or_else(|| self.by_value.get(written))
             // Whether `NA` is a missing value must not depend on whether the column's other cells look like numbers.
             .or_else(|| self.known.get("").filter(|_| is_gap(written)))
             .map_or(written, String::as_str)
@@ -239,6 +261,13 @@ mod tests {
             (&["1067", "250"], "250.00", "250.00", "250"),
             (&["0", "1"], "True", "1", "1"),
             (&["False", "True"], "True", "1", "True"),
+            (&["False", "True", "unknown"], "0", "0", "False"),
+            (&["TRUE", "True"], "1", "1", "1"),
+            (&["", "1.0", "2.5"], "1", "1", "1.0"),
+            (&["250.0", "428"], "250", "250", "250"),
+            (&["1.0", "1.1"], "1.10", "1.1", "1.10"),
+            (&["1.0", "1000.0"], "1.000", "1000", "1.000"),
+            (&["250.00"], "250", "250", "250"),
             (&["2026-12-20"], "20.12.2026", "2026-12-20", "2026-12-20"),
             (&[" Private"], "Private", "Private", " Private"),
             (&["", "01"], "NA", "", ""),

@@ -14,7 +14,6 @@ mod classifier;
 pub mod conditions;
 mod dates;
 mod decoder;
-mod distinct;
 mod error;
 mod interface;
 mod kinds;
@@ -37,7 +36,6 @@ pub use categories::{InputColumn, StringInputs};
 pub use classifier::Classifier;
 pub use dates::DateUnit;
 pub use decoder::{Decoder, PredictionOutputs};
-pub use distinct::{ByCell, CodedRow, DistinctCells};
 pub use error::{RecordError, Unfit};
 pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use interface::Takes;
@@ -49,7 +47,7 @@ pub use labels::{
     CLASS_SEPARATOR, ClassGroups, LabelRules, binary_names, class_of_column, own_codes, similar_classes,
 };
 pub use prediction::{output_tensors, predicted_classes, predictions, written};
-pub use preparation::{BlockInputs, Preparation, Request};
+pub use preparation::{Preparation, Request};
 pub use raw_images::{preprocess_images, raw_image_spec};
 pub use recorded::Recorded;
 pub use schema::{DatasetSchema, PixelRange, Record};

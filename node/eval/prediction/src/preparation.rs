@@ -4,17 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fieldmark_node_data::{DataKind, Picture, View, is_spelling};
+use fieldmark_node_data::{Batch, DataKind, Picture, View, is_spelling};
 use fieldmark_protocol::manifest::Input;
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 
 use crate::error::FIXED_BYTES_MAX;
 use crate::picture::Pixels;
 use crate::schema::{PADDED_TEXT_BYTES_MAX, Rows};
-use crate::table::{Columns, ColumnsFiller};
-use crate::{
-    CodedRow, DatasetSchema, Decoder, DistinctCells, Record, RecordError, Signature, Structured, Unfit,
-};
+use crate::table::Columns;
+use crate::{DatasetSchema, Decoder, Record, RecordError, Signature, Structured, Unfit};
 
 /// Bytes of inputs from which on a request takes no further record.
 const BYTES_MAX: usize = 16 << 20;
@@ -70,39 +68,6 @@ impl Limits {
         Self {
             rows_max,
             padded_text_bytes_max: usize::MAX,
-        }
-    }
-}
-
-/// The inputs of a table model that takes any number of rows, filled row by row.
-#[derive(Debug)]
-pub struct BlockInputs {
-    inputs: Vec<(String, ColumnsFiller)>,
-    /// The rows of a full request, as [`Preparation::requests`] makes it.
-    pub rows_max: usize,
-}
-
-impl BlockInputs {
-    /// Appends a row. `unknown` gets what [`Preparation::unknown_words`] gives for it.
-    ///
-    /// # Errors
-    /// [`RecordError::Value`] for a value that the datatype cannot hold.
-    pub fn push(
-        &mut self,
-        row: &CodedRow<'_>,
-        unknown: &mut impl FnMut(&str, &str),
-    ) -> Result<(), RecordError> {
-        let mut inputs = self.inputs.iter_mut();
-        inputs.try_for_each(|(_, input)| input.push(row, self.rows_max, unknown))
-    }
-
-    /// The request for the `rows` records that were appended since the last one.
-    pub fn request(&mut self, rows: usize) -> Request {
-        let inputs = self.inputs.iter_mut();
-        Request {
-            inputs: inputs.map(|(name, input)| input.take(name, rows)).collect(),
-            records: rows,
-            rows,
         }
     }
 }
@@ -199,17 +164,34 @@ impl Preparation {
         })
     }
 
-    /// Its inputs, if they take only numbers and categories of a table, and any number of rows. The features of one record have
-    /// `row_bytes` bytes.
-    pub fn in_blocks(&self, row_bytes: usize, cells: &mut DistinctCells) -> Option<BlockInputs> {
-        let filler = |(name, _, feed): &(String, Datatype, Feed)| match feed {
-            Feed::Columns(columns) => Some((name.clone(), ColumnsFiller::new(columns, cells)?)),
-            Feed::Pixels(_) => None,
+    /// The most rows of a batch, if the model takes only numbers and categories of a table, and any number of rows.
+    #[must_use]
+    pub fn batch_rows_max(&self) -> Option<usize> {
+        let tables = self.tables().filter(|columns| columns.takes_batches());
+        (self.rows == Rows::Free && self.structured.is_none() && tables.count() == self.inputs.len())
+            .then_some(self.limits.rows_max)
+    }
+
+    /// The request for such a batch; `None` if [`Self::tensors`] fails on one of its records. `unknown` gets their [`Self::unknown_words`].
+    pub fn of_batch(&self, batch: &Batch, unknown: &mut Vec<(String, String)>) -> Option<Request> {
+        let rows = batch.rows();
+        let tensor = |((name, datatype, _), columns): (&(String, Datatype, Feed), &Columns)| {
+            Some(Tensor {
+                name: name.clone(),
+                datatype: *datatype,
+                shape: [&[i64::try_from(rows).ok()?], columns.sizes.as_slice()].concat(),
+                elements: columns.of_batch(batch, unknown)?,
+            })
         };
-        (self.rows == Rows::Free && self.structured.is_none()).then_some(())?;
-        Some(BlockInputs {
-            rows_max: (BYTES_MAX / (row_bytes * self.inputs.len()).max(1)).clamp(1, self.limits.rows_max),
-            inputs: self.inputs.iter().map(filler).collect::<Option<_>>()?,
+        Some(Request {
+            inputs: self
+                .inputs
+                .iter()
+                .zip(self.tables())
+                .map(tensor)
+                .collect::<Option<_>>()?,
+            records: rows,
+            rows,
         })
     }
 

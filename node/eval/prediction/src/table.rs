@@ -12,9 +12,7 @@ use crate::numbers::push;
 use crate::schema::Rows;
 use crate::{DatasetSchema, DateUnit, Record, RecordError, Signature, Unfit};
 
-mod filler;
-
-pub(crate) use filler::ColumnsFiller;
+mod batch;
 
 /// Name of the column that holds the texts of a dataset of texts.
 const TEXT: &str = "text";
@@ -233,9 +231,7 @@ impl Columns {
         let mut out = Vec::with_capacity(records.len() * self.columns.len() * width);
         for record in records {
             match record.view {
-                View::Numbers(numbers) if self.whole && self.datatype == Datatype::Fp32 => {
-                    self.push_numbers(&mut out, numbers)?
-                }
+                View::Numbers(numbers) if self.push_whole(&mut out, numbers) => {}
                 _ => self
                     .columns
                     .iter()
@@ -254,31 +250,25 @@ impl Columns {
         self.columns.iter().filter_map(unknown)
     }
 
-    /// Appends the elements of a record with these features, if it takes nothing else.
-    fn push_numbers(&self, out: &mut Vec<u8>, numbers: &[f64]) -> Result<(), RecordError> {
-        // Most tables are converted in one go. Without an early exit, both loops are vectorised.
-        if self.whole && self.datatype == Datatype::Fp32 {
-            let start = out.len();
-            #[expect(clippy::cast_possible_truncation, reason = "rounding is meant")]
-            out.extend(numbers.iter().flat_map(|number| (*number as f32).to_le_bytes()));
-            let (words, _) = out.split_at(start).1.as_chunks();
-            if !words
-                .iter()
-                .fold(false, |any, word| any | f32::from_le_bytes(*word).is_infinite())
-            {
-                return Ok(());
-            }
+    /// Appends the features of records in one go, if it takes exactly those as floating-point numbers and all fit.
+    fn push_whole(&self, out: &mut Vec<u8>, numbers: &[f64]) -> bool {
+        if self.whole && self.datatype == Datatype::Fp64 {
+            out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
+            return true;
+        }
+        if !self.whole || self.datatype != Datatype::Fp32 {
+            return false;
+        }
+        let start = out.len();
+        #[expect(clippy::cast_possible_truncation, reason = "rounding is meant")]
+        out.extend(numbers.iter().flat_map(|number| (*number as f32).to_le_bytes()));
+        // Without an early exit, the loop is vectorised.
+        let words = out.split_at(start).1.as_chunks().0.iter();
+        let overflows = words.fold(false, |any, word| any | f32::from_le_bytes(*word).is_infinite());
+        if overflows {
             out.truncate(start);
         }
-        for column in &self.columns {
-            if let ValueSource::Number(at) = column.source
-                && let Some(number) = numbers.get(at)
-                && !push(out, self.datatype, *number)
-            {
-                return Err(self.unfit(&column.name, &number.to_string()));
-            }
-        }
-        Ok(())
+        !overflows
     }
 
     fn push(&self, out: &mut Vec<u8>, column: &Column, record: &Record<'_>) -> Result<(), RecordError> {

@@ -244,7 +244,9 @@ impl HeadCampaign {
         let batched = Batched::registered(data, &file, &self.base, [0; 32]);
         let convert =
             |source: &Source, vectors: Vectors| self.base.record(source, &vectors, Default::default());
-        let (records, _) = batched.run(entrant, None, &|_| {}, convert).await.unwrap();
+        let (records, _) = Box::pin(batched.run(entrant, None, &|_| {}, convert))
+            .await
+            .unwrap();
         self.cached(data, &records).await
     }
 

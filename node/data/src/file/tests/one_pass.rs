@@ -116,7 +116,7 @@ fn the_last_row_of_a_table_of_numbers_decides_as_in_a_separate_survey() {
 }
 
 #[test]
-fn numeric_rows_are_the_records_of_a_file_its_copy_and_its_snapshot() {
+fn batches_are_the_records_of_a_file_its_copy_and_its_snapshot() {
     let (dir, path) =
         csv("id,city,user,group,label,a,b\nr1,Kiel,7,g,2,1.5,01\nr2,,NA,,1,2,3\nr3,Ulm,8,g,,4,5\n");
     for target in [TargetKind::Class, TargetKind::Value] {
@@ -128,50 +128,63 @@ fn numeric_rows_are_the_records_of_a_file_its_copy_and_its_snapshot() {
         };
         options.used.strings.push("b".into());
         let file = crate::open_with(&path, &options).unwrap();
-        let labels = file.summary().labels.clone();
-        let records = file
-            .again()
-            .unwrap()
-            .records_with(&[1; 32])
-            .unwrap()
-            .map(Result::unwrap);
-        let expected = Vec::from_iter(records.map(|source| {
-            let numbers = source.views.get("clean").unwrap().numbers().unwrap().to_vec();
-            (
-                source.record_id.into_bytes(),
-                source.target.to_string(),
-                source.person,
-                numbers,
-            )
-        }));
-        for file in [
-            file.write_snapshot(&dir.path().join("snapshot")).unwrap(),
-            file.again().unwrap(),
-            file,
-        ] {
-            assert!(file.has_numeric_rows() && file.unlabelled_rows() == 1);
-            let mut found = Vec::new();
-            let mut visit = |row: &NumericRow<'_>| {
-                let label = labels
-                    .get(usize::from(row.class))
-                    .cloned()
-                    .unwrap_or(row.value.to_string());
-                found.push((row.id.to_vec(), label, row.person, row.numbers.to_vec()));
-                true
-            };
-            file.read_numeric_rows(&[1; 32], &mut visit).unwrap();
-            assert_eq!(found, expected);
+        let records =
+            |file: DatasetFile| Vec::from_iter(file.records_with(&[1; 32]).unwrap().map(Result::unwrap));
+        let expected = records(file.again().unwrap().without_copy());
+        assert!(file.scanned.copy.is_some() && records(file.again().unwrap()) == expected);
+        let snapshot = file.write_snapshot(&dir.path().join("snapshot")).unwrap();
+        for file in [snapshot, file.again().unwrap().without_copy(), file] {
+            assert!(file.has_batches() && file.unlabelled_rows() == 1);
+            for (rows_max, batches) in [(1, 2), (usize::MAX, 1)] {
+                let (mut sources, mut count) = (expected.iter(), 0);
+                let mut visit = |batch: crate::Batch| {
+                    for (row, source) in (0..batch.rows()).zip(&mut sources) {
+                        check_row(&batch, row, source);
+                    }
+                    count += 1;
+                    true
+                };
+                let file = file.again().unwrap().with_spellings(&["b".into()]);
+                file.read_batches(rows_max, None, &mut visit).unwrap();
+                assert_eq!((count, sources.len()), (batches, 0));
+            }
         }
     }
 }
 
+fn check_row(batch: &crate::Batch, row: usize, source: &Source) {
+    let view = source.views.get("clean").unwrap();
+    assert_eq!(
+        batch.record(row).unwrap(),
+        (view.clone(), source.attributes.clone())
+    );
+    assert_eq!(
+        (batch.id(row), batch.group(row)),
+        (&*source.record_id, source.group.as_deref())
+    );
+    assert_eq!(batch.value(row), source.target.value());
+    let label = source.target.class().unwrap_or_default();
+    assert_eq!(batch.by_label(str::to_owned).get(row).unwrap(), label);
+    assert_eq!(
+        batch.persons(&crate::PersonKey::new(&[1; 32])).get(row),
+        Some(&source.person)
+    );
+    let written = |view: &View, words: &_| {
+        crate::as_written(words, "b", &view.numbers().unwrap()[1].to_string()).to_owned()
+    };
+    assert_eq!(
+        batch.by_cell("b", written).get(row),
+        Some(&written(view, &source.attributes))
+    );
+}
+
 #[test]
-fn a_change_is_noticed_when_rows_are_read_as_numbers() {
+fn a_change_is_noticed_when_rows_are_read_in_batches() {
     let (_dir, path) = csv("id,label,a\nr1,0,1\n");
     let file = crate::open(&path).unwrap();
     std::fs::write(&path, "id,label,a\nr1,0,12\n").unwrap();
     assert!(matches!(
-        file.read_numeric_rows(&[0; 32], &mut |_| true),
+        file.read_batches(1, None, &mut |_| true),
         Err(DataError::Changed { .. })
     ));
 }

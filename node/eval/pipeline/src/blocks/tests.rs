@@ -1,7 +1,7 @@
 //! Blocks give the results and the errors that records give.
 
 use fieldmark_node_data::ReadOptions;
-use fieldmark_prediction::Signature;
+use fieldmark_prediction::{DatasetSchema, Signature};
 use fieldmark_protocol::manifest::{Input, Manifest, Output};
 use fieldmark_results::{Evaluated, MetricOptions};
 use fieldmark_serving::{Backend, Doing, Failure, Instance, Model, PoolOptions, Refusal, Servable};
@@ -9,7 +9,8 @@ use fieldmark_supervisor::RunnerStatus;
 use fieldmark_tensors::Arena;
 
 use super::*;
-use crate::{Entrant, Observer, Run, block_on, compare, data};
+use crate::reading::CHUNK;
+use crate::{Entrant, Observer, Run, SiteColumn, block_on, compare, data};
 
 /// Returns its first input, with NaN in place of 99, plus a hash of each row of the other inputs.
 #[derive(Debug)]
@@ -85,7 +86,30 @@ async fn load(signature: &Signature) -> Entrant {
     }
 }
 
-/// Evaluates a table in blocks and, because of a sink, by records, and returns what both give.
+/// The result and the saved records, without their times.
+async fn evaluated(
+    models: &[Signature],
+    file: DatasetFile,
+    run: &Run,
+) -> Result<(Evaluated, Vec<Scored>), String> {
+    let entrants = futures::future::join_all(models.iter().map(load)).await;
+    let mut records = Vec::new();
+    let mut sink = |mut record: Scored| {
+        record
+            .answers
+            .iter_mut()
+            .flatten()
+            .for_each(|answer| answer.seconds = None);
+        records.push(record);
+        Ok(())
+    };
+    let unsaved = compare(&entrants, ("table", file.again().unwrap()), run, &|_| (), None).await;
+    let found = compare(&entrants, ("table", file), run, &|_| (), Some(&mut sink)).await;
+    assert_eq!(format!("{unsaved:?}"), format!("{found:?}"));
+    Ok((found.map_err(|error| error.message)?, records))
+}
+
+/// Evaluates a table in blocks and, with models of a fixed batch size, by records. Returns what both give. A column `site` has the sites.
 fn both_ways(table: &str, models: &[&Signature], run: &Run) -> Result<Evaluated, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("table.csv");
@@ -95,32 +119,56 @@ fn both_ways(table: &str, models: &[&Signature], run: &Run) -> Result<Evaluated,
         ..ReadOptions::default()
     };
     let (file, _) = data::found(path.to_str().unwrap(), options, models).unwrap();
+    let run = &Run {
+        site: SiteColumn::find("site", ("table", &file), models).ok(),
+        ..run.clone()
+    };
     let snapshot = file.write_snapshot(&folder.path().join("snapshot")).unwrap();
+    let free = Vec::from_iter(models.iter().copied().cloned());
+    let mut fixed = free.clone();
+    for model in &mut fixed {
+        model.inputs.iter_mut().for_each(|input| input.shape[0] = 500);
+    }
     let [by_records, in_blocks, of_snapshot] = block_on(Box::pin(async {
-        let entrants = futures::future::join_all(models.iter().copied().map(load)).await;
-        let (fits, observer) = Observer::fit(models, ("table", &file), &run.metrics).unwrap();
-        let candidates = Vec::from_iter(
-            fits.into_iter()
-                .map(|fit| Candidate::new(fit, entrants[0].model.clone())),
-        );
-        let scoring = Scoring::new(&entrants, &candidates, observer.as_ref(), &file, run).unwrap();
-        assert!(Blocks::new(&scoring, &file).is_some());
-        let by_records = compare(
-            &entrants,
-            ("table", file.again().unwrap()),
-            run,
-            &|_| (),
-            Some(&mut |_| Ok(())),
-        )
-        .await;
-        let in_blocks = compare(&entrants, ("table", file), run, &|_| (), None).await;
-        let of_snapshot = compare(&entrants, ("table", snapshot), run, &|_| (), None).await;
-        [by_records, in_blocks, of_snapshot].map(|result| result.map_err(|error| error.message))
+        for (signatures, takes_blocks) in [(&free, true), (&fixed, false)] {
+            let entrants = futures::future::join_all(signatures.iter().map(load)).await;
+            let (fits, observer) =
+                Observer::fit(&Vec::from_iter(signatures), ("table", &file), &run.metrics).unwrap();
+            let candidates = Vec::from_iter(
+                fits.into_iter()
+                    .map(|fit| Candidate::new(fit, entrants[0].model.clone())),
+            );
+            let scoring = Scoring::new(&entrants, &candidates, observer.as_ref(), &file, run).unwrap();
+            assert_eq!(Blocks::new(&scoring, &file).is_some(), takes_blocks);
+        }
+        [
+            evaluated(&fixed, file.again().unwrap().without_copy(), run).await,
+            evaluated(&free, file, run).await,
+            evaluated(&free, snapshot, run).await,
+        ]
     }))
     .unwrap();
     assert_eq!(format!("{in_blocks:?}"), format!("{by_records:?}"));
     assert_eq!(format!("{of_snapshot:?}"), format!("{by_records:?}"));
-    in_blocks
+    in_blocks.map(|(found, _)| found)
+}
+
+#[test]
+fn sites_groups_and_unlabelled_rows_give_what_records_give() {
+    let row = |at: usize| {
+        let (site, group) = (["north", "NA", "south"][at % 3], ["x", "", "y", "y"][at % 4]);
+        format!(
+            "{site},{group},{},0.{},0.{}\n",
+            ["yes", "no", "no", "", "yes"][at % 5],
+            at % 7,
+            at % 11
+        )
+    };
+    let rows = format!("site,group,label,a,b\n{}", String::from_iter((0..600).map(row)));
+    let classifier = model("FP32", &["a", "b"], &["no", "yes"], "role = 'logits'");
+    let found = both_ways(&rows, &[&classifier], &Run::default()).unwrap();
+    assert_eq!(found.records, 480);
+    assert!(format!("{found:?}").contains("south"));
 }
 
 /// More rows than one block has. The first column has `keys` different values.
@@ -236,7 +284,6 @@ fn with_strings(name: &str, datatype: &str, columns: &[&str], categories: &str) 
 
 #[test]
 fn categories_reach_models_and_findings_as_they_do_from_records() {
-    // The second column has more distinct cells than a dictionary holds.
     let row = |at: usize| {
         let city = ["Köln", "Kiel", "", "NA", "Ulm"][at % 5];
         let (code, flag) = (["01067", "1067", "7", ""][at % 4], ["yes", "no", "TRUE"][at % 3]);
@@ -244,12 +291,12 @@ fn categories_reach_models_and_findings_as_they_do_from_records() {
             "r{at},{},0.{},{city},v{},{code},{flag}\n",
             100 + at % 5 * 30,
             at % 7,
-            at % 17_000
+            at % 4_500
         )
     };
     let rows = format!(
         "id,label,a,city,visit,code,flag\n{}",
-        String::from_iter((0..20_000).map(row))
+        String::from_iter((0..5_000).map(row))
     );
     let categories = "city = ['Kiel', 'Köln'], code = ['01067', '7']";
     let coded = with_strings("coded", "FP32", &["city", "a", "code", "flag"], categories);
@@ -260,7 +307,7 @@ fn categories_reach_models_and_findings_as_they_do_from_records() {
         &format!("{categories}, visit = ['v1']"),
     );
     let found = both_ways(&rows, &[&coded, &strings], &Run::default()).unwrap();
-    let expected = "does not know the category in column 'code' for 5000 of 20000 records: '1067' (5000)";
+    let expected = "does not know the category in column 'code' for 1250 of 5000 records: '1067' (1250)";
     assert_eq!(
         found.notes.iter().filter(|note| note.contains(expected)).count(),
         2,

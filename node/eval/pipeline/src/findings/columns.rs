@@ -71,8 +71,8 @@ pub(super) fn add_of_dataset(
     {
         if is_vector(&schema) {
             plan.untested.push(name.clone());
-        } else if add_other(plan, name, ColumnSource::Number(at)) {
-            reader.width = reader.width.max(at + 1);
+        } else {
+            add_other(plan, name, ColumnSource::Number(at));
         }
     }
     reader
@@ -165,7 +165,6 @@ fn add_input(
     let matcher = ValueMatcher::new(&levels, models);
     let is_fp32 = matcher.is_fp32;
     let source = if let Some(at) = feature {
-        reader.width = reader.width.max(at + 1);
         ColumnSource::Number(at)
     } else {
         reader.inputs.push((levels.clone(), matcher));
@@ -370,7 +369,6 @@ mod tests {
                 ColumnSource::Number(0)
             ]
         );
-        assert_eq!(reader.width, 3);
         assert_eq!(reader.inputs[0].0.name, "Region");
     }
 }

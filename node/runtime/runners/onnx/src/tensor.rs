@@ -84,16 +84,21 @@ pub(crate) fn to_onnx<'a>(input: &Input<'a>, expected: &ValueType) -> Result<Ses
 fn to_texts(input: &Input<'_>, texts: &[Bytes]) -> Result<DynTensor, Failure> {
     let mut terminated = Vec::with_capacity(texts.iter().map(|text| text.len() + 1).sum());
     let mut starts = Vec::with_capacity(texts.len());
-    for (at, text) in texts.iter().enumerate() {
+    for text in texts {
+        starts.push(terminated.len());
+        terminated.extend_from_slice(text);
+        terminated.push(0);
+    }
+    // Categories are short, so checking them together is much faster.
+    let zeros = terminated.iter().filter(|byte| **byte == 0).count();
+    let are_valid = zeros == texts.len() && std::str::from_utf8(&terminated).is_ok();
+    for (at, text) in texts.iter().enumerate().take_while(|_| !are_valid) {
         let invalid =
             |problem: &str| Failure::input(format!("input {:?}: string {at} {problem}", input.name));
         std::str::from_utf8(text).map_err(|_| invalid("is not valid UTF-8"))?;
         if text.contains(&0) {
             return Err(invalid("contains a NUL character"));
         }
-        starts.push(terminated.len());
-        terminated.extend_from_slice(text);
-        terminated.push(0);
     }
     let pointers = Vec::from_iter(
         starts

@@ -1,0 +1,110 @@
+"""A DataFrame gives the same result or error through Parquet as through CSV, and a user's Parquet file the score of its model."""
+
+import subprocess
+import unittest
+import warnings
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+from unittest import mock
+
+import joblib
+import numpy as np
+import pandas as pd
+from sklearn.compose import make_column_transformer
+from sklearn.linear_model import LogisticRegression
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import OneHotEncoder
+
+import fieldmark
+from fieldmark import exporting
+
+ROWS = 300
+RANDOM = np.random.default_rng(0)
+FRAME = pd.DataFrame(
+    {"a": RANDOM.normal(size=ROWS), "code": RANDOM.choice([1.0, 2.0, 2.5], ROWS), "flag": RANDOM.random(ROWS) < 0.5}
+)
+FRAME["label"] = (FRAME["a"] + 3 * (FRAME["code"] == 1) - 3 * FRAME["flag"] > 0).astype(int)
+TENTHS = RANDOM.integers(1, 6, ROWS) / 10
+MARKED = RANDOM.choice(["x", "y", "?", "N/A", ""], ROWS)
+CASES: dict[str, tuple[Any, dict[str, Any]]] = {
+    "plain": (FRAME, {}),
+    "float32": (FRAME.assign(c=TENTHS.astype("float32")), {"attributes": "c", "slices": {"s": "c <= 0.3"}}),
+    "whole floats": (FRAME.assign(c=TENTHS * 5), {"attributes": "c", "slices": {"s": "c == '1.0'"}}),
+    "categories": (FRAME.assign(c=pd.Categorical(MARKED)), {"slices": {"s": "c == 'x'"}}),
+    "exponents": (FRAME.assign(c=[1e-5, 1.5, 1e16] * 100), {"site": "c"}),
+    "thousands": (FRAME.assign(c=["1,234", "2,345", "17"] * 100), {}),
+    "rounded person": (FRAME.assign(customer_id=[1582218195625938944.0, 1482218195625938944.0, np.nan] * 100), {}),
+    "markers": (FRAME.assign(group=MARKED, c=MARKED), {"slices": {"s": "c != 'x'"}}),
+    "unlabelled": (FRAME.assign(label=FRAME["label"].astype(str).mask(FRAME.index % 7 == 0, "?")), {}),
+    "float labels": (FRAME.assign(label=FRAME["label"].mask(FRAME.index % 7 == 0)), {}),
+    "nullable": (FRAME.convert_dtypes().assign(c=pd.array([None, 1, 2] * 100, dtype="Int64")), {}),
+    "persons": (FRAME.assign(customer_id=[f"c{at // 2}" if at > 50 else "N/A" for at in range(ROWS)]), {}),
+    "dates": (
+        FRAME.assign(day=pd.Timestamp("2026-01-01") + pd.to_timedelta(FRAME.index, "D")),
+        {"slices": {"s": "day > 2026-03-01"}},
+    ),
+    "objects": (FRAME.assign(c=[None, 1, True, "x", [1], 2.0] * 50, empty=np.nan), {"slices": {"s": "c == 'True'"}}),
+    "other numbers": (
+        FRAME.astype({"a": np.longdouble}).assign(c=pd.arrays.SparseArray(TENTHS), d=TENTHS.astype("float16")),
+        {},
+    ),
+    "index": (FRAME.reset_index().rename_axis("id"), {}),
+    "corruptions": (FRAME, {"severity_of": {"value-noise": 3}}),
+    "repeated id": (FRAME.assign(id=[f"row {at % 299}" for at in range(ROWS)]), {"id": "id"}),
+    "infinite": (FRAME.assign(a=FRAME["a"].mask(FRAME.index == 5, np.inf)), {}),
+    "repeated name": (pd.concat([FRAME, FRAME[["a"]]], axis=1), {}),
+}
+REFUSED = {"rounded person", "repeated id", "infinite", "repeated name"}
+
+
+class TypedFrames(unittest.TestCase):
+    folder: Path
+    accuracy: float
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        scratch = TemporaryDirectory()
+        cls.addClassCleanup(scratch.cleanup)
+        cls.folder = Path(scratch.name)
+        strings = FRAME.drop(columns="label").astype({"code": str, "flag": str})
+        encoder = make_column_transformer((OneHotEncoder(handle_unknown="ignore"), ["code", "flag"]), remainder="passthrough")
+        model = make_pipeline(encoder, LogisticRegression()).fit(strings, FRAME["label"])
+        cls.accuracy = model.score(strings, FRAME["label"])
+        joblib.dump(model, cls.folder / "model.joblib")
+        subprocess.run(
+            ["fieldmark", "import", "--from", "model.joblib", "model", "--license", "mit"], cwd=cls.folder, check=True
+        )
+
+    def outcome(self, frame: Any, options: dict[str, Any]) -> object:
+        with warnings.catch_warnings(record=True) as warned:
+            warnings.simplefilter("always")
+            try:
+                found = fieldmark.evaluate(frame, self.folder / "model", predictions=True, **options)
+            except fieldmark.FieldmarkError as error:
+                return str(error)
+        saved = found.predictions.drop(columns=["seconds", "person"], errors="ignore")
+        return repr(list(found)), saved.to_csv(), [str(warning.message) for warning in warned]
+
+    def test_the_format_changes_no_result(self) -> None:
+        for name, (frame, options) in CASES.items():
+            with self.subTest(name):
+                self.assertTrue(exporting.table(frame, self.folder, is_temporary=True).endswith(".parquet"))
+                found = self.outcome(frame, options)
+                with mock.patch.object(exporting, "_parquet", side_effect=ImportError):
+                    self.assertEqual(found, self.outcome(frame, options))
+                self.assertEqual(isinstance(found, str), name in REFUSED, found)
+
+    def test_what_parquet_would_spell_differently_or_refuse_is_written_as_csv(self) -> None:
+        for column in (pd.Categorical([1, None, 2] * 100), TENTHS.astype(">f8"), [b"\xff"] * ROWS):
+            self.assertTrue(exporting.table(FRAME.assign(c=column), self.folder, is_temporary=True).endswith(".csv"))
+        self.assertTrue(exporting.table(FRAME.rename(columns={"a": None}), self.folder, is_temporary=True).endswith(".csv"))
+
+    def test_typed_numbers_and_flags_find_their_categories(self) -> None:
+        FRAME.to_parquet(self.folder / "own.parquet")
+        for data in (FRAME, self.folder / "own.parquet"):
+            self.assertAlmostEqual(fieldmark.evaluate(data, self.folder / "model")[0]["score"], self.accuracy)
+
+
+if __name__ == "__main__":
+    unittest.main()
