@@ -159,8 +159,10 @@ impl Unknown {
                 .take(SHOWN_CHARS)
                 .collect();
             *count += 1;
-            if values.len() < COUNTED_MAX || values.contains_key(&word) {
-                *values.entry(word).or_default() += 1;
+            *values.entry(word).or_default() += 1;
+            // Chunks arrive in any order, which must not decide the values that are kept.
+            if values.len() > COUNTED_MAX {
+                values.pop_last();
             }
         }
     }
