@@ -10,6 +10,9 @@ from typing import Any
 
 from fieldmark.program import SCRATCH, FieldmarkError
 
+# pyarrow is missing, or has no type for a column.
+_UNWRITABLE = (ImportError, ValueError, TypeError, NotImplementedError)
+
 
 @contextmanager
 def scratch() -> Iterator[Path]:
@@ -35,11 +38,11 @@ def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = F
         frame = _lists_as_json(data.reset_index(names) if names else data)
         if _has_word_na(frame):
             # In CSV it would be a missing value. That remains the format for what Parquet cannot hold, and without pyarrow.
-            with suppress(ImportError, ValueError, TypeError):
-                frame.to_parquet(file.with_suffix(".parquet"), index=False)
+            with suppress(*_UNWRITABLE):
+                _mixed_as_strings(frame).to_parquet(file.with_suffix(".parquet"), index=False)
                 return str(file.with_suffix(".parquet"))
         if is_temporary and _is_plain(frame):
-            with suppress(ImportError, ValueError, TypeError, NotImplementedError):
+            with suppress(*_UNWRITABLE):
                 return _parquet(frame, file.with_suffix(".parquet"))
         frame.to_csv(file, index=False)
     elif hasattr(data, "to_pandas"):
@@ -48,6 +51,15 @@ def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = F
         kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
         raise FieldmarkError(f"{name} must be {kinds}, not {type(data).__name__}", "usage")
     return str(file)
+
+
+def _mixed_as_strings(frame: Any) -> Any:
+    """Turns columns with both strings and other values into strings, because Parquet has no type for them."""
+    frame = frame.copy(deep=False)
+    for at, (_, column) in enumerate(frame.items()):
+        if column.dtype == object and len({isinstance(cell, str) for cell in column.dropna()}) > 1:
+            frame.isetitem(at, column.astype(str).mask(column.isna()))
+    return frame
 
 
 def _is_plain(frame: Any) -> bool:

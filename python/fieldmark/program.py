@@ -174,6 +174,7 @@ def _spoken(text: str) -> str:
     text = re.sub(rf"({scratch})frame-\w+", r"\1data", text)
     if re.search(rf"{scratch}data\.(csv|parquet)", text):
         # The first line of a table is its header, and the first row of a DataFrame is row 0.
+        text = re.sub(r"\bline 1\b", "header", text)
         text = re.sub(r"\bline (\d+)", lambda found: f"row {int(found[1]) - 2}", text)
     text = re.sub(rf"(?:dataset )?('?){scratch}(?:(\w+)\.\w+)?\1", lambda found: found[2] and f"the {found[2]}" or "", text)
 

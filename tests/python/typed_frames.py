@@ -3,6 +3,8 @@
 import subprocess
 import unittest
 import warnings
+from contextlib import redirect_stderr
+from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -99,6 +101,18 @@ class TypedFrames(unittest.TestCase):
         for column in (pd.Categorical([1, None, 2] * 100), TENTHS.astype(">f8"), [b"\xff"] * ROWS):
             self.assertTrue(exporting.table(FRAME.assign(c=column), self.folder, is_temporary=True).endswith(".csv"))
         self.assertTrue(exporting.table(FRAME.rename(columns={"a": None}), self.folder, is_temporary=True).endswith(".csv"))
+
+    def test_a_column_of_mixed_types_does_not_make_a_region_missing(self) -> None:
+        frame = FRAME.assign(region=["NA", "EU", "AS"] * 100)
+        plain, mixed = (fieldmark.evaluate(own, self.folder / "model", site="region") for own in (frame, frame.assign(c=[1, "a"] * 150)))
+        self.assertEqual(plain.sites, mixed.sites)
+        self.assertIn("'NA'", repr(mixed.sites))
+
+    def test_unknown_categories_and_a_repeated_name_are_named(self) -> None:
+        with redirect_stderr(StringIO()) as printed:
+            fieldmark.evaluate(FRAME.assign(code=FRAME["code"].replace(2.5, 7.5)), self.folder / "model")
+        self.assertIn("does not know the category in column 'code'", printed.getvalue())
+        self.assertIn("header: duplicate column 'a'", str(self.outcome(*CASES["repeated name"])))
 
     def test_typed_numbers_and_flags_find_their_categories(self) -> None:
         FRAME.to_parquet(self.folder / "own.parquet")
