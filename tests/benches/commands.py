@@ -111,8 +111,8 @@ def steps(frames: dict[str, pandas.DataFrame]) -> list[Step]:
         ),
         (
             "third",
-            "campaign join bank-improved --dataset data.csv --yes",
-            lambda node: node.join_campaign("bank-improved", data),
+            "campaign join bank-improved --dataset data.csv --budget 20 --yes",
+            lambda node: node.join_campaign("bank-improved", data, epsilon=20),
         ),
     ]
 

@@ -232,7 +232,7 @@ impl Divided {
         let strings = Vec::from_iter(strings.cloned());
         if !strings.is_empty() && options.rows.is_none() {
             notes.push(format!(
-                "columns that are not numeric features, kept as attributes for slices and for models that read text: {}",
+                "columns that are not numeric features, kept as attributes for slices and for models that take categories or text: {}",
                 few(&strings)
             ));
         }

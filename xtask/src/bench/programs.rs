@@ -103,11 +103,17 @@ pub(super) fn commands(workspace: &Workspace, options: &Options) -> Result<ExitC
     )
 }
 
-/// Builds the programs for ONNX models in the release profile. Returns a script of `tests/benches`, which gets `fieldmark` and a public table.
+/// Builds the programs that convert and run ONNX models, in the release profile. Returns a script of `tests/benches`, which gets `fieldmark` and a public table.
 pub(super) fn on_release_build(workspace: &Workspace, script: &str, table: &str) -> Result<Command> {
     let table = workspace.root().join(super::training::TABLES).join(table);
     ensure!(table.is_file(), "{} not found", table.display());
-    let mut targets = vec!["--release", "--exclude", FEATURES];
+    let mut targets = vec![
+        "--release",
+        "--exclude",
+        FEATURES,
+        "--bin",
+        "fieldmark-runner-python",
+    ];
     targets.extend(demo::PROGRAMS.iter().flat_map(|name| ["--bin", name]));
     let binaries = workspace.build(&targets)?;
     let packages = [

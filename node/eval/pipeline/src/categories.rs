@@ -13,7 +13,7 @@ use fieldmark_protocol::release::Release;
 use crate::runner::Fit;
 
 /// Most distinct unknown values of a column that are counted, and that a message lists.
-const COUNTED_MAX: usize = 256;
+const COUNTED_MAX: usize = 16_384;
 const LISTED_MAX: usize = 5;
 /// Most characters of a listed value.
 const SHOWN_CHARS: usize = 40;

@@ -1,4 +1,4 @@
-//! Neighbouring datasets on a machine whose other load delays their scoring, each by another time.
+//! Neighbouring datasets on a machine whose other load delays their scoring, each by another time. The delay advances the core's clock.
 
 use proptest::test_runner::TestRunner;
 
@@ -9,7 +9,10 @@ async fn delayed(company: &Company, rows: &[Row], delay_ms: u64) -> Upload {
     let mut company = Box::pin(company.copy()).await;
     company.delay_ms = delay_ms;
     Box::pin(join_with_dataset(&company, rows, false)).await.unwrap();
-    Box::pin(company.upload()).await.unwrap()
+    let upload = Box::pin(company.upload()).await.unwrap();
+    let [planned_ms, sent_ms] = upload.times_ms;
+    assert!((planned_ms..=planned_ms + 1_000).contains(&sent_ms), "{upload:?}");
+    upload
 }
 
 const fn duration_ms(upload: &Upload) -> u64 {
@@ -33,19 +36,16 @@ async fn under_load_the_send_time_shows_only_the_number_of_doublings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: runs a model on four nodes"]
-async fn load_doubles_a_noisy_send_time_and_changes_no_workload() {
+#[ignore = "slow: runs a model on five nodes"]
+async fn load_doubles_a_noisy_send_time() {
     let rows = rows(6, &mut TestRunner::deterministic());
     let company = Box::pin(Company::new(FIELD.0, FIELD.1, true)).await;
-    let idle = Box::pin(delayed(&company, &rows, 0)).await;
-    // An odd number, so that it is no doubled duration.
-    let delay_ms = (idle.plan.worst_ms / 3) | 1;
-    assert!(duration_ms(&idle) < delay_ms, "{idle:?}");
-    let without = Box::pin(delayed(&company, &rows, delay_ms)).await;
-    let with = Box::pin(delayed(&company, &Unit::First.added_to(&rows), delay_ms)).await;
-    assert_eq!((&without.sums, without.used_ms), (&idle.sums, idle.used_ms));
-    for upload in [without, with] {
-        let doubled = delay_ms + 1..2 * delay_ms;
-        assert!(doubled.contains(&duration_ms(&upload)), "{upload:?}");
+    for rows in [Unit::First.added_to(&rows), rows] {
+        // Copies of a company draw the same noise.
+        let idle = Box::pin(delayed(&company, &rows, 0)).await;
+        let loaded = Box::pin(delayed(&company, &rows, duration_ms(&idle) * 5 / 2)).await;
+        assert!(4 * duration_ms(&idle) < idle.plan.worst_ms, "{idle:?}");
+        assert_eq!(duration_ms(&loaded), 4 * duration_ms(&idle));
+        assert_eq!((loaded.sums, loaded.used_ms), (idle.sums, idle.used_ms));
     }
 }
