@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use fieldmark_node_data::DatasetFile;
+use fieldmark_node_data::{Batch, DatasetFile};
 use fieldmark_package::{Package, inspect};
 use fieldmark_prediction::{Preparation, Record, Signature, StringInputs};
 use fieldmark_protocol::Runtime;
@@ -82,51 +82,100 @@ pub fn unknown_categories(model: &str, preparation: &Preparation, records: &[Rec
 #[must_use]
 pub fn input_warnings(fits: &[Fit], file: DatasetFile, secret: &[u8; 32]) -> Vec<String> {
     let checked = fits.iter().filter(|fit| fit.inputs.preparation.may_mismatch());
-    let mut checked: Vec<_> = checked
-        .map(|fit| (fit, Unknown::default(), 0_u64, None))
-        .collect();
-    if checked.is_empty() {
+    let mut checks = Vec::from_iter(checked.map(InputCheck::new));
+    if checks.is_empty() {
         return Vec::new();
     }
-    let spelled: Vec<String> = fits
+    let spelled = fits
         .iter()
-        .flat_map(|fit| fit.inputs.preparation.spelled_columns())
-        .collect();
+        .flat_map(|fit| fit.inputs.preparation.spelled_columns());
     let slices = file.summary().file_slices.clone();
-    let read = file
-        .with_spellings(&spelled)
-        .records_with(secret)
-        .and_then(|sources| {
-            for source in sources {
+    let file = file.with_spellings(&Vec::from_iter(spelled));
+    // `None` is the least.
+    let limits = checks
+        .iter()
+        .map(|check| check.fit.inputs.preparation.batch_rows_max());
+    let read = match limits.min().flatten().filter(|_| file.has_batches()) {
+        Some(rows_max) => file.read_batches(rows_max, None, &mut |batch| {
+            checks.iter_mut().for_each(|check| check.add_batch(&batch));
+            true
+        }),
+        None => file.records_with(secret).and_then(|mut sources| {
+            sources.try_for_each(|source| {
                 let source = source?;
                 let view = slices.iter().find_map(|slice| source.views.get(slice.as_str()));
-                let record = view.map(|view| Record {
-                    view,
-                    words: &source.attributes,
-                });
-                for (fit, unknown, failures, first) in &mut checked {
-                    unknown.count(&fit.inputs.preparation, record.as_slice());
-                    if let Err(error) = fit.inputs.preparation.tensors(record.as_slice()) {
-                        *failures += 1;
-                        if *failures == 1 {
-                            *first = Some(format!("record '{}': {error}", source.record_id));
-                        }
-                    }
+                let words = &source.attributes;
+                for check in &mut checks {
+                    check.add(
+                        &source.record_id,
+                        view.map(|view| Record { view, words }).as_slice(),
+                    );
                 }
-            }
-            Ok(())
-        });
-    let mut warnings = Vec::from_iter(read.err().map(|error| error.to_string()));
-    for (fit, unknown, failures, first) in checked {
-        warnings.extend(unknown.describe(&fit.name).into_iter().map(|(_, text)| text));
-        warnings.extend(first.map(|first| {
-            format!(
-                "{} fails on {failures} of {} records; {first}",
-                fit.name, unknown.records
-            )
-        }));
+                Ok(())
+            })
+        }),
+    };
+    let error = read.err().map(|error| error.to_string());
+    Vec::from_iter(
+        error
+            .into_iter()
+            .chain(checks.iter().flat_map(InputCheck::warnings)),
+    )
+}
+
+/// What one model cannot take of the records so far.
+struct InputCheck<'f> {
+    fit: &'f Fit,
+    unknown: Unknown,
+    failures: u64,
+    first_failure: Option<String>,
+}
+
+impl<'f> InputCheck<'f> {
+    fn new(fit: &'f Fit) -> Self {
+        Self {
+            fit,
+            unknown: Unknown::default(),
+            failures: 0,
+            first_failure: None,
+        }
     }
-    warnings
+
+    /// Adds a record, if it has a view.
+    fn add(&mut self, id: &str, record: &[Record<'_>]) {
+        let preparation = &self.fit.inputs.preparation;
+        self.unknown.count(preparation, record);
+        if let Err(error) = preparation.tensors(record) {
+            self.failures += 1;
+            self.first_failure
+                .get_or_insert_with(|| format!("record '{id}': {error}"));
+        }
+    }
+
+    fn add_batch(&mut self, batch: &Batch) {
+        let mut unknown = Vec::new();
+        if self
+            .fit
+            .inputs
+            .preparation
+            .of_batch(batch, &mut unknown)
+            .is_some()
+        {
+            return self.unknown.add(batch.rows(), unknown.into_iter());
+        }
+        for row in 0..batch.rows() {
+            if let Some((view, words)) = &batch.record(row) {
+                self.add(batch.id(row), &[Record { view, words }]);
+            }
+        }
+    }
+
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let (name, records) = (&self.fit.name, self.unknown.records);
+        let failed = |first| format!("{name} fails on {} of {records} records; {first}", self.failures);
+        let unknown = self.unknown.describe(name).into_iter().map(|(_, text)| text);
+        unknown.chain(self.first_failure.as_ref().map(failed))
+    }
 }
 
 /// The categories in the data that a model does not know.

@@ -283,6 +283,43 @@ fn with_strings(name: &str, datatype: &str, columns: &[&str], categories: &str) 
 }
 
 #[test]
+fn a_check_of_inputs_counts_the_failures_of_one_batch_and_the_unknown_words_of_all() {
+    let row = |at: usize| {
+        format!(
+            "r{at},{},1,{}\n",
+            100 + at,
+            if at % 4_500 == 4_499 { "Ulm" } else { "Kiel" }
+        )
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("table.csv");
+    let rows = String::from_iter((0..9_000).map(row));
+    std::fs::write(&path, format!("id,label,a,city\n{rows}")).unwrap();
+    for (datatype, failures) in [
+        ("FP32", None),
+        (
+            "INT64",
+            Some("m@1.0.0 fails on 2 of 9000 records; record 'r4499': "),
+        ),
+    ] {
+        let model = with_strings("m", datatype, &["city"], "city = ['Kiel', 'Köln']");
+        let (file, _) = data::found(path.to_str().unwrap(), ReadOptions::default(), &[&model]).unwrap();
+        let (fits, _) = Observer::fit(&[&model], ("table", &file), &MetricOptions::default()).unwrap();
+        assert!(file.has_batches());
+        let warnings = crate::input_warnings(&fits, file, &[0; 32]);
+        assert!(
+            warnings[0].contains("for 2 of 9000 records: 'Ulm' (2)"),
+            "{warnings:?}"
+        );
+        assert_eq!(warnings.len(), 1 + usize::from(failures.is_some()));
+        assert!(
+            failures.is_none_or(|start| warnings[1].starts_with(start)),
+            "{warnings:?}"
+        );
+    }
+}
+
+#[test]
 fn categories_reach_models_and_findings_as_they_do_from_records() {
     let row = |at: usize| {
         let city = ["Köln", "Kiel", "", "NA", "Ulm"][at % 5];
