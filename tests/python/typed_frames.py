@@ -20,6 +20,7 @@ from sklearn.preprocessing import OneHotEncoder
 
 import fieldmark
 from fieldmark import exporting
+from fieldmark.program import program
 
 ROWS = 300
 RANDOM = np.random.default_rng(0)
@@ -44,7 +45,7 @@ CASES: dict[str, tuple[Any, dict[str, Any]]] = {
     "persons": (FRAME.assign(customer_id=[f"c{at // 2}" if at > 50 else "N/A" for at in range(ROWS)]), {}),
     "dates": (
         FRAME.assign(day=pd.Timestamp("2026-01-01") + pd.to_timedelta(FRAME.index, "D")),
-        {"slices": {"s": "day > 2026-03-01"}},
+        {"slices": {"s": "day > '2026-03-01'"}},
     ),
     "objects": (FRAME.assign(c=[None, 1, True, "x", [1], 2.0] * 50, empty=np.nan), {"slices": {"s": "c == 'True'"}}),
     "other numbers": (
@@ -74,9 +75,7 @@ class TypedFrames(unittest.TestCase):
         model = make_pipeline(encoder, LogisticRegression()).fit(strings, FRAME["label"])
         cls.accuracy = model.score(strings, FRAME["label"])
         joblib.dump(model, cls.folder / "model.joblib")
-        subprocess.run(
-            ["fieldmark", "import", "--from", "model.joblib", "model", "--license", "mit"], cwd=cls.folder, check=True
-        )
+        subprocess.run([program(), "import", "--from", "model.joblib", "model", "--license", "mit"], cwd=cls.folder, check=True)
 
     def outcome(self, frame: Any, options: dict[str, Any]) -> object:
         with warnings.catch_warnings(record=True) as warned:
@@ -85,7 +84,7 @@ class TypedFrames(unittest.TestCase):
                 found = fieldmark.evaluate(frame, self.folder / "model", predictions=True, **options)
             except fieldmark.FieldmarkError as error:
                 return str(error)
-        saved = found.predictions.drop(columns=["seconds", "person"], errors="ignore")
+        saved = found.predictions.drop(columns=["latency", "person"], errors="ignore")
         return repr(list(found)), saved.to_csv(), [str(warning.message) for warning in warned]
 
     def test_the_format_changes_no_result(self) -> None:
@@ -104,7 +103,9 @@ class TypedFrames(unittest.TestCase):
 
     def test_a_column_of_mixed_types_does_not_make_a_region_missing(self) -> None:
         frame = FRAME.assign(region=["NA", "EU", "AS"] * 100)
-        plain, mixed = (fieldmark.evaluate(own, self.folder / "model", site="region") for own in (frame, frame.assign(c=[1, "a"] * 150)))
+        plain, mixed = (
+            fieldmark.evaluate(own, self.folder / "model", site="region") for own in (frame, frame.assign(c=[1, "a"] * 150))
+        )
         self.assertEqual(plain.sites, mixed.sites)
         self.assertIn("'NA'", repr(mixed.sites))
 

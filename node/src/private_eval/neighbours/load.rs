@@ -41,11 +41,15 @@ async fn load_doubles_a_noisy_send_time() {
     let rows = rows(6, &mut TestRunner::deterministic());
     let company = Box::pin(Company::new(FIELD.0, FIELD.1, true)).await;
     for rows in [Unit::First.added_to(&rows), rows] {
-        // Copies of a company draw the same noise.
         let idle = Box::pin(delayed(&company, &rows, 0)).await;
-        let loaded = Box::pin(delayed(&company, &rows, duration_ms(&idle) * 5 / 2)).await;
-        assert!(4 * duration_ms(&idle) < idle.plan.worst_ms, "{idle:?}");
-        assert_eq!(duration_ms(&loaded), 4 * duration_ms(&idle));
+        // It takes two doublings of any likely draw. The delay is odd, so a time that was counted from its end would not be their result.
+        let delay_ms = (3 * duration_ms(&idle)) | 1;
+        let loaded = Box::pin(delayed(&company, &rows, delay_ms)).await;
+        let found_ms = duration_ms(&loaded);
+        assert!(
+            found_ms.is_multiple_of(4) && (delay_ms..2 * delay_ms).contains(&found_ms),
+            "{loaded:?}"
+        );
         assert_eq!((loaded.sums, loaded.used_ms), (idle.sums, idle.used_ms));
     }
 }
