@@ -143,7 +143,7 @@ class Evaluating(unittest.TestCase):
             except OSError:
                 os.close(screen)
         self.assertRegex(shown.decode(), r"\r.* evaluating on the data \[")
-        self.assertTrue(shown.endswith(b" \r"))
+        self.assertRegex(shown, rb" \r((note|warning): .*\r\n)*\Z")
 
     def test_progress_is_shown_in_a_notebook(self) -> None:
         notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(LONG)])
