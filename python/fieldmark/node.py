@@ -694,7 +694,7 @@ def _leaderboard(board: Row, disclosures: Row) -> Scores:
 
 def _evaluation(result: Row, predictions: Path | None) -> Evaluation:
     for note in result.get("notes", []):
-        report("warning" if note.startswith("warning: ") else "note", note.removeprefix("warning: "))
+        report("note", note)
     rows = [_scores(model, result.get("scoring", {})) for model in result["models"]]
     parts = {name: result.get(name) for name in ("sites", "site_metric", "weighting", "conclusion")}
     evaluation = Evaluation(rows, predictions, **parts)

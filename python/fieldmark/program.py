@@ -107,7 +107,9 @@ def ask(words: Sequence[str | os.PathLike[str]], *, lines: bool = False) -> Any:
 
 
 def report(kind: str, text: str) -> None:
-    """Prints a warning or a note of a command."""
+    """Prints a warning or a note of a command. As in the terminal, a note that starts with `warning: ` is a warning."""
+    if text.startswith("warning: "):
+        kind, text = "warning", text.removeprefix("warning: ")
     # The temporary file of a registered DataFrame is always gone, and its snapshot is meant to be read.
     if not re.search(rf"/{SCRATCH}\w+/(?:data|frame-\w+)\.\w+'? no longer exists; .* snapshot", text):
         print(f"{kind}: {_spoken(text)}", file=sys.stderr, flush=True)
