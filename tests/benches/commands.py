@@ -1,4 +1,4 @@
-"""Times the commands of the README and the tutorials that read a table or a model, from the command line and from Python.
+"""Times the commands of the README and the tutorials on a table and its model, from the command line and from Python.
 
 python commands.py FIELDMARK TABLE [--rows N N] [--json]
 
@@ -10,6 +10,8 @@ The ratio compares a command's time with that of reading the same file with pand
 import argparse
 import json
 import os
+import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -41,6 +43,7 @@ epsilon = 1.0
 delta = 1e-6
 records_max = 1000
 min_batch = 3
+reports_expected = 3
 window_seconds = 86400
 """
 # Who runs it, the command, and the same in Python if the module has it.
@@ -79,6 +82,7 @@ def steps(frames: dict[str, pandas.DataFrame]) -> list[Step]:
         ("company", "pull bank", lambda node: node.pull("bank")),
         ("company", "show bank", lambda node: node.show("bank")),
         ("company", "infer bank", lambda node: node.predict(data[:1].drop(columns=["id", "label"]), "bank")),
+        ("company", "serve bank", lambda node: node.serve("bank").stop()),
         ("company", "evaluate bank --dataset data.csv", lambda node: node.evaluate(data, "bank")),
         ("company", "search --dataset data.csv", lambda node: node.rank(data)),
         ("company", "refit bank --dataset data.csv --out refitted", lambda node: node.refit(data, "bank", out="refitted")),
@@ -117,6 +121,33 @@ def steps(frames: dict[str, pandas.DataFrame]) -> list[Step]:
     ]
 
 
+def result_steps() -> list[Step]:
+    """The commands that follow the challenge's result, and those that read no data."""
+    return [
+        ("lab", "leaderboard contest", lambda node: node.leaderboard("contest")),
+        ("lab", "site pages --challenge contest", lambda node: node.site("pages", challenges=["contest"])),
+        ("lab", "verify pages/contest/board.proof", lambda node: node.verify("pages/contest/board.proof")),
+        ("lab", "campaign show bank-improved", lambda node: node.show_campaign("bank-improved")),
+        ("lab", "subscribe bank --history", lambda node: node.subscribe("bank", history=True)),
+        ("lab", "invite --for guest", lambda node: node.invite(name="guest")),
+        ("lab", "admission list", lambda node: node.list_admissions()),
+        ("company", "budget limit --epsilon 30 --delta 1e-5", lambda node: node.limit_budget(30, 1e-5)),
+        ("company", "budget", lambda node: node.budgets()),
+        ("company", "data views data.csv --out views.csv --severity-of value-noise=3", None),
+        ("company", "ps", None),
+    ]
+
+
+def serve(node: Node) -> None:
+    """Starts a server, and stops it once it has printed that it is ready."""
+    command = [*node.command, "serve", "bank", "--http", "127.0.0.1:0", "--no-grpc"]
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as server:
+        is_ready = server.stdout is not None and server.stdout.readline()
+        server.terminate()
+    if not is_ready:
+        sys.exit("`fieldmark serve` did not start")
+
+
 def seconds(work: Callable[[], object]) -> float:
     started = time.perf_counter()
     work()
@@ -130,18 +161,22 @@ def measure(options: argparse.Namespace, rows: int, interface: str) -> None:
         frames = write_inputs(options.table, rows)
         nodes: dict[str, Node] = {node.home.name: node for node in start_network(options.fieldmark, folder, stack, COMPANIES)}
         baseline = seconds(partial(pandas.read_csv, "data.csv"))
-        for party, command, call in steps(frames):
+        for party, command, call in steps(frames) + result_steps():
             node, words = nodes[party], command.split()
             if words[0] == "pull":
                 node.retry("show", "bank")
+            if words[0] == "leaderboard":
+                for name in COMPANIES[1:]:
+                    nodes[name]("challenge", "join", "contest", "--dataset", "public.csv", "--yes")
+                node(*words, "--wait", 600)
             if interface == "cli":
-                value = seconds(partial(node, *words))
+                value = seconds(partial(serve, node) if words[0] == "serve" else partial(node, *words))
             elif call:
                 value = seconds(partial(call, fieldmark.Node(node.home)))
             else:
                 node(*words)
                 continue
-            name = "-".join(words[: 2 if words[0] in {"feedback", "campaign", "challenge", "data"} else 1])
+            name = "-".join(words[: 2 if words[0] in {"feedback", "campaign", "challenge", "data", "budget"} else 1])
             line = {"name": f"commands/{name}/{interface}/{rows}", "value": value, "unit": "s", "baseline": baseline}
             line |= {"baseline_name": "pandas.read_csv", "ratio": value / baseline}
             print(
