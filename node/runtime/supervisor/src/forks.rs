@@ -41,6 +41,9 @@ const OTHERS: Duration = Duration::from_millis(3);
 const AROUND: Duration = Duration::from_millis(1);
 const MARGIN_MOST: f64 = 10.0;
 const OTHERS_MOST: Duration = Duration::from_millis(100);
+/// A busy or virtual machine now and then charges a process many milliseconds for other work. A limit that leaves less than this
+/// beyond the sample's time is therefore preceded by a first attempt, with half the margin.
+const SPARE: Duration = Duration::from_millis(25);
 /// How much longer an answer may take in all: on a busy machine a fork waits for its turn.
 const WAITING: u32 = 4;
 const WAITING_LEAST: Duration = Duration::from_secs(2);
@@ -61,6 +64,8 @@ pub(crate) struct Pace {
     pub(crate) processor: Duration,
     /// In all, where a fork waits or the machine is busy with other things.
     pub(crate) whole: Duration,
+    /// The CPU time of an earlier attempt, if a record gets two forks.
+    pub(crate) first: Option<Duration>,
 }
 
 /// The time of a stateless graph is bounded without a limit, so this is only a backstop for a fork that hangs. It is the same for a
@@ -68,6 +73,7 @@ pub(crate) struct Pace {
 pub(crate) const STATELESS: Pace = Pace {
     processor: Duration::from_secs(3600),
     whole: Duration::from_secs(4 * 3600),
+    first: None,
 };
 
 /// What forks took on the sample, at their quickest.
@@ -98,7 +104,34 @@ impl Pace {
         let most = quickest.processor.mul_f64(MARGIN_MOST) + OTHERS_MOST;
         let processor = room.saturating_sub(around).clamp(least, most);
         let whole = processor * WAITING + WAITING_LEAST;
-        (Self { processor, whole }, processor + around)
+        let is_tight = processor + noticed < quickest.processor + SPARE;
+        let first = is_tight.then(|| quickest.processor.mul_f64(MARGIN / 2.0) + OTHERS);
+        let pace = Self {
+            processor,
+            whole,
+            first,
+        };
+        let planned = pace.attempts().map(|attempt| attempt.processor + around).sum();
+        (pace, planned)
+    }
+
+    /// One attempt with this limit on both times.
+    pub(crate) const fn once(limit: Duration) -> Self {
+        Self {
+            processor: limit,
+            whole: limit,
+            first: None,
+        }
+    }
+
+    /// The limits of a record's forks, in order.
+    pub(crate) fn attempts(self) -> impl Iterator<Item = Self> {
+        let limits = self.first.into_iter().chain([self.processor]);
+        limits.map(move |processor| Self {
+            processor,
+            first: None,
+            ..self
+        })
     }
 }
 
@@ -164,10 +197,7 @@ impl Process {
         largest: &[Tensor],
         limits: &Limits,
     ) -> Result<BySize<(Pace, Duration)>, StartError> {
-        let trial = Pace {
-            processor: limits.request_timeout,
-            whole: limits.request_timeout,
-        };
+        let trial = Pace::once(limits.request_timeout);
         let largest = self.try_out(&encoded(largest), trial, TRIALS).await;
         let largest = largest.map_err(|fault| match fault {
             Ok((code, message)) => refused(spec, code, &message),
@@ -331,7 +361,23 @@ mod tests {
         for room in [0, 50, 10_000].map(Duration::from_millis) {
             let [idle, busy] = [processor, Duration::from_secs(1)]
                 .map(|whole| Pace::after(Quickest { processor, whole }, LOOK, room).1);
-            assert!(busy < idle.mul_f64(1.25), "{idle:?} became {busy:?}");
+            assert!(busy < idle.mul_f64(1.3), "{idle:?} became {busy:?}");
         }
+    }
+
+    #[test]
+    fn a_tight_limit_gets_a_first_attempt_and_the_plan_covers_both() {
+        let limits = |sample, room| {
+            let [processor, room] = [sample, room].map(Duration::from_millis);
+            let whole = processor;
+            let (pace, planned) = Pace::after(Quickest { processor, whole }, LOOK, room);
+            let limits = Vec::from_iter(pace.attempts().map(|attempt| attempt.processor));
+            assert_eq!(planned, limits.iter().map(|limit| *limit + LOOK).sum());
+            Vec::from_iter(limits.iter().map(Duration::as_micros))
+        };
+        assert_eq!(limits(4, 0), [8_000, 13_000]);
+        assert_eq!(limits(4, 15), [8_000, 14_500]);
+        assert_eq!(limits(4, 30), [29_500]);
+        assert_eq!(limits(20, 0), [53_000]);
     }
 }

@@ -276,8 +276,14 @@ impl Worker {
             let cause = "it was already terminated".to_owned();
             return Err(InferError::Gone { name, cause });
         };
-        self.shared_status.update(|status| status.requests += 1);
-        match process.ask_fork(request, *paces.get(size)).await {
+        let mut answer = Err(Fault::Ended);
+        for pace in paces.get(size).attempts() {
+            if matches!(answer, Err(Fault::Ended)) {
+                self.shared_status.update(|status| status.requests += 1);
+                answer = process.ask_fork(request, pace).await;
+            }
+        }
+        match answer {
             Ok(response) => Ok(response),
             Err(_) if process.is_gone() => {
                 let facts = match self.process.take() {

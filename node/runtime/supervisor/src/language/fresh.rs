@@ -63,10 +63,7 @@ impl Fresh {
         let whole = limits.request_timeout;
         let mut fresh = Self {
             prompt: prompt.unwrap_or_default(),
-            paces: BySize::uniform(Pace {
-                processor: whole,
-                whole,
-            }),
+            paces: BySize::uniform(Pace::once(whole)),
             is_timed: spec.is_sample_longest,
         };
         let mut quickest = Quickest {

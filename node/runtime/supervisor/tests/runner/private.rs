@@ -163,6 +163,19 @@ async fn a_crash_and_an_endless_loop_cost_the_record_that_causes_them_and_no_rel
 }
 
 #[tokio::test]
+async fn a_record_that_exceeds_a_tight_limit_gets_a_second_fork() {
+    let folder = tempfile::tempdir().unwrap();
+    let tight = spec(&archive::write(folder.path(), archive::SPIN)).private(x(&[1.0]));
+    let roomy = private(tight.clone(), x(&[1.0]));
+    for (spec, forks) in [(tight, 2), (roomy, 1)] {
+        let runner = Runner::start(&config(), spec).await.unwrap();
+        let before = runner.status().requests;
+        runner.infer(x(&[-1.0])).await.unwrap_err();
+        assert_eq!(runner.status().requests - before, forks);
+    }
+}
+
+#[tokio::test]
 async fn when_the_process_ends_that_forks_nothing_is_answered_any_more() {
     let folder = tempfile::tempdir().unwrap();
     let runner = load(
