@@ -13,8 +13,13 @@ pub(crate) const SLOWDOWN: u32 = if fieldmark_prediction::IS_OPTIMISED { 1 } els
 
 /// The same for a join, whose readers are optimised in every build.
 const JOIN_SLOWDOWN: u32 = if fieldmark_prediction::IS_OPTIMISED { 1 } else { 2 };
-/// How many times as long a join takes if it parses the file too.
-const REGISTERING_PASSES: u32 = 4;
+/// How many times as long a join takes if it parses the file too, and if that is a table in JSON.
+const REGISTERING_PASSES: u64 = 4;
+const JSON_PASSES: u64 = 8;
+/// So many rows get the whole allowance, which then also covers a short delay. Further rows of a quick kind get less.
+const FIRST_ROWS: u64 = 1 << 16;
+/// The percentage that they get in a CSV file without persons.
+const CSV_PERCENT: u64 = 68;
 
 /// A table with more columns is planned for at least so many cells, and for so many rows of each person.
 const WIDE_COLUMNS: u64 = 64;
@@ -29,6 +34,9 @@ mod nanos {
     pub(super) const STRING: u64 = 400;
     /// For each row of a dataset that is sampled: hashing, sorting, admitting and drawing its person.
     pub(super) const PERSON: u64 = 15_000;
+    /// The same and passing over the row, and each of its cells, if nobody is admitted and few are drawn.
+    pub(super) const CHECKED_ROW: u64 = 7_000;
+    pub(super) const CHECKED_CELL: u64 = 400;
     /// For starting to read a table campaign's cells.
     pub(super) const START: u64 = 100_000_000;
     /// For splitting and storing one of its rows, for finding each value's cell, and for each cell that a value is compared with.
@@ -41,6 +49,10 @@ mod nanos {
     pub(super) const JOIN: u64 = 100_000_000;
     pub(super) const JOINED_ROW: u64 = 12_000;
     pub(super) const JOINED_CELL: u64 = 700;
+    /// The same for a later row of a snapshot without persons, and for each of its numbers and strings.
+    pub(super) const QUICK_ROW: u64 = 3_500;
+    pub(super) const QUICK_NUMBER: u64 = 150;
+    pub(super) const QUICK_STRING: u64 = 1_100;
     pub(super) const JOINED_TEXT: u64 = 40_000;
     pub(super) const JOINED_FILE: u64 = 500_000;
 }
@@ -54,6 +66,19 @@ pub(crate) fn row(data: &Declaration) -> Option<Duration> {
 pub(crate) fn drawing(data: &Declaration) -> Option<Duration> {
     let row = 3 * row_nanos(data)? + nanos::PERSON;
     Some(planned(row.saturating_mul(data.rows_max)))
+}
+
+/// The same for a label check, which admits nobody and draws few.
+pub(crate) fn drawing_for_check(data: &Declaration) -> Option<Duration> {
+    let first = 3 * row_nanos(data)? + nanos::PERSON;
+    let further = nanos::CHECKED_ROW + columns(data) * nanos::CHECKED_CELL;
+    Some(planned(for_rows(data.rows_max, first, further.min(first))))
+}
+
+/// Nanoseconds for so many rows, at those for each of the [`FIRST_ROWS`] and for each further one.
+fn for_rows(rows: u64, first: u64, further: u64) -> u64 {
+    let further = further.saturating_mul(rows.saturating_sub(FIRST_ROWS));
+    first.saturating_mul(rows.min(FIRST_ROWS)).saturating_add(further)
 }
 
 /// Drawing its rows for a table campaign, and reading the cells of at most `records`.
@@ -88,18 +113,24 @@ pub(crate) fn check(data: &Declaration) -> Duration {
 #[must_use]
 pub fn joining(data: &Declaration, registers: bool) -> Duration {
     let columns = columns(data);
-    let row = match DataKind::named(&data.kind) {
+    let kind = DataKind::named(&data.kind);
+    let row = match kind {
         Some(DataKind::Table) => nanos::JOINED_ROW + columns.saturating_mul(nanos::JOINED_CELL),
         Some(DataKind::Pictures | DataKind::Audio) => nanos::JOINED_FILE,
         _ => nanos::JOINED_TEXT,
     };
-    let checking = nanos::JOIN.saturating_add(row.saturating_mul(joined_rows(data, columns)));
-    let passes = if registers || !data.has_snapshot {
-        REGISTERING_PASSES
-    } else {
-        1
+    let is_quick = row_nanos(data).is_some() && !data.has_persons;
+    let cells = data.features * nanos::QUICK_NUMBER + (columns - data.features) * nanos::QUICK_STRING;
+    let (passes, further) = match (registers || !data.has_snapshot, data.extension.as_str()) {
+        (false, _) if is_quick => (1, row.min(nanos::QUICK_ROW + cells)),
+        (false, _) => (1, row),
+        (true, "csv" | "tsv") if is_quick => (REGISTERING_PASSES, row / 100 * CSV_PERCENT),
+        (true, "json" | "jsonl" | "ndjson") if kind == Some(DataKind::Table) => (JSON_PASSES, row),
+        (true, _) => (REGISTERING_PASSES, row),
     };
-    Duration::from_nanos(checking) * passes * JOIN_SLOWDOWN + filtering(data) * u32::from(registers)
+    let rows = for_rows(joined_rows(data, columns), row, further);
+    let reading = Duration::from_nanos(nanos::JOIN.saturating_add(rows).saturating_mul(passes));
+    reading * JOIN_SLOWDOWN + filtering(data) * u32::from(registers)
 }
 
 /// The rows that a join plans for. The default bound would take minutes for a small table with thousands of columns, so such a table gets
@@ -184,6 +215,41 @@ fn planned(nanoseconds: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_join_plans_by_the_format_and_for_persons() {
+        let seconds = |path: &str, rows, has_persons, registers| {
+            let data = fieldmark_node_core::io::Dataset {
+                kind: DataKind::Table.name().to_owned(),
+                target: "class".to_owned(),
+                path: path.to_owned(),
+                features: 15,
+                attributes: Some(Vec::new()),
+                rows,
+                ..Default::default()
+            };
+            let data = Declaration {
+                has_snapshot: true,
+                has_persons,
+                ..data.declaration()
+            };
+            (joining(&data, registers) / JOIN_SLOWDOWN).as_secs()
+        };
+        let files = ["a.csv", "A.CSV.gz", "a.parquet", "a.csv.d/b.jsonl.gz"];
+        assert_eq!(
+            files.map(|path| seconds(path, 300_000, false, true)),
+            [66, 66, 94, 189]
+        );
+        assert_eq!(files.map(|path| seconds(path, 300_000, false, false)), [7; 4]);
+        assert_eq!(
+            [true, false].map(|registers| seconds("a.csv", 300_000, true, registers)),
+            [94, 23]
+        );
+        assert_eq!(
+            [true, false].map(|has_persons| seconds("a.csv", 60_000, has_persons, true)),
+            [6, 6]
+        );
+    }
 
     #[test]
     fn a_small_wide_table_is_planned_for_fewer_rows_in_coarse_steps() {

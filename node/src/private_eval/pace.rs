@@ -179,7 +179,13 @@ pub(super) fn drawing(data: &Declaration, records_max: u32) -> u64 {
     drawing_beyond(data, records_max, 0)
 }
 
-/// The same if no row is passed over until `drawn` records are taken, whose own allowances cover reading their files.
+/// The same for a label check, as a duration.
+pub(super) fn drawing_for_check(data: &Declaration) -> Duration {
+    timing::drawing_for_check(data)
+        .map_or_else(|| Duration::from_millis(drawing(data, 0)), |time| START + time)
+}
+
+/// As [`drawing`] if no row is passed over until `drawn` records are taken, whose own allowances cover reading their files.
 pub(super) fn drawing_beyond(data: &Declaration, records_max: u32, drawn: u32) -> u64 {
     if !data.is_drawn_from(records_max) || !data.has_file {
         return 0;

@@ -3,6 +3,7 @@
 //! All of it may become known. It has no count of records, rows or persons, and no label or group that occurs in the data.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::Dataset;
 
@@ -25,6 +26,8 @@ pub struct Declaration {
     pub label_map: BTreeMap<String, String>,
     /// False for requests that the node has served.
     pub has_file: bool,
+    /// The extension of its file in lower case, before any `.gz`.
+    pub extension: String,
     pub has_snapshot: bool,
     pub has_persons: bool,
     pub no_population: bool,
@@ -79,6 +82,7 @@ impl Dataset {
             reading: self.reading.clone(),
             label_map: self.label_map.clone(),
             has_file: !self.path.is_empty(),
+            extension: self.extension(),
             has_snapshot: self.snapshot.is_some(),
             has_persons: self.persons.is_some(),
             no_population: self.no_population,
@@ -87,6 +91,12 @@ impl Dataset {
             rows_max: rows_max.unwrap_or_else(|| self.rounded_rows()),
             compared_rows_max: self.compared_rows_max,
         }
+    }
+
+    fn extension(&self) -> String {
+        let path = self.path.to_ascii_lowercase();
+        let extension = Path::new(path.trim_end_matches(".gz")).extension();
+        extension.unwrap_or_default().to_string_lossy().into_owned()
     }
 
     fn rounded_rows(&self) -> u64 {
