@@ -18,8 +18,8 @@ const REGISTERING_PASSES: u64 = 4;
 const JSON_PASSES: u64 = 8;
 /// So many rows get the whole allowance, which then also covers a short delay. Further rows of a quick kind get less.
 const FIRST_ROWS: u64 = 1 << 16;
-/// The percentage that they get in a CSV file without persons.
-const CSV_PERCENT: u64 = 68;
+/// The passes for those of a CSV or Parquet file without persons. One of them is the whole check of a registered row.
+const QUICK_PASSES: u64 = 3;
 
 /// A table with more columns is planned for at least so many cells, and for so many rows of each person.
 const WIDE_COLUMNS: u64 = 64;
@@ -49,10 +49,6 @@ mod nanos {
     pub(super) const JOIN: u64 = 100_000_000;
     pub(super) const JOINED_ROW: u64 = 12_000;
     pub(super) const JOINED_CELL: u64 = 700;
-    /// The same for a later row of a snapshot without persons, and for each of its numbers and strings.
-    pub(super) const QUICK_ROW: u64 = 3_500;
-    pub(super) const QUICK_NUMBER: u64 = 150;
-    pub(super) const QUICK_STRING: u64 = 1_100;
     pub(super) const JOINED_TEXT: u64 = 40_000;
     pub(super) const JOINED_FILE: u64 = 500_000;
 }
@@ -120,16 +116,15 @@ pub fn joining(data: &Declaration, registers: bool) -> Duration {
         _ => nanos::JOINED_TEXT,
     };
     let is_quick = row_nanos(data).is_some() && !data.has_persons;
-    let cells = data.features * nanos::QUICK_NUMBER + (columns - data.features) * nanos::QUICK_STRING;
-    let (passes, further) = match (registers || !data.has_snapshot, data.extension.as_str()) {
-        (false, _) if is_quick => (1, row.min(nanos::QUICK_ROW + cells)),
-        (false, _) => (1, row),
-        (true, "csv" | "tsv") if is_quick => (REGISTERING_PASSES, row / 100 * CSV_PERCENT),
-        (true, "json" | "jsonl" | "ndjson") if kind == Some(DataKind::Table) => (JSON_PASSES, row),
-        (true, _) => (REGISTERING_PASSES, row),
+    let (first, further) = match data.extension.as_str() {
+        _ if data.has_snapshot && !registers => (1, 1),
+        // These two must agree, because a DataFrame's cells can choose between them.
+        "csv" | "parquet" if is_quick => (REGISTERING_PASSES, QUICK_PASSES),
+        "json" | "jsonl" | "ndjson" if kind == Some(DataKind::Table) => (JSON_PASSES, JSON_PASSES),
+        _ => (REGISTERING_PASSES, REGISTERING_PASSES),
     };
-    let rows = for_rows(joined_rows(data, columns), row, further);
-    let reading = Duration::from_nanos(nanos::JOIN.saturating_add(rows).saturating_mul(passes));
+    let rows = for_rows(joined_rows(data, columns), row * first, row * further);
+    let reading = Duration::from_nanos(rows.saturating_add(nanos::JOIN * first));
     reading * JOIN_SLOWDOWN + filtering(data) * u32::from(registers)
 }
 
@@ -238,9 +233,9 @@ mod tests {
         let files = ["a.csv", "A.CSV.gz", "a.parquet", "a.csv.d/b.jsonl.gz"];
         assert_eq!(
             files.map(|path| seconds(path, 300_000, false, true)),
-            [66, 66, 94, 189]
+            [72, 72, 72, 189]
         );
-        assert_eq!(files.map(|path| seconds(path, 300_000, false, false)), [7; 4]);
+        assert_eq!(files.map(|path| seconds(path, 300_000, false, false)), [23; 4]);
         assert_eq!(
             [true, false].map(|registers| seconds("a.csv", 300_000, true, registers)),
             [94, 23]

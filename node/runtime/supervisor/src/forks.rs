@@ -190,7 +190,7 @@ impl Process {
         }
     }
 
-    /// [`Pace::after`] for each class. None gets more than the largest, and one whose sample fails joins the next.
+    /// [`Pace::after`] for each class. None gets a higher limit than the largest, and one whose sample fails joins the next.
     async fn time_classes(
         &mut self,
         spec: &RunnerSpec,

@@ -1,10 +1,15 @@
 //! Which tests apply to the labels of a join, and which labels are usable.
 
+use std::cell::RefCell;
+use std::collections::HashMap;
+
 use fieldmark_fl::label_check::{READ_UNITS_MIN, Tally};
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::registry::blobs;
 use fieldmark_node_core::series::label_check::Terms;
-use fieldmark_node_data::{DataKind, DatasetFile, Quota, ReadOptions, Roster, Target, TargetKind};
+use fieldmark_node_data::{
+    DataKind, DatasetFile, LABELS_MAX, Quota, ReadOptions, Roster, Target, TargetKind,
+};
 use fieldmark_prediction::Decoder;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::CampaignKind;
@@ -154,7 +159,21 @@ impl Labels {
     /// The units, each with at most one usable and one unusable record. It blocks.
     pub(super) fn roster(&self, file: &DatasetFile, secret: &[u8; 32]) -> Result<Roster, CommandError> {
         let question = self.question();
-        let is_usable = |target: &Target| self.usability(&question, target);
+        // Matching a label can take a comparison with every class.
+        let known = RefCell::new(HashMap::new());
+        let is_usable = |target: &Target| {
+            let Some(label) = target.class() else {
+                return self.usability(&question, target);
+            };
+            let mut known = known.borrow_mut();
+            known.get(label).copied().unwrap_or_else(|| {
+                let usability = self.usability(&question, target);
+                if known.len() < LABELS_MAX {
+                    known.insert(label.to_owned(), usability);
+                }
+                usability
+            })
+        };
         let quota = Quota {
             records: [1, 1],
             is_positive: &is_usable,
