@@ -19,6 +19,8 @@ class Node:
     def __init__(self, program: Path, home: Path) -> None:
         self.home = home
         self.command = [str(program), "--home", str(home), "--json"]
+        self.running = ExitStack()
+        self.address = ""
 
     def __call__(self, *words: object) -> Any:
         command = [*self.command, *map(str, words)]
@@ -36,7 +38,7 @@ class Node:
             except CommandError:
                 if time.monotonic() > deadline:
                     raise
-                time.sleep(0.5)
+                time.sleep(0.1)
 
     def spawn(self, stack: ExitStack, *words: str) -> Path:
         """Runs a command until the stack closes, and returns the file with its output."""
@@ -46,6 +48,18 @@ class Node:
         stack.enter_context(process)
         stack.callback(process.terminate)
         return path
+
+    def start(self, stack: ExitStack, *options: str) -> None:
+        """Runs the node until the stack or `running` closes."""
+        self.address = f"/ip4/127.0.0.1/tcp/{free_port()}"
+        words = ["node", "run", "--no-mdns", "--listen", self.address, "--blobs", "127.0.0.1:0", *options]
+        self.spawn(stack.enter_context(self.running), *words)
+        self.retry("status")
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return int(free.getsockname()[1])
 
 
 def parties(companies: list[str]) -> list[str]:
@@ -58,12 +72,9 @@ def start_network(program: Path, folder: Path, stack: ExitStack, companies: list
     nodes = [Node(program, folder / name) for name in roles]
     peers: list[str] = []
     for node in nodes:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            address = f"/ip4/127.0.0.1/tcp/{free.getsockname()[1]}"
         node("init", "--name", node.home.name, *(f"--role={role}" for role in roles[node.home.name]))
-        node.spawn(stack, "node", "run", "--no-mdns", "--listen", address, "--blobs", "127.0.0.1:0", *peers)
-        node.retry("status")
-        peers += ["--bootstrap", address]
+        node.start(stack, *peers)
+        peers += ["--bootstrap", node.address]
     committee = [node("status")["identity"] for node in nodes[:2]]
     for node in nodes:
         node.retry("trust", "add", *committee)

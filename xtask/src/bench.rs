@@ -57,7 +57,7 @@ enum Suite {
     Training(training::Options),
     /// Models on datasets, beside their own libraries or ONNX Runtime in Python; servers of language models, beside load generators; scores from elsewhere
     Evaluate(evaluate::Options),
-    /// The commands that read data or a model, on small and large inputs, from the command line and from Python
+    /// The commands of the README and the tutorials, on small and large inputs, from the command line and from Python
     Commands(programs::Options),
     /// The operators of checked graphs on extreme values, beside the time bounds on which the send time's privacy rests
     Bounds,

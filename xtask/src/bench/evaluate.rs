@@ -126,7 +126,7 @@ const fn exit_code(is_good: bool) -> ExitCode {
 }
 
 fn libraries(workspace: &Workspace, options: &Options) -> Result<bool> {
-    let mut command = on_release_build(workspace, "evaluate/libraries.py", "adult.csv.gz")?;
+    let mut command = on_release_build(workspace, "evaluate/libraries.py", "adult.csv.gz", &[])?;
     ends_well(command.arg(options.rows.to_string()), options)
 }
 

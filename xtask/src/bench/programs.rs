@@ -95,16 +95,20 @@ fn neural(workspace: &Workspace, program: &Path, options: &PrivateOptions) -> Re
     run_command(&mut command, &options.program)
 }
 
-/// Times the commands that read data or a model, from the command line and from Python.
+/// Times the commands of the README and the tutorials, from the command line and from Python.
 pub(super) fn commands(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
-    run_command(
-        &mut on_release_build(workspace, "commands.py", "bank-rare.csv.gz")?,
-        options,
-    )
+    let packages = [TRANSFORMERS.ensure(workspace)?, EVALUATION.ensure(workspace)?];
+    let mut command = on_release_build(workspace, "commands.py", "bank-rare.csv.gz", &packages)?;
+    run_command(&mut command, options)
 }
 
 /// Builds the programs that convert and run ONNX models, in the release profile. Returns a script of `tests/benches`, which gets `fieldmark` and a public table.
-pub(super) fn on_release_build(workspace: &Workspace, script: &str, table: &str) -> Result<Command> {
+pub(super) fn on_release_build(
+    workspace: &Workspace,
+    script: &str,
+    table: &str,
+    further_packages: &[PathBuf],
+) -> Result<Command> {
     let table = workspace.root().join(super::training::TABLES).join(table);
     ensure!(table.is_file(), "{} not found", table.display());
     let mut targets = vec![
@@ -125,7 +129,10 @@ pub(super) fn on_release_build(workspace: &Workspace, script: &str, table: &str)
     command
         .arg(workspace.root().join("tests/benches").join(script))
         .args([binaries.path("fieldmark")?, &table])
-        .env("PYTHONPATH", std::env::join_paths(packages)?);
+        .env(
+            "PYTHONPATH",
+            std::env::join_paths(packages.iter().chain(further_packages))?,
+        );
     Ok(command)
 }
 
