@@ -64,11 +64,14 @@ pub(crate) fn drawing(data: &Declaration) -> Option<Duration> {
     Some(planned(row.saturating_mul(data.rows_max)))
 }
 
-/// The same for a label check, which admits nobody and draws few.
-pub(crate) fn drawing_for_check(data: &Declaration) -> Option<Duration> {
+/// The same for a label check, which admits nobody, draws few, and compares each distinct label with so many classes.
+pub(crate) fn drawing_for_check(data: &Declaration, classes: u64) -> Option<Duration> {
     let first = 3 * row_nanos(data)? + nanos::PERSON;
     let further = nanos::CHECKED_ROW + columns(data) * nanos::CHECKED_CELL;
-    Some(planned(for_rows(data.rows_max, first, further.min(first))))
+    let labels = data.rows_max.min(LABELS_MAX as u64) * classes * nanos::CLASS;
+    Some(planned(
+        for_rows(data.rows_max, first, further.min(first)).saturating_add(labels),
+    ))
 }
 
 /// Nanoseconds for so many rows, at those for each of the [`FIRST_ROWS`] and for each further one.

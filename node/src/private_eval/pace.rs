@@ -180,8 +180,8 @@ pub(super) fn drawing(data: &Declaration, records_max: u32) -> u64 {
 }
 
 /// The same for a label check, as a duration.
-pub(super) fn drawing_for_check(data: &Declaration) -> Duration {
-    timing::drawing_for_check(data)
+pub(super) fn drawing_for_check(data: &Declaration, classes: u64) -> Duration {
+    timing::drawing_for_check(data, classes)
         .map_or_else(|| Duration::from_millis(drawing(data, 0)), |time| START + time)
 }
 

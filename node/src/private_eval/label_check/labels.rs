@@ -135,6 +135,18 @@ impl Labels {
         Err(reason.to_owned())
     }
 
+    /// The classes with which a label may be compared: those of every model and of the contract.
+    pub(super) fn compared_classes(&self) -> u64 {
+        let contract = self.task.statistics.extra.contract.iter();
+        let models = self
+            .decoders
+            .iter()
+            .map(|decoder| decoder.ungrouped_classes().len());
+        models
+            .chain(contract.map(|contract| contract.class_names().len()))
+            .sum::<usize>() as u64
+    }
+
     /// Whether a label is usable; `None` if it does not count. A panic affects only the records with that label.
     pub(super) fn usability(&self, question: &Question<'_>, target: &Target) -> Option<bool> {
         contained(target, || question.usability(&self.decoders, target)).flatten()

@@ -91,7 +91,8 @@ impl Tests {
         };
         let size = scorer.as_ref().ok().map(|scorer| scorer.test.size);
         let needs_roster = self.counted.is_none() || size.is_some_and(|size| declaration.exceeds(size));
-        let drawing = pace::drawing_for_check(&declaration) * u32::from(needs_roster);
+        let drawing =
+            pace::drawing_for_check(&declaration, self.labels.compared_classes()) * u32::from(needs_roster);
         let planned = drawing + scorer.as_ref().map_or(Duration::ZERO, |scorer| scorer.planned);
         let started = Instant::now();
         let measured = Box::pin(self.read(node, &scorer, needs_roster)).await;
