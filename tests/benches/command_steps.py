@@ -277,36 +277,34 @@ def texts(scene: Scene) -> Iterator[Step]:
     data = source.sample(scene.rows // ROWS_PER_TEXT, replace=True, random_state=0)
     data.assign(id=range(len(data))).to_csv("data.csv", index=False)
     yield Step("lab", "publish model.joblib --license mit", lambda node: node.publish("model.joblib", license="mit"))
-    yield from measuring(scene, "data.csv", pandas.read_csv("data.csv"))
+    yield from measuring(scene, "model", "data.csv", pandas.read_csv("data.csv"))
 
 
 def photos(scene: Scene) -> Iterator[Step]:
     source, case, folder = "hf:timm/resnet18.a1_in1k", neural.CASES["resnet-1k"], Path("photos")
-    yield Step("lab", f"publish {source} --name model", lambda node: node.publish(source, name="model"))
+    yield Step("lab", f"publish {source}", lambda node: node.publish(source))
     folder.mkdir()
     files = list(neural.photos(scene.table.parents[1], max(PHOTOS_MIN, scene.rows // ROWS_PER_PHOTO), folder))
     neural.write_dataset(case, folder, files, [("desk", "monitor")[at % 2] for at in range(len(files))])
-    yield from measuring(scene, "photos", "photos")
-    yield Step("lab", f"campaign create --improve model {PARTIES}", lambda node: node.improve("model", **PYTHON_PARTIES))
-    scene.wait_for("campaign", "show", "model-improved", names=["third"])
+    model = "resnet18.a1-in1k"
+    yield from measuring(scene, model, "photos", "photos")
+    yield Step("lab", f"campaign create --improve {model} {PARTIES}", lambda node: node.improve(model, **PYTHON_PARTIES))
+    scene.wait_for("campaign", "show", f"{model}-improved", names=["third"])
     yield Step(
         "third",
-        "campaign join model-improved --dataset photos --budget 20 --yes",
-        lambda node: node.join_campaign("model-improved", "photos", epsilon=20),
+        f"campaign join {model}-improved --dataset photos --budget 20 --yes",
+        lambda node: node.join_campaign(f"{model}-improved", "photos", epsilon=20),
     )
 
 
-def measuring(scene: Scene, path: str, data: object) -> Iterator[Step]:
-    scene.wait_for("show", "model")
-    yield Step("company", "pull model --out pulled", lambda node: node.pull("model", out="pulled"))
-    yield Step("company", f"evaluate model --dataset {path}", lambda node: node.evaluate(data, "model"))
-    yield Step("lab", f"feedback create model {PARTIES}", lambda node: node.create_series("model", **PYTHON_PARTIES))
-    scene.wait_for("feedback", "show", "model-in-use")
-    yield Step(
-        "partner",
-        f"feedback join model-in-use --dataset {path} --yes",
-        lambda node: node.join_series("model-in-use", dataset=data),
-    )
+def measuring(scene: Scene, model: str, path: str, data: object) -> Iterator[Step]:
+    series = f"{model.replace('.', '-')}-in-use"
+    scene.wait_for("show", model)
+    yield Step("company", f"pull {model} --out pulled", lambda node: node.pull(model, out="pulled"))
+    yield Step("company", f"evaluate {model} --dataset {path}", lambda node: node.evaluate(data, model))
+    yield Step("lab", f"feedback create {model} {PARTIES}", lambda node: node.create_series(model, **PYTHON_PARTIES))
+    scene.wait_for("feedback", "show", series)
+    yield Step("partner", f"feedback join {series} --dataset {path} --yes", lambda node: node.join_series(series, dataset=data))
     # Its report would slow the steps that follow.
     scene.node("partner").running.close()
 

@@ -117,6 +117,8 @@ pub(super) fn on_release_build(
         FEATURES,
         "--bin",
         "fieldmark-runner-python",
+        "--bin",
+        "fieldmark-decoder",
     ];
     targets.extend(demo::PROGRAMS.iter().flat_map(|name| ["--bin", name]));
     let binaries = workspace.build(&targets)?;
