@@ -104,7 +104,8 @@ impl Pace {
         let most = quickest.processor.mul_f64(MARGIN_MOST) + OTHERS_MOST;
         let processor = room.saturating_sub(around).clamp(least, most);
         let whole = processor * WAITING + WAITING_LEAST;
-        let is_tight = processor + noticed < quickest.processor + SPARE;
+        // An interpreter already gets a tick beyond its limit, and each attempt would add another to the plan.
+        let is_tight = noticed < TICK && processor < quickest.processor + SPARE;
         let first = is_tight.then(|| quickest.processor.mul_f64(MARGIN / 2.0) + OTHERS);
         let pace = Self {
             processor,
