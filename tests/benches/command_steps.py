@@ -52,7 +52,7 @@ class Step(NamedTuple):
     python: Callable[[fieldmark.Node], object] | None = None
     # Distinguishes the forms of one command.
     form: str = ""
-    # Runs a command that does not end by itself.
+    # Runs a command that does not end by itself, or prints no JSON.
     run: Callable[[], object] | None = None
 
 
@@ -309,6 +309,7 @@ def measuring(scene: Scene, model: str, path: str, data: object) -> Iterator[Ste
     scene.node("partner").running.close()
 
 
-def demo(_: Scene) -> Iterator[Step]:
-    yield Step("visitor", "demo --exit --keep tour")
-    yield Step("visitor", "demo --exit --training --keep training", form="training")
+def demo(scene: Scene) -> Iterator[Step]:
+    for form, command in [("", "demo --exit --keep tour"), ("training", "demo --exit --training --keep training")]:
+        run = partial(subprocess.run, [scene.program, *command.split()], stdout=subprocess.DEVNULL, check=True)
+        yield Step("visitor", command, form=form, run=run)
