@@ -16,8 +16,11 @@ _UNWRITABLE = (ImportError, ValueError, TypeError, NotImplementedError)
 
 @contextmanager
 def scratch() -> Iterator[Path]:
-    """Yields a temporary directory. Error messages refer to its files by stem: `data.csv` becomes "the data"."""
-    with TemporaryDirectory(prefix=SCRATCH) as folder:
+    """Yields a temporary directory. Error messages refer to its files by stem: `data.csv` becomes "the data".
+
+    Its prefix tells the reader (`is_data_frame`) that `NA` is a string in its tables, and not a missing value.
+    """
+    with TemporaryDirectory(prefix=f"{SCRATCH}frames_") as folder:
         yield Path(folder)
 
 
@@ -25,7 +28,7 @@ def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = F
     """Returns `data` if it is a path or name; otherwise writes the table to `folder` and returns the file's path.
 
     A table that `is_temporary` is written as Parquet if pyarrow is installed, which is many times faster. A dataset that the
-    node keeps is not, because its version must not depend on the installed packages.
+    node keeps is not, because its version must not depend on the installed packages, nor its format on one record.
     """
     if isinstance(data, str | os.PathLike):
         return os.fspath(data)
@@ -36,11 +39,6 @@ def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = F
         # An index with a name is a column; one without only counts rows, and twice where tables were put together.
         names = [name for name in data.index.names if name is not None and name not in data.columns]
         frame = _lists_as_json(data.reset_index(names) if names else data)
-        if _has_word_na(frame):
-            # In CSV it would be a missing value. That remains the format for what Parquet cannot hold, and without pyarrow.
-            with suppress(*_UNWRITABLE):
-                _mixed_as_strings(frame).to_parquet(file.with_suffix(".parquet"), index=False)
-                return str(file.with_suffix(".parquet"))
         if is_temporary and _is_plain(frame):
             with suppress(*_UNWRITABLE):
                 return _parquet(frame, file.with_suffix(".parquet"))
@@ -51,15 +49,6 @@ def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = F
         kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
         raise FieldmarkError(f"{name} must be {kinds}, not {type(data).__name__}", "usage")
     return str(file)
-
-
-def _mixed_as_strings(frame: Any) -> Any:
-    """Turns columns with both strings and other values into strings, because Parquet has no type for them."""
-    frame = frame.copy(deep=False)
-    for at, (_, column) in enumerate(frame.items()):
-        if column.dtype == object and len({isinstance(cell, str) for cell in column.dropna()}) > 1:
-            frame.isetitem(at, column.astype(str).mask(column.isna()))
-    return frame
 
 
 def _is_plain(frame: Any) -> bool:
@@ -87,17 +76,6 @@ def _parquet(frame: Any, file: Path) -> str:
     written = pyarrow.table(columns, names=[str(name) for name in frame.columns], metadata={"fieldmark.rules": "csv"})
     pyarrow.parquet.write_table(written, file, compression="none", use_dictionary=False, write_statistics=False)
     return str(file)
-
-
-def _has_word_na(frame: Any) -> bool:
-    """Whether `NA` is among the words of a column, as North America is among regions."""
-
-    def has_word(column: Any) -> bool:
-        is_typed = column.dtype.name.startswith(("str", "category"))
-        words = {cell for cell in (column.unique() if is_typed else column) if isinstance(cell, str)}
-        return "NA" in words and any(word[:1].isalpha() for word in words - {"NA"})
-
-    return any(has_word(column) for _, column in frame.items() if column.dtype.kind in "OTU")
 
 
 def _lists_as_json(frame: Any) -> Any:

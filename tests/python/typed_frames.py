@@ -39,6 +39,7 @@ CASES: dict[str, tuple[Any, dict[str, Any]]] = {
     "thousands": (FRAME.assign(c=["1,234", "2,345", "17"] * 100), {}),
     "rounded person": (FRAME.assign(customer_id=[1582218195625938944.0, 1482218195625938944.0, np.nan] * 100), {}),
     "markers": (FRAME.assign(group=MARKED, c=MARKED), {"slices": {"s": "c != 'x'"}}),
+    "north america": (FRAME.assign(region=["NA", "EU", "?"] * 100), {"site": "region"}),
     "unlabelled": (FRAME.assign(label=FRAME["label"].astype(str).mask(FRAME.index % 7 == 0, "?")), {}),
     "float labels": (FRAME.assign(label=FRAME["label"].mask(FRAME.index % 7 == 0)), {}),
     "nullable": (FRAME.convert_dtypes().assign(c=pd.array([None, 1, 2] * 100, dtype="Int64")), {}),
@@ -108,6 +109,14 @@ class TypedFrames(unittest.TestCase):
         )
         self.assertEqual(plain.sites, mixed.sites)
         self.assertIn("'NA'", repr(mixed.sites))
+
+    def test_one_cell_na_changes_neither_the_file_nor_the_reading_of_other_records(self) -> None:
+        frame = FRAME.assign(region=["EU", "AS", "?"] * 100)
+        more = pd.concat([frame, frame[:1].assign(region="NA")])
+        written = [Path(exporting.table(own, self.folder)).read_text() for own in (frame, more)]
+        self.assertTrue(written[1].startswith(written[0]))
+        for own in (frame, more):
+            self.assertNotIn("'?'", repr(fieldmark.evaluate(own, self.folder / "model", site="region").sites))
 
     def test_unknown_categories_and_a_repeated_name_are_named(self) -> None:
         with redirect_stderr(StringIO()) as printed:

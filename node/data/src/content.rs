@@ -110,8 +110,17 @@ pub(crate) fn is_compressed(path: &Path) -> bool {
         .is_some_and(|extension| extension.eq_ignore_ascii_case("gz"))
 }
 
+/// Whether the Python module wrote a file from a DataFrame, which it does in a directory with this prefix. It writes missing values
+/// as empty cells, so `NA` is a string there, such as North America.
+#[must_use]
+pub fn is_data_frame(path: &Path) -> bool {
+    let folder = path.parent().and_then(Path::file_name);
+    folder.is_some_and(|name| name.as_encoded_bytes().starts_with(b"fieldmark-frames_"))
+}
+
 /// A file's extension in lower case; for a compressed file, the one before `.gz`.
-pub(crate) fn extension(path: &Path) -> String {
+#[must_use]
+pub fn extension(path: &Path) -> String {
     let name = path
         .file_stem()
         .filter(|_| is_compressed(path))

@@ -18,10 +18,10 @@ use crate::images::planes;
 use crate::options::{RULES_MAX, Range, ReadOptions};
 use crate::persons::PersonKey;
 use crate::predicate::Predicate;
+use crate::roles::Roles;
 use crate::row::{CLEAN, Row};
 use crate::source::{SliceName, Source, Target, TargetKind, View};
 use crate::summary::{DataKind, Summary};
-use crate::value::is_gap;
 
 /// Longest side of the corrupted view of a picture whose size is not stated, in pixels.
 pub(crate) const CORRUPTED_SIDE_MAX: usize = 512;
@@ -30,8 +30,8 @@ pub(crate) const CORRUPTED_SIDE_MAX: usize = 512;
 #[derive(Debug)]
 pub(crate) struct Rules {
     attributes: Vec<String>,
-    /// Whether words such as `NA` stand for missing values, unless a condition says them.
-    spells_gaps: bool,
+    /// Says which words stand for missing values, unless a condition names them.
+    roles: Roles,
     conditions: Vec<(String, Predicate)>,
 }
 
@@ -90,7 +90,7 @@ impl Rules {
         }
         Ok(Self {
             attributes,
-            spells_gaps: columns.roles.spells_gaps,
+            roles: columns.roles.clone(),
             conditions,
         })
     }
@@ -112,8 +112,7 @@ impl Rules {
             name => {
                 let at = self.attributes.iter().position(|a| a == plain(name))?;
                 let word = row.attributes.get(at)?.as_deref()?;
-                (!(self.spells_gaps && is_gap(word) || crate::is_sql_null(word)) || predicate.says(word))
-                    .then_some(word)
+                (!self.roles.is_gap(word) || predicate.says(word)).then_some(word)
             }
         };
         let holds = |(at, (_, predicate)): (usize, &(String, Predicate))| {

@@ -58,6 +58,9 @@ pub struct Layout {
     /// Whether `NA` in the person column is an identifier, as it is in a format that has missing values of its own.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) na_is_person: bool,
+    /// Whether `NA` is a string although the other markers are missing values, as in a DataFrame.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) na_is_word: bool,
     /// The sign before decimals in texts.
     pub(crate) decimal: Option<Decimal>,
     /// The column that names the source record.

@@ -108,7 +108,7 @@ pub use audio::isolated::{audio_time, serve_audio};
 pub use audio::{AUDIO_SAMPLES_MAX, AudioError, decode_audio, decode_audio_within, sample_wav};
 pub use batch::{Batch, ByCell};
 pub use columns::SchemaColumn;
-pub use content::{detect_extension, read_text_file};
+pub use content::{detect_extension, extension, is_data_frame, read_text_file};
 pub use contract::ContractSchema;
 pub use date::{epoch_nanoseconds, in_utc};
 pub use decoder::{ImageLimits, find_decoder};

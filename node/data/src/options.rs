@@ -253,13 +253,14 @@ impl ReadOptions {
     }
 
     /// Whether a string of the opened dataset stands for a missing value. `NA` does in text files, sheets and logs, but not in a
-    /// format that has missing values of its own.
+    /// DataFrame or a format that has missing values of its own.
     #[must_use]
     pub fn is_missing_word(&self, word: &str) -> bool {
         let is_typed =
             |layout: &Layout| !layout.is_released() && layout.separator.is_none() && layout.sheet.is_none();
         match self.rows.is_none() && self.layout.as_ref().is_some_and(is_typed) {
             true => word.is_empty() || is_sql_null(word),
+            false if word == "NA" => !self.layout.as_ref().is_some_and(|layout| layout.na_is_word),
             false => is_gap(word),
         }
     }

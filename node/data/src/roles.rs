@@ -63,6 +63,8 @@ pub(crate) struct Roles {
     pub(crate) told: Vec<String>,
     /// Whether words such as `NA` stand for missing values, as in text files and sheets; other formats have missing values of their own.
     pub(crate) spells_gaps: bool,
+    /// Whether `NA` is not one of those words.
+    pub(crate) na_is_word: bool,
     /// Labels that are known, whatever else they may mean.
     labels: Vec<String>,
 }
@@ -184,6 +186,7 @@ impl Roles {
             other_id: ids.get(1).copied(),
             told,
             spells_gaps: layout.is_some_and(|layout| layout.separator.is_some() || layout.sheet.is_some()),
+            na_is_word: layout.is_some_and(|layout| layout.na_is_word),
             labels: known_labels(options),
         })
     }
@@ -206,6 +209,7 @@ impl Roles {
             other_id: None,
             told: Vec::new(),
             spells_gaps: false,
+            na_is_word: false,
             labels: Vec::new(),
         })
     }
@@ -248,7 +252,7 @@ impl Roles {
 
     /// Whether a word stands for a missing value in this file.
     pub(crate) fn is_gap(&self, word: &str) -> bool {
-        self.spells_gaps && is_gap(word) || crate::is_sql_null(word)
+        self.spells_gaps && is_gap(word) && !(self.na_is_word && word == "NA") || crate::is_sql_null(word)
     }
 
     /// Whether a column has a part of its own.

@@ -336,6 +336,7 @@ impl Survey {
         let known = options.layout.clone().unwrap_or_default();
         let separator = table.written().map(|(_, separator)| separator);
         roles.spells_gaps = separator.is_some() || table.sheet().is_some();
+        roles.na_is_word = crate::is_data_frame(path);
         let kept = known.decimal.filter(|_| known.separator == separator);
         let schema = options.contract.as_ref().filter(|_| !pictures);
         let decimal = options.decimal.or(kept.filter(|_| schema.is_none()));
@@ -474,6 +475,7 @@ impl Survey {
             partitions: self.partitions.clone(),
             na_is_person: options.person.is_some()
                 && (is_first_typed || known.na_is_person && !self.roles.spells_gaps),
+            na_is_word: self.roles.na_is_word,
             decimal,
             id: self.names.get(self.roles.id).cloned(),
             label: self.names.get(self.roles.label).cloned(),

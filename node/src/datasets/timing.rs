@@ -1,11 +1,12 @@
 //! The time that is planned for checking and reading a dataset. It follows from the declaration and the build, never from a record.
 
+use std::path::Path;
 use std::time::Duration;
 
 use fieldmark_fl::table::Setup;
 use fieldmark_node_core::io::Declaration;
 use fieldmark_node_core::privacy::generations;
-use fieldmark_node_data::{DataKind, LABELS_MAX, TargetKind};
+use fieldmark_node_data::{DataKind, LABELS_MAX, TargetKind, extension, is_json};
 use tokio::time::Instant;
 
 /// How much longer this build may take for a row than a release.
@@ -119,11 +120,11 @@ pub fn joining(data: &Declaration, registers: bool) -> Duration {
         _ => nanos::JOINED_TEXT,
     };
     let is_quick = row_nanos(data).is_some() && !data.has_persons;
-    let (first, further) = match data.extension.as_str() {
+    let path = Path::new(&data.path);
+    let (first, further) = match extension(path).as_str() {
         _ if data.has_snapshot && !registers => (1, 1),
-        // These two must agree, because a DataFrame's cells can choose between them.
         "csv" | "parquet" if is_quick => (REGISTERING_PASSES, QUICK_PASSES),
-        "json" | "jsonl" | "ndjson" if kind == Some(DataKind::Table) => (JSON_PASSES, JSON_PASSES),
+        _ if is_json(path) && kind == Some(DataKind::Table) => (JSON_PASSES, JSON_PASSES),
         _ => (REGISTERING_PASSES, REGISTERING_PASSES),
     };
     let rows = for_rows(joined_rows(data, columns), row * first, row * further);
@@ -235,12 +236,12 @@ mod tests {
         };
         let files = ["a.csv", "A.CSV.gz", "a.parquet", "a.csv.d/b.jsonl.gz"];
         assert_eq!(
-            files.map(|path| seconds(path, 300_000, false, true)),
+            files.map(|path| seconds(path, 1_000_000, false, true)),
             [72, 72, 72, 189]
         );
-        assert_eq!(files.map(|path| seconds(path, 300_000, false, false)), [23; 4]);
+        assert_eq!(files.map(|path| seconds(path, 1_000_000, false, false)), [23; 4]);
         assert_eq!(
-            [true, false].map(|registers| seconds("a.csv", 300_000, true, registers)),
+            [true, false].map(|registers| seconds("a.csv", 1_000_000, true, registers)),
             [94, 23]
         );
         assert_eq!(

@@ -3,9 +3,12 @@
 //! All of it may become known. It has no count of records, rows or persons, and no label or group that occurs in the data.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use super::Dataset;
+
+/// Up to here, the default bound on rows grows fourfold. Larger ones are multiples of it, and at most four lie within a doubling, because
+/// a join waits for as long as the bound could take.
+const ROWS_STEP_MIN: u64 = 1 << 16;
 
 /// The declared facts of a [`Dataset`]. Fields of the same name mean the same.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,8 +29,8 @@ pub struct Declaration {
     pub label_map: BTreeMap<String, String>,
     /// False for requests that the node has served.
     pub has_file: bool,
-    /// The extension of its file in lower case, before any `.gz`.
-    pub extension: String,
+    /// Only its extension decides anything.
+    pub path: String,
     pub has_snapshot: bool,
     pub has_persons: bool,
     pub no_population: bool,
@@ -82,7 +85,7 @@ impl Dataset {
             reading: self.reading.clone(),
             label_map: self.label_map.clone(),
             has_file: !self.path.is_empty(),
-            extension: self.extension(),
+            path: self.path.clone(),
             has_snapshot: self.snapshot.is_some(),
             has_persons: self.persons.is_some(),
             no_population: self.no_population,
@@ -93,19 +96,17 @@ impl Dataset {
         }
     }
 
-    fn extension(&self) -> String {
-        let path = self.path.to_ascii_lowercase();
-        let extension = Path::new(path.trim_end_matches(".gz")).extension();
-        extension.unwrap_or_default().to_string_lossy().into_owned()
-    }
-
     fn rounded_rows(&self) -> u64 {
         let least: u64 = match self.kind.as_str() {
             "pictures" | "audio" => 1 << 10,
             _ => 1 << 14,
         };
         let mut steps = std::iter::successors(Some(least), |rows| rows.checked_mul(4));
-        steps.find(|rows| *rows >= self.rows).unwrap_or(u64::MAX)
+        if self.rows <= ROWS_STEP_MIN {
+            return steps.find(|rows| *rows >= self.rows).unwrap_or(ROWS_STEP_MIN);
+        }
+        let step = ROWS_STEP_MIN.max(1 << (self.rows.ilog2() - 2));
+        self.rows.div_ceil(step).saturating_mul(step)
     }
 }
 
@@ -126,6 +127,45 @@ mod tests {
         let counts = [0, 99, 101, 240, 1_000, 1_001, 1_099, 48_201, u64::MAX];
         let expected = [0, 99, 110, 240, 1_000, 1_100, 1_100, 49_000, u64::MAX];
         assert_eq!(counts.map(default_bound), expected);
+    }
+
+    #[test]
+    fn default_bounds_on_rows_lie_far_apart_and_waste_little_of_a_large_table() {
+        let bound = |kind: &str, rows| {
+            let data = Dataset {
+                kind: kind.to_owned(),
+                rows,
+                ..Dataset::default()
+            };
+            data.declaration().rows_max
+        };
+        let rows = [0, 16_385, 65_536, 65_537, 300_000, 1_000_000, 1_048_577, u64::MAX];
+        let expected = [
+            16_384,
+            65_536,
+            65_536,
+            131_072,
+            327_680,
+            1_048_576,
+            1_310_720,
+            u64::MAX,
+        ];
+        assert_eq!(rows.map(|rows| bound("table", rows)), expected);
+        assert_eq!(
+            [50, 1_025, 20_000].map(|rows| bound("pictures", rows)),
+            [1_024, 4_096, 65_536]
+        );
+        let mut last = ROWS_STEP_MIN;
+        while last < 50_000_000 {
+            let next = bound("table", last + 1);
+            assert_eq!(bound("table", next), next);
+            let step = next - last;
+            assert!(
+                step >= ROWS_STEP_MIN.max(last / 8) && step <= ROWS_STEP_MIN.max(last / 4),
+                "{last}"
+            );
+            last = next;
+        }
     }
 
     #[test]

@@ -138,6 +138,37 @@ fn other_rows_do_not_change_which_labels_meet_a_condition() {
 }
 
 #[test]
+fn na_is_a_string_in_a_data_frame_and_changes_no_other_record() {
+    let read = |prefix: &str, rows: &str| {
+        let folder = tempfile::Builder::new().prefix(prefix).tempdir().unwrap();
+        let path = folder.path().join("data.csv");
+        std::fs::write(
+            &path,
+            format!("id,x,group,label\n1,1,EU,a\n2,2,?,b\n3,3,EU,null\n{rows}"),
+        )
+        .unwrap();
+        let file = crate::open(&path).unwrap();
+        let snapshot = file.write_snapshot(&folder.path().join("snapshot")).unwrap();
+        let groups = Vec::from_iter(file.records().unwrap().map(|source| source.unwrap().group));
+        (
+            groups,
+            ["NA", "?"].map(|word| snapshot.reading().is_missing_word(word)),
+        )
+    };
+    let (europe, america) = (Some("EU".to_owned()), Some("NA".to_owned()));
+    let further = "4,4,NA,a\n5,5,EU,NA\n";
+    assert_eq!(
+        read("fieldmark-frames_", ""),
+        (vec![europe.clone(), None], [false, true])
+    );
+    assert_eq!(
+        read("fieldmark-frames_", further).0,
+        [europe.clone(), None, america, europe.clone()]
+    );
+    assert_eq!(read("files", further), (vec![europe, None, None], [true, true]));
+}
+
+#[test]
 fn conditions_make_slices_of_attributes_label_group_and_slice() {
     let (_dir, path) = csv(
         "record_id,slice,label,group,attr.hour,site,a\nr1,clean,0,old,23,Kiel,1\nr1,blur,0,old,23,Kiel,2\n\

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use fieldmark_eval::Answer;
-use fieldmark_node_data::{PersonKey, is_gap};
+use fieldmark_node_data::{PersonKey, is_data_frame, is_gap};
 use fieldmark_protocol::PersonId;
 use fieldmark_results::Sample;
 
@@ -88,14 +88,14 @@ pub(crate) fn person(cell: &str) -> Option<PersonId> {
 }
 
 /// The site in a cell. A word such as `NA` is a site if it `is_literal`, and otherwise a missing value.
-pub(crate) fn site(cell: &str, is_literal: bool) -> Option<Box<str>> {
-    (!cell.is_empty() && (is_literal || !is_gap(cell))).then(|| cell.into())
+pub(crate) fn site(cell: &str, is_literal: impl Fn(&str) -> bool) -> Option<Box<str>> {
+    (!cell.is_empty() && (!is_gap(cell) || is_literal(cell))).then(|| cell.into())
 }
 
-/// Whether a file's format has missing values of its own, so that no string stands for one.
-pub(crate) fn has_nulls(path: &Path) -> bool {
+/// Whether a word such as `NA` is an ordinary string in a file, because its format has missing values of its own.
+pub(crate) fn is_literal(path: &Path, word: &str) -> bool {
     let is_extension = |name: &str| path.extension().is_some_and(|own| own.eq_ignore_ascii_case(name));
-    ["parquet", "pq", "json", "jsonl"].into_iter().any(is_extension)
+    ["parquet", "pq", "json", "jsonl"].into_iter().any(is_extension) || word == "NA" && is_data_frame(path)
 }
 
 /// Whether an id comes after another, by its length or else its letters, as numbers do. Ids that only rise are distinct.

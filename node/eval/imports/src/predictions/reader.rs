@@ -22,7 +22,7 @@ use crate::format::Format;
 use crate::json::{self, Fields, Words};
 use crate::lines;
 use crate::metric::Wanted;
-use crate::run::{FileRuns, Found, Run, View, cells, has_nulls, person, print, site};
+use crate::run::{FileRuns, Found, Run, View, cells, is_literal, person, print, site};
 use crate::{Options, TableProblem};
 
 /// Most bytes that are read to recognise the header of a CSV file.
@@ -183,7 +183,7 @@ impl<'p> Runs<'p> {
             }
         }
         places.site = find(self.options.site.as_ref(), SITE);
-        places.has_literal_sites = has_nulls(self.path) || places.site == description.and(place(SITE));
+        places.has_literal_sites = places.site == description.and(place(SITE));
         let name = |place: Option<usize>| names.get(place?).cloned();
         self.sample.weight_column = name(places.weight);
         self.sample.person_column = name(places.person);
@@ -347,7 +347,9 @@ impl<'p> Runs<'p> {
             answer: self.answer(row)?,
             stated: number(score),
             person: person(cell(places.person)),
-            site: site(cell(places.site), places.has_literal_sites),
+            site: site(cell(places.site), |word| {
+                places.has_literal_sites || is_literal(self.path, word)
+            }),
             weight,
             ..Found::default()
         };

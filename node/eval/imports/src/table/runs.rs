@@ -14,7 +14,7 @@ use super::probabilities::Distribution;
 use super::scored::Scores;
 use super::{Table, TableProblem};
 use crate::error::{ScoresError, list};
-use crate::run::{FileRuns, Found, Run, cells, has_nulls, kept, person, print, site};
+use crate::run::{FileRuns, Found, Run, cells, is_literal, kept, person, print, site};
 
 /// With fewer rows, no condition can be tested against the rest.
 const FINDING_ROWS_MIN: usize = 40;
@@ -270,7 +270,7 @@ fn describe_record(table: &Table, attributes: &[&Column], row: &[String], found:
     let cell = |column: Option<&Column>| Some(column?.cell(row)).filter(|cell| !cell.is_empty());
     found.person = cell(table.person.as_ref()).and_then(person);
     found.weight = cell(table.weight.as_ref()).and_then(sample_weight);
-    found.site = cell(table.site.as_ref()).and_then(|cell| site(cell, has_nulls(&table.path)));
+    found.site = cell(table.site.as_ref()).and_then(|cell| site(cell, |word| is_literal(&table.path, word)));
     found.print = cell(text).map(print);
     found.text = cell(text).and_then(kept);
 }

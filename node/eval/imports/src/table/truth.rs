@@ -11,7 +11,7 @@ use super::predicted::is_binary;
 use super::probabilities::{SEPARATION_MIN, is_fraction, says_probability, separation};
 use super::{Table, TableProblem};
 use crate::Options;
-use crate::run::has_nulls;
+use crate::run::is_literal;
 
 /// Words of which the name of a ground truth may consist. A model could have such a name too, so the column is never taken unasked.
 const TRUTH: &str = "outcome outcomes observed diagnosis disease event fraud churn churned defaulted died death survived \
@@ -41,8 +41,9 @@ pub(super) fn clear_missing(table: &mut Table) {
                     > rows.count()
             };
             // In a format with missing values of its own, one such prediction shows that it is a class.
-            let is_predicted =
-                |c: &Column| has_nulls(&table.path) && table.rows.iter().any(|row| c.cell(row) == marker);
+            let is_predicted = |c: &Column| {
+                is_literal(&table.path, &marker) && table.rows.iter().any(|row| c.cell(row) == marker)
+            };
             if (table.all(Role::Other).chain(table.all(Role::Prediction)))
                 .any(|c| (agrees(c, true) || is_predicted(c)) && agrees(c, false))
             {
