@@ -38,17 +38,30 @@ def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = F
     elif hasattr(data, "to_csv") and hasattr(data, "columns"):
         # An index with a name is a column; one without only counts rows, and twice where tables were put together.
         names = [name for name in data.index.names if name is not None and name not in data.columns]
-        frame = _lists_as_json(data.reset_index(names) if names else data)
+        frame = _times_as_text(_lists_as_json(data.reset_index(names) if names else data))
         if is_temporary and _is_plain(frame):
             with suppress(*_UNWRITABLE):
                 return _parquet(frame, file.with_suffix(".parquet"))
         frame.to_csv(file, index=False)
     elif hasattr(data, "to_pandas"):
-        return table(data.to_pandas(), folder, name, is_temporary=is_temporary)
+        # One null would otherwise turn every 1 of its column into 1.0.
+        options = {"integer_object_nulls": True} if type(data).__module__.startswith("pyarrow") else {}
+        return table(data.to_pandas(**options), folder, name, is_temporary=is_temporary)
     else:
         kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
         raise FieldmarkError(f"{name} must be {kinds}, not {type(data).__name__}", "usage")
     return str(file)
+
+
+def _times_as_text(frame: Any) -> Any:
+    """Writes each date and duration with the digits that it needs. pandas would let the finest in a column decide for all."""
+    frame = frame.copy(deep=False)
+    for at, (_, column) in enumerate(frame.items()):
+        if column.dtype.kind in "Mm":
+            text = column.astype(str).str.replace(r"(?:\.0+|(?:000)+)([+-]\d\d:\d\d)?$", r"\1", regex=True)
+            text = text.str.replace(r" \+?00:00:00$", "", regex=True)
+            frame.isetitem(at, text.mask(column.isna()))
+    return frame
 
 
 def _is_plain(frame: Any) -> bool:
@@ -99,7 +112,12 @@ def _lists_as_json(frame: Any) -> Any:
     }
     if marks.isdisjoint(frame.columns):
         return frame
-    return frame.apply(lambda column: column.map(encoded) if column.dtype == object else column)
+    frame = frame.copy(deep=False)
+    for at, (_, column) in enumerate(frame.items()):
+        if column.dtype == object:
+            # `map` would infer a type from all cells.
+            frame.isetitem(at, type(column)([encoded(cell) for cell in column], column.index, dtype=object))
+    return frame
 
 
 def tables(data: Any, folder: Path, name: str) -> list[str]:

@@ -13,6 +13,7 @@ from unittest import mock
 import joblib
 import numpy as np
 import pandas as pd
+import pyarrow
 from sklearn.compose import make_column_transformer
 from sklearn.linear_model import LogisticRegression
 from sklearn.pipeline import make_pipeline
@@ -109,6 +110,8 @@ class TypedFrames(unittest.TestCase):
         )
         self.assertEqual(plain.sites, mixed.sites)
         self.assertIn("'NA'", repr(mixed.sites))
+        alone = fieldmark.evaluate(FRAME.assign(region="NA"), self.folder / "model", slices={"s": "region == 'NA'"})
+        self.assertIn("'s'", repr(list(alone)))
 
     def test_one_cell_na_changes_neither_the_file_nor_the_reading_of_other_records(self) -> None:
         frame = FRAME.assign(region=["EU", "AS", "?"] * 100)
@@ -117,6 +120,24 @@ class TypedFrames(unittest.TestCase):
         self.assertTrue(written[1].startswith(written[0]))
         for own in (frame, more):
             self.assertNotIn("'?'", repr(fieldmark.evaluate(own, self.folder / "model", site="region").sites))
+
+    def test_one_record_changes_the_spelling_of_no_other(self) -> None:
+        days = ["2000-01-01", "2000-01-02 10:00:00", "2000-01-03 00:00:00.5", "2000-01-04 00:00:00.000010", None]
+        times = pd.to_datetime(days, format="ISO8601")
+        durations = pd.to_timedelta(["-1D", "1D", "1h", "1ms", None])
+        numbers = [1, 2, 3, 4, None]
+
+        def tables(rows: int) -> list[Any]:
+            columns = {"day": times[:rows], "took": durations[:rows], "tokens": pd.Series(numbers[:rows], dtype=object)}
+            columns["utc"] = times[:rows].tz_localize("UTC")
+            return [pd.DataFrame(columns), pyarrow.table({"group": numbers[:rows], "a": [0.5] * rows})]
+
+        whole = [Path(exporting.table(own, self.folder)).read_text().splitlines() for own in tables(5)]
+        self.assertEqual(whole[0][1], "2000-01-01,-1 days,1,2000-01-01 00:00:00+00:00")
+        self.assertEqual(whole[0][3], "2000-01-03 00:00:00.500,0 days 01:00:00,3,2000-01-03 00:00:00.500+00:00")
+        for rows in range(1, 5):
+            for own, lines in zip(tables(rows), whole, strict=True):
+                self.assertEqual(Path(exporting.table(own, self.folder)).read_text().splitlines(), lines[: rows + 1])
 
     def test_unknown_categories_and_a_repeated_name_are_named(self) -> None:
         with redirect_stderr(StringIO()) as printed:

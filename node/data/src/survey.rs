@@ -57,6 +57,8 @@ pub(crate) struct Seen {
     plus: bool,
     /// Whether there are words that may stand for missing values.
     gaps: bool,
+    /// Whether `NA` is among them.
+    na: bool,
     /// Numbers that can only be read with a point, or with a comma.
     point: u64,
     comma: u64,
@@ -121,6 +123,7 @@ impl Seen {
         };
         if is_gap(text) {
             self.gaps |= !text.is_empty();
+            self.na |= text == "NA";
             return;
         }
         self.filled += 1;
@@ -254,7 +257,7 @@ impl Seen {
     /// What the column of a dataset holds. Unless something stands for missing values, one without any value says nothing.
     fn kind_in(&self, at: usize, name: &str, roles: &Roles, options: &ReadOptions) -> Kind {
         match self.filled == 0 && self.rows > 0 {
-            true if self.gaps && !roles.spells_gaps => Kind::Words,
+            true if self.gaps && !roles.spells_gaps || self.na && roles.na_is_word => Kind::Words,
             true if options.fill.is_none() || options.keeps_missing => Kind::Empty,
             _ => match self.kind(at, name) {
                 Kind::Numbers if self.is_mixed(name, options) => Kind::Words,

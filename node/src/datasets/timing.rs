@@ -65,14 +65,16 @@ pub(crate) fn drawing(data: &Declaration) -> Option<Duration> {
     Some(planned(row.saturating_mul(data.rows_max)))
 }
 
-/// The same for a label check, which admits nobody, draws few, and compares each distinct label with so many classes.
-pub(crate) fn drawing_for_check(data: &Declaration, classes: u64) -> Option<Duration> {
+/// The same for a label check, which admits nobody and draws few.
+pub(crate) fn drawing_for_check(data: &Declaration) -> Option<Duration> {
     let first = 3 * row_nanos(data)? + nanos::PERSON;
     let further = nanos::CHECKED_ROW + columns(data) * nanos::CHECKED_CELL;
-    let labels = data.rows_max.min(LABELS_MAX as u64) * classes * nanos::CLASS;
-    Some(planned(
-        for_rows(data.rows_max, first, further.min(first)).saturating_add(labels),
-    ))
+    Some(planned(for_rows(data.rows_max, first, further.min(first))))
+}
+
+/// Comparing each distinct label of any dataset with so many classes.
+pub(crate) fn matching_labels(data: &Declaration, classes: u64) -> Duration {
+    planned(data.rows_max.min(LABELS_MAX as u64) * classes * nanos::CLASS)
 }
 
 /// Nanoseconds for so many rows, at those for each of the [`FIRST_ROWS`] and for each further one.
@@ -150,7 +152,8 @@ fn joined_rows(data: &Declaration, columns: u64) -> u64 {
 /// Registering a new version of about the same size.
 #[must_use]
 pub fn refresh(data: &Declaration) -> Duration {
-    check(data) * 40 + filtering(data) + comparing(data)
+    let parsing = joining(data, true).saturating_sub(joining(data, false) + filtering(data));
+    (check(data) * 40).max(parsing) + filtering(data) + comparing(data)
 }
 
 /// Finding the records that a new version lacks, and keeping their hashes.
@@ -170,11 +173,8 @@ fn filtering(data: &Declaration) -> Duration {
         _ => nanos::JOINED_TEXT,
     };
     // A small wide table is planned for fewer rows, as in a join.
-    let rows = compared
-        / data
-            .rows_max
-            .max(1)
-            .div_ceil(joined_rows(data, columns(data)).max(1));
+    let planned = joined_rows(data, columns(data)).max(1);
+    let rows = compared.saturating_mul(planned) / data.rows_max.max(1);
     Duration::from_nanos(rows.saturating_mul(4 * nanos::PERSON + values)) * JOIN_SLOWDOWN
 }
 
@@ -248,6 +248,27 @@ mod tests {
             [true, false].map(|has_persons| seconds("a.csv", 60_000, has_persons, true)),
             [6, 6]
         );
+    }
+
+    #[test]
+    fn a_refresh_plans_by_the_format_and_a_filter_for_every_row() {
+        let data = |path: &str, features| Declaration {
+            kind: DataKind::Table.name().to_owned(),
+            target: "class".to_owned(),
+            path: path.to_owned(),
+            features,
+            attributes: Some(Vec::new()),
+            has_snapshot: true,
+            units_max: 150_000,
+            rows_max: 196_608,
+            ..Declaration::default()
+        };
+        assert!(refresh(&data("a.jsonl", 15)) > 2 * refresh(&data("a.csv", 15)));
+        let filtered = Declaration {
+            compared_rows_max: Some(196_608),
+            ..data("a.csv", 100)
+        };
+        assert!(filtering(&filtered) >= Duration::from_micros(130) * 150_000 * JOIN_SLOWDOWN);
     }
 
     #[test]

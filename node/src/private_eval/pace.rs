@@ -179,10 +179,11 @@ pub(super) fn drawing(data: &Declaration, records_max: u32) -> u64 {
     drawing_beyond(data, records_max, 0)
 }
 
-/// The same for a label check, as a duration.
+/// The same for a label check, which also compares the labels with so many classes.
 pub(super) fn drawing_for_check(data: &Declaration, classes: u64) -> Duration {
-    timing::drawing_for_check(data, classes)
-        .map_or_else(|| Duration::from_millis(drawing(data, 0)), |time| START + time)
+    let drawing = timing::drawing_for_check(data)
+        .map_or_else(|| Duration::from_millis(drawing(data, 0)), |time| START + time);
+    drawing + timing::matching_labels(data, classes)
 }
 
 /// As [`drawing`] if no row is passed over until `drawn` records are taken, whose own allowances cover reading their files.

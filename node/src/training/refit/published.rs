@@ -160,8 +160,13 @@ impl Prepared<'_> {
             })?;
 
         let spinner = host.spinner("refitting the model");
-        let compared = self.part.fit(&fitted);
-        let whole = others.is_none().then(|| self.part.fit(&Vec::from_iter(&records)));
+        let (part, mut whole) = (&self.part, None);
+        let compared = std::thread::scope(|scope| {
+            if others.is_none() {
+                scope.spawn(|| whole = Some(part.fit(&Vec::from_iter(&records))));
+            }
+            part.fit(&fitted)
+        });
         spinner.finish_and_clear();
         let (compared, whole) = (compared?, whole.transpose()?);
         let written = whole.as_ref().unwrap_or(&compared);
