@@ -36,29 +36,47 @@ def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = F
     if hasattr(data, "write_csv"):
         data.write_csv(file)
     elif hasattr(data, "to_csv") and hasattr(data, "columns"):
-        # An index with a name is a column; one without only counts rows, and twice where tables were put together.
-        names = [name for name in data.index.names if name is not None and name not in data.columns]
-        frame = _times_as_text(_lists_as_json(data.reset_index(names) if names else data))
+        frame = _times_as_text(_lists_as_json(_index_as_columns(data)))
         if is_temporary and _is_plain(frame):
             with suppress(*_UNWRITABLE):
                 return _parquet(frame, file.with_suffix(".parquet"))
         frame.to_csv(file, index=False)
     elif hasattr(data, "to_pandas"):
-        # One null would otherwise turn every 1 of its column into 1.0.
-        options = {"integer_object_nulls": True} if type(data).__module__.startswith("pyarrow") else {}
-        return table(data.to_pandas(**options), folder, name, is_temporary=is_temporary)
+        frame = _from_arrow(data) if type(data).__module__.startswith("pyarrow") else data.to_pandas()
+        return table(frame, folder, name, is_temporary=is_temporary)
     else:
         kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
         raise FieldmarkError(f"{name} must be {kinds}, not {type(data).__name__}", "usage")
     return str(file)
 
 
+def _from_arrow(data: Any) -> Any:
+    """Converts an Arrow table. By default, one null would turn every 1 of its column or index into 1.0."""
+    frame = data.to_pandas(integer_object_nulls=True)
+    for name in frame.index.names:
+        if name in data.column_names and name not in frame.columns:
+            column = data.select([name]).to_pandas(integer_object_nulls=True, ignore_metadata=True)[name]
+            frame.insert(frame.index.names.index(name), name, column.set_axis(frame.index))
+    return frame
+
+
+def _index_as_columns(data: Any) -> Any:
+    """An index with a name is a column; one without only counts rows, and twice where tables were put together."""
+    frame = data.reset_index(drop=True)
+    names = [name for name in data.index.names if name is not None and name not in data.columns]
+    for at, name in enumerate(names):
+        # `reset_index` would infer a type from all cells.
+        frame.insert(at, name, data.index.get_level_values(name))
+    return frame
+
+
 def _times_as_text(frame: Any) -> Any:
     """Writes each date and duration with the digits that it needs. pandas would let the finest in a column decide for all."""
     frame = frame.copy(deep=False)
     for at, (_, column) in enumerate(frame.items()):
-        if column.dtype.kind in "Mm":
-            text = column.astype(str).str.replace(r"(?:\.0+|(?:000)+)([+-]\d\d:\d\d)?$", r"\1", regex=True)
+        dtype = column.dtype.categories.dtype if column.dtype.name == "category" else column.dtype
+        if dtype.kind in "Mm":
+            text = column.astype(dtype).astype(str).str.replace(r"(?:\.0+|(?:000)+)([+-]\d\d:\d\d)?$", r"\1", regex=True)
             text = text.str.replace(r" \+?00:00:00$", "", regex=True)
             frame.isetitem(at, text.mask(column.isna()))
     return frame

@@ -129,7 +129,12 @@ pub fn joining(data: &Declaration, registers: bool) -> Duration {
         _ if is_json(path) && kind == Some(DataKind::Table) => (JSON_PASSES, JSON_PASSES),
         _ => (REGISTERING_PASSES, REGISTERING_PASSES),
     };
-    let rows = for_rows(joined_rows(data, columns), row * first, row * further);
+    // The units of a filtered snapshot say nothing about the size of its file.
+    let rows = match registers && data.compared_rows_max.is_some() {
+        true => data.rows_max,
+        false => joined_rows(data, columns),
+    };
+    let rows = for_rows(rows, row * first, row * further);
     let reading = Duration::from_nanos(rows.saturating_add(nanos::JOIN * first));
     reading * JOIN_SLOWDOWN + filtering(data) * u32::from(registers)
 }
@@ -172,10 +177,7 @@ fn filtering(data: &Declaration) -> Duration {
         Some(DataKind::Table) => columns(data).saturating_mul(nanos::JOINED_CELL),
         _ => nanos::JOINED_TEXT,
     };
-    // A small wide table is planned for fewer rows, as in a join.
-    let planned = joined_rows(data, columns(data)).max(1);
-    let rows = compared.saturating_mul(planned) / data.rows_max.max(1);
-    Duration::from_nanos(rows.saturating_mul(4 * nanos::PERSON + values)) * JOIN_SLOWDOWN
+    Duration::from_nanos(compared.saturating_mul(4 * nanos::PERSON + values)) * JOIN_SLOWDOWN
 }
 
 fn columns(data: &Declaration) -> u64 {
@@ -266,9 +268,12 @@ mod tests {
         assert!(refresh(&data("a.jsonl", 15)) > 2 * refresh(&data("a.csv", 15)));
         let filtered = Declaration {
             compared_rows_max: Some(196_608),
+            units_max: 1_000,
             ..data("a.csv", 100)
         };
-        assert!(filtering(&filtered) >= Duration::from_micros(130) * 150_000 * JOIN_SLOWDOWN);
+        assert!(filtering(&filtered) >= Duration::from_micros(130) * 196_608 * JOIN_SLOWDOWN);
+        let reading = |data| joining(data, true).saturating_sub(filtering(data));
+        assert!(reading(&filtered) >= reading(&data("a.csv", 100)));
     }
 
     #[test]
