@@ -133,14 +133,18 @@ def bounds(program: str, case: Case, path: Path) -> list[str]:
     return subprocess.run([program], input=line, text=True, capture_output=True, check=True).stdout.split()
 
 
-def nanoseconds(session: onnxruntime.InferenceSession, values: Values, shape: tuple[int, ...]) -> float:
-    times = []
+def nanoseconds(session: onnxruntime.InferenceSession, kinds: list[Values], shape: tuple[int, ...]) -> list[float]:
+    """The median time of each kind of values. They take turns in one buffer, so that neither its address nor a change in the
+    machine's speed is taken for an effect of the values."""
+    times: list[list[int]] = [[] for _ in kinds]
+    buffer = kinds[0](shape)
     for _ in range(RUNS):
-        feed = {"x": values(shape)}
-        started = time.thread_time_ns()
-        session.run(None, feed)
-        times.append(time.thread_time_ns() - started)
-    return statistics.median(times)
+        for at in RANDOM.permutation(len(kinds)):
+            buffer[...] = kinds[at](shape)
+            started = time.thread_time_ns()
+            session.run(None, {"x": buffer})
+            times[at].append(time.thread_time_ns() - started)
+    return [statistics.median(own) for own in times]
 
 
 def measure(program: str, case: Case, path: Path) -> tuple[float, float, float] | None:
@@ -157,7 +161,7 @@ def measure(program: str, case: Case, path: Path) -> tuple[float, float, float] 
         return None
     if bound == "-":
         return None
-    times = [nanoseconds(session, values, case.shape) for values in inputs(case)]
+    times = nanoseconds(session, inputs(case), case.shape)
     # A table model's bound also covers the node's work on its outputs, which an identity has too.
     outputs = session.run(None, {"x": inputs(case)[0](case.shape)})[0].shape
     fixed = int(bounds(program, Case("Identity", np.float32, outputs), path)[1]) if case.is_ml else 0
