@@ -110,8 +110,9 @@ def report(kind: str, text: str) -> None:
     """Prints a warning or a note of a command. As in the terminal, a note that starts with `warning: ` is a warning."""
     if text.startswith("warning: "):
         kind, text = "warning", text.removeprefix("warning: ")
-    # The temporary file of a registered DataFrame is always gone, and its snapshot is meant to be read.
-    if not re.search(rf"/{SCRATCH}\w+/(?:data|frame-\w+)\.\w+'? no longer exists; .* snapshot", text):
+    # The temporary file of a registered DataFrame is always gone or another one, and its snapshot is meant to be read.
+    file = rf"/{SCRATCH}\w+/(?:data|frame-\w+)\.\w+"
+    if not re.search(rf"{file}(?:'? no longer exists; .* snapshot| and is now read from .*{file}$)", text):
         print(f"{kind}: {_spoken(text)}", file=sys.stderr, flush=True)
 
 

@@ -21,7 +21,7 @@ from sklearn.preprocessing import OneHotEncoder
 
 import fieldmark
 from fieldmark import exporting
-from fieldmark.program import program
+from fieldmark.program import program, report
 
 ROWS = 300
 RANDOM = np.random.default_rng(0)
@@ -140,6 +140,13 @@ class TypedFrames(unittest.TestCase):
         for rows in range(1, 5):
             for own, lines in zip(tables(rows), whole, strict=True):
                 self.assertEqual(Path(exporting.table(own, self.folder)).read_text().splitlines(), lines[: rows + 1])
+
+    def test_only_a_change_to_a_real_file_is_reported(self) -> None:
+        moved = "dataset 'a' was read from /tmp/fieldmark-frames_1/data.csv and is now read from "
+        with redirect_stderr(StringIO()) as printed:
+            for path in ("/tmp/fieldmark-frames_2/data.csv", "/home/a.csv"):
+                report("warning", moved + path)
+        self.assertEqual([line.rsplit(" ", 1)[1] for line in printed.getvalue().splitlines()], ["/home/a.csv"])
 
     def test_unknown_categories_and_a_repeated_name_are_named(self) -> None:
         with redirect_stderr(StringIO()) as printed:

@@ -62,7 +62,7 @@ warnings! {
             format!("no record has a person in '{column}', so all records count as independent");
         RecordsWithoutSite { column: String = "hospital".into(), count: u64 = 1, all: u64 = 21 }
             => "records-without-site", Caution, Data, "records without a site",
-            format!("'{column}' is empty or a missing value such as NA in {count} of {all} records; they count only in pooled results");
+            format!("'{column}' is empty or a marker of a missing value in {count} of {all} records; they count only in pooled results");
         SingleSite { column: String = "hospital".into(), site: String = "north".into() }
             => "single-site", Caution, Data, "one site",
             format!("--site has no effect: '{site}' is the only site in '{column}', and at least two are needed");
