@@ -53,10 +53,10 @@ def table(data: Any, folder: Path, name: str = "data", *, is_temporary: bool = F
 def _from_arrow(data: Any) -> Any:
     """Converts an Arrow table. By default, one null would turn every 1 of its column or index into 1.0."""
     frame = data.to_pandas(integer_object_nulls=True)
-    for name in frame.index.names:
-        if name in data.column_names and name not in frame.columns:
-            column = data.select([name]).to_pandas(integer_object_nulls=True, ignore_metadata=True)[name]
-            frame.insert(frame.index.names.index(name), name, column.set_axis(frame.index))
+    names = [name for name in frame.index.names if name in data.column_names and name not in frame.columns]
+    for at, name in enumerate(names):
+        column = data.select([name]).to_pandas(integer_object_nulls=True, ignore_metadata=True)[name]
+        frame.insert(at, name, column.array)
     return frame
 
 
@@ -65,8 +65,11 @@ def _index_as_columns(data: Any) -> Any:
     frame = data.reset_index(drop=True)
     names = [name for name in data.index.names if name is not None and name not in data.columns]
     for at, name in enumerate(names):
-        # `reset_index` would infer a type from all cells.
-        frame.insert(at, name, data.index.get_level_values(name))
+        # `reset_index` would infer a type from all cells, and turn integers beside a missing one into floats.
+        index = data.index
+        if index.nlevels > 1 and (level := index.levels[index.names.index(name)]).dtype.kind in "iu":
+            index = index.set_levels(level.astype(object), level=name)
+        frame.insert(at, name, index.get_level_values(name))
     return frame
 
 

@@ -140,6 +140,8 @@ def nanoseconds(session: onnxruntime.InferenceSession, kinds: list[Values], shap
     buffer = kinds[0](shape)
     for _ in range(RUNS):
         for at in RANDOM.permutation(len(kinds)):
+            # Caches and branch history are then those of this kind.
+            session.run(None, {"x": kinds[at](shape)})
             buffer[...] = kinds[at](shape)
             started = time.thread_time_ns()
             session.run(None, {"x": buffer})

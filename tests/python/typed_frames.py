@@ -131,8 +131,8 @@ class TypedFrames(unittest.TestCase):
             columns = {"day": times[:rows], "took": durations[:rows], "tokens": pd.Series(numbers[:rows], dtype=object)}
             columns["utc"] = times[:rows].tz_localize("UTC")
             frame, arrow = pd.DataFrame(columns), pyarrow.table({"group": numbers[:rows], "a": [0.5] * rows})
-            indexed = frame.set_index("tokens")
-            return [frame, frame.astype({"day": "category"}), indexed, arrow, pyarrow.Table.from_pandas(indexed)]
+            indexed = [frame.set_index("tokens"), frame.set_index(["took", "tokens"], append=True)]
+            return [frame, frame.astype({"day": "category"}), *indexed, arrow, pyarrow.Table.from_pandas(indexed[0])]
 
         whole = [Path(exporting.table(own, self.folder)).read_text().splitlines() for own in tables(5)]
         self.assertEqual(whole[0][1], "2000-01-01,-1 days,1,2000-01-01 00:00:00+00:00")

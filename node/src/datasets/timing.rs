@@ -130,7 +130,8 @@ pub fn joining(data: &Declaration, registers: bool) -> Duration {
         _ => (REGISTERING_PASSES, REGISTERING_PASSES),
     };
     // The units of a filtered snapshot say nothing about the size of its file.
-    let rows = match registers && data.compared_rows_max.is_some() {
+    let is_filtered = data.compared_rows_max.is_some() || generations::filtered_for(&data.reading).is_some();
+    let rows = match registers && is_filtered {
         true => data.rows_max,
         false => joined_rows(data, columns),
     };
