@@ -111,7 +111,7 @@ class TypedFrames(unittest.TestCase):
         self.assertEqual(plain.sites, mixed.sites)
         self.assertIn("'NA'", repr(mixed.sites))
         alone = fieldmark.evaluate(FRAME.assign(region="NA"), self.folder / "model", slices={"s": "region == 'NA'"})
-        self.assertIn("'s'", repr(list(alone)))
+        self.assertAlmostEqual(alone[0]["slice:s"], self.accuracy)
 
     def test_one_cell_na_changes_neither_the_file_nor_the_reading_of_other_records(self) -> None:
         frame = FRAME.assign(region=["EU", "AS", "?"] * 100)
