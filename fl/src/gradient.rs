@@ -140,6 +140,25 @@ impl GradientSum {
         }
     }
 
+    /// The report of these persons. Each adds the clipped mean of the vectors that `measure` writes for their records.
+    pub fn report_of<R>(
+        (shape, clip): (Shape, f64),
+        persons: impl IntoIterator<Item = Vec<R>>,
+        measure: impl Fn(R, &mut [f32]),
+    ) -> Vec<i64> {
+        let mut sum = Self::new(shape);
+        for records in persons {
+            let mut mean = Mean::default();
+            for record in records {
+                let mut vector = vec![0.0; shape.len()];
+                measure(record, &mut vector);
+                mean.add(&vector);
+            }
+            sum.add(&mean.finish(), clip);
+        }
+        sum.report()
+    }
+
     /// A finished sum in clip norms, padded with zeros. The caller guarantees that it has at most [`RECORDS_MAX`] parts, each with a
     /// norm of at most 1.
     #[expect(

@@ -12,6 +12,7 @@ use crate::privacy::PrivacyError;
 use crate::training::narrow;
 
 pub mod anchored;
+pub mod embedding;
 mod fit;
 mod kernel;
 pub mod last_layer;
@@ -20,6 +21,7 @@ mod model;
 pub mod plan;
 mod rounds;
 mod scoring;
+pub mod tags;
 
 pub use fit::{Comparison, refit, score};
 pub use rounds::{HeadTraining, Start, noise};

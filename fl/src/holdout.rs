@@ -14,11 +14,12 @@
 
 use fieldmark_protocol::task::SelectionUnits;
 
-use crate::gradient::{GradientSum, Mean, Shape};
+use crate::gradient::{GradientSum, Shape};
 use crate::head::Label;
 use crate::table::VALUE_MAX;
 use crate::training::narrow;
 
+pub mod metric;
 mod reading;
 #[cfg(test)]
 mod tests;
@@ -289,17 +290,9 @@ impl Selector {
     /// The report of held-out persons, each with their records. A record without a valid label or finite outputs is not scored.
     #[must_use]
     pub fn report(&self, shape: Shape, persons: impl IntoIterator<Item = Vec<Outcome>>) -> Vec<i64> {
-        let mut sum = GradientSum::new(shape);
-        for outcomes in persons {
-            let mut mean = Mean::default();
-            for outcome in &outcomes {
-                let mut vector = vec![0.0; shape.len()];
-                self.measure(outcome, &mut vector);
-                mean.add(&vector);
-            }
-            sum.add(&mean.finish(), 1.0);
-        }
-        sum.report()
+        GradientSum::report_of((shape, 1.0), persons, |outcome, vector| {
+            self.measure(&outcome, vector);
+        })
     }
 
     /// What a headline score of 1 stands for, and a change of 1.

@@ -1,7 +1,7 @@
 //! Campaigns that improve a published model: their defaults, their forecast and their verdict.
 
 use fieldmark_protocol::campaign::{Campaign, Improvement};
-use fieldmark_protocol::task::{ConditionFamily, Measure, SelectionUnits, TaskVersion};
+use fieldmark_protocol::task::{ConditionFamily, Measure, SelectionUnits, Task};
 
 use crate::findings::ConditionScore;
 use crate::head::last_layer;
@@ -16,18 +16,22 @@ pub const EPSILON: f64 = 4.0;
 /// The default of [`Setup::learning_rate`].
 pub const LEARNING_RATE: f64 = 0.5;
 
-/// The length of a report to the selection of a campaign with this task version.
+/// The length of a report to the selection of a campaign with this first round.
 #[must_use]
-pub fn selection_length(terms: &Improvement, version: TaskVersion) -> u32 {
-    match version.has_public_selection() {
+pub fn selection_length(terms: &Improvement, round: &Task) -> u32 {
+    match round.version.has_public_selection() {
+        _ if round.statistics.extra.structure().is_some() => holdout::metric::LENGTH,
         true => holdout::current_length(terms.classes.len(), terms.tested().count()),
         false => holdout::length(terms.classes.len()),
     }
 }
 
-/// The units of the selection of a table model or a last layer, from the sums of all training rounds. `None` for other campaigns.
+/// The units of the selection of a table model or a classifier's last layer, from the sums of all training rounds. `None` for other campaigns.
 #[must_use]
 pub fn units(campaign: &Campaign, training: &[Vec<i128>]) -> Option<SelectionUnits> {
+    if campaign.round.statistics.extra.structure().is_some() {
+        return None;
+    }
     if let Some(setup) = last_layer::Setup::of(campaign) {
         let trained = setup.trained_classes(training.first()?);
         return Some(Selector::new(setup.classes, None).with_classes(trained).units());
@@ -47,6 +51,11 @@ pub fn read(campaign: &Campaign, units: Option<SelectionUnits>, sum: &[i128]) ->
     let (task, terms) = (&campaign.round, campaign.method.improvement()?);
     let range = task.statistics.extra.target_range.map(|range| range.ends());
     let variance = campaign.comparison.sigma_squared as f64 * task.committee.len() as f64;
+    let steps = task.round()?.steps;
+    let noise = variance.sqrt() / f64::from(steps);
+    if task.statistics.extra.structure().is_some() {
+        return Some(holdout::metric::read(sum, steps, noise));
+    }
     let mut selector = units
         .into_iter()
         .fold(Selector::new(terms.classes.len(), range), Selector::with_units);
@@ -54,8 +63,7 @@ pub fn read(campaign: &Campaign, units: Option<SelectionUnits>, sum: &[i128]) ->
     selector.findings = terms.tested().count();
     selector.accepts_accuracy_gain = terms.accepts_accuracy_gain;
     selector.prefers_whole = campaign.method.last_layer().is_some();
-    let steps = task.round()?.steps;
-    Some(selector.read(sum, steps, variance.sqrt() / f64::from(steps)))
+    Some(selector.read(sum, steps, noise))
 }
 
 /// The variance of the noise in a selection, in squared clip norms. `None` if ε or δ is out of range.

@@ -70,6 +70,7 @@ pub use runnable::kind_of;
 pub(crate) use runnable::{check_outputs, runnable};
 pub(crate) use served::{LogSample, log_problems, replayable};
 pub use shares::draft_shares;
+pub(crate) use structured::Bounds;
 pub use tables::{TableTimes, time_table_round};
 pub(crate) use trial::{Records, run_time};
 pub use trusted::Trusted;
@@ -98,7 +99,8 @@ impl Step {
             CampaignKind::Head
             | CampaignKind::HeadImprovement
             | CampaignKind::Correction
-            | CampaignKind::LastLayer => {
+            | CampaignKind::LastLayer
+            | CampaignKind::Embedding => {
                 let step = cached::Step::new(node, (batch, task), view.campaign, dataset);
                 Self::Cached(Box::new(Box::pin(step).await?))
             }

@@ -22,7 +22,7 @@ mod method;
 
 pub use head::{HeadPlan, RoundPlan};
 pub use improvement::{FINDINGS_MAX, Improvement, ParentFinding, TESTED_FINDINGS_MAX};
-pub use last_layer::{DIRECTIONS_MAX, LAYER_WIDTH_MAX, LastLayer, PUBLIC_ROWS_MAX};
+pub use last_layer::{DIRECTIONS_MAX, EMBEDDING_WIDTH_MAX, LAYER_WIDTH_MAX, LastLayer, PUBLIC_ROWS_MAX};
 pub use method::{CampaignKind, Method};
 
 /// Most parameters that are trained, by name.
@@ -314,6 +314,10 @@ impl Campaign {
         }
         if let Some(layer) = self.method.last_layer() {
             layer.check(self)?;
+        } else if self.round.statistics.extra.structure().is_some() {
+            return Err(CampaignError::Missing(
+                "last layer, which structured predictions need",
+            ));
         }
         if self.round.statistics.extra.plans_by_size && !self.kind().has_backbone() {
             return Err(CampaignError::Missing("backbone, which `plans_by_size` needs"));

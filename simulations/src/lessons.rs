@@ -138,7 +138,7 @@ fn weights_hash(lesson: &Lesson) -> ContentHash {
             let linear = head_training(lesson, *start).result();
             [linear.weights(), linear.bias()].concat()
         }
-        Trainer::Part | Trainer::LastLayer(..) => training(lesson).result(),
+        Trainer::Part | Trainer::LastLayer(..) | Trainer::Embedding(..) => training(lesson).result(),
     };
     let bytes: Vec<u8> = weights.iter().flat_map(|weight| weight.to_le_bytes()).collect();
     ContentHash::of(&bytes)

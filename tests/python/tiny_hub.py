@@ -7,7 +7,7 @@ from pathlib import Path
 
 import torch
 import transformers as tf
-from safetensors.torch import save_file
+from safetensors.torch import load_file, save_file
 
 WORDS = "the a film is was good bad not and of in ada berlin query".split()
 LETTERS = string.ascii_lowercase + string.digits
@@ -163,8 +163,46 @@ def ctc(folder):
     return "automatic-speech-recognition"
 
 
+def change_weights(folder, change):
+    save_file(change(load_file(folder / "model.safetensors")), folder / "model.safetensors", {"format": "pt"})
+
+
+def hostile(weights):
+    """Its hidden states are huge, and NaN if the text has a question mark."""
+    for name, tensor in weights.items():
+        if name.endswith("word_embeddings.weight"):
+            tensor[list(dict.fromkeys(VOCABULARY)).index("?")] = torch.nan
+        elif name.endswith("layer.0.output.LayerNorm.weight"):
+            tensor *= 1e12
+    return weights
+
+
+def hostile_ner(folder):
+    task = ner(folder)
+    change_weights(folder, hostile)
+    return task
+
+
+def hostile_encoder(folder):
+    bert(tf.BertModel, folder)
+    change_weights(folder, hostile)
+    return "feature-extraction"
+
+
+def logit(folder):
+    """A classifier with one logit, stored in BF16."""
+    reranker(folder)
+    change_weights(folder, lambda weights: {name: tensor.bfloat16() for name, tensor in weights.items()})
+    return "text-classification"
+
+
+def topics(folder):
+    bert(tf.BertForSequenceClassification, folder, problem_type="multi_label_classification", **labelled("film", "berlin"))
+    return "text-classification"
+
+
 MODELS = {make.__name__: make for make in [text, pairs, sentences, image, timm, ner, detection, speech]}
-MODELS |= {make.__name__: make for make in [reranker, encoder, bart, dino, ctc]}
+MODELS |= {make.__name__: make for make in [reranker, encoder, bart, dino, ctc, hostile_ner, hostile_encoder, logit, topics]}
 
 
 def main(out, names=()):

@@ -103,6 +103,12 @@ impl Consortium {
         ))
     }
 
+    /// The names of its companies.
+    #[must_use]
+    pub const fn companies(&self) -> &'static [&'static str] {
+        self.companies
+    }
+
     /// A file in the working directory of the commands.
     #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {

@@ -45,8 +45,9 @@ pub(super) fn upgrades(held: &Held) -> String {
             || " ".to_owned(),
             |command| format!(" Compare both on your labelled requests first:\n  {command}\n"),
         );
+        let vectors = String::from_iter(upgrade.vectors.iter().map(|notice| format!(" {notice}")));
         Some(format!(
-            "\n\n{}@{} {what} than {}.{compare}A server changes when you send it SIGHUP after one of these, unless it was started with NAME@VERSION:\n  upgrade    {}\n  roll back  {}",
+            "\n\n{}@{} {what} than {}.{vectors}{compare}A server changes when you send it SIGHUP after one of these, unless it was started with NAME@VERSION:\n  upgrade    {}\n  roll back  {}",
             release.name, upgrade.version, release.version, upgrade.command, upgrade.rollback
         ))
     };

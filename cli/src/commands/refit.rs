@@ -1,4 +1,4 @@
-//! `refit`: adapts a table model or a classifier to the user's records. `campaign refit` and a campaign's dry run use it too.
+//! `refit`: adapts a model to the user's records. `campaign refit` and a campaign's dry run use it too.
 
 pub(super) mod scores;
 
@@ -248,10 +248,11 @@ pub(super) fn next_step(directory: &Path, is_recommended: bool) -> String {
     )
 }
 
-/// The command that refits a model on the data of an evaluation; `None` unless that was of classifiers or regressors.
+/// The command that refits a model on the data of an evaluation; `None` unless that was of a kind that can be refitted.
 pub(super) fn hint(found: &Evaluated, model: &str, dataset: &str, reading: &Reading) -> Option<String> {
     let mut metrics = found.models.iter().flat_map(|model| model.metrics.keys());
-    let applies = found.task.is_none() && metrics.any(|name| name == "log-loss" || name == "rmse");
+    let applies = found.task.is_none()
+        && metrics.any(|name| ["log-loss", "rmse", "ndcg-10", "entity-f1"].contains(&name.as_str()));
     if !applies || model.contains("-refitted") {
         return None;
     }

@@ -16,6 +16,8 @@ pub mod table;
 mod tests;
 mod trees;
 
+use std::collections::BTreeMap;
+
 pub use trees::{Node, Test, Tree};
 
 /// The ground truth of a row.
@@ -23,6 +25,8 @@ pub use trees::{Node, Test, Tree};
 pub enum Truth {
     /// The indices of the classes that are correct. A label map can give one label several.
     Classes(Vec<usize>),
+    /// The tag of a word, with its weight in the loss.
+    Tag(usize, f32),
     /// A finite number in the target's unit.
     Value(f64),
 }
@@ -57,3 +61,11 @@ impl<M> Refitted<M> {
 
 /// With this threshold, few refits of a model that already suits the rows count as better.
 const EVIDENCE_MIN: f64 = 1.75;
+/// A refit on this many rows needs one more standard error of gain, and one on twice as many half of one. Few rows often lack the
+/// rare large losses of an overconfident fit, and a needless refit on them is much worse than its parent.
+const FEW_ROWS: f64 = 100.0;
+
+/// The z statistic of the units' gains, less the allowance for few `rows`.
+pub(super) fn evidence(gains: BTreeMap<u64, f64>, rows: usize) -> f64 {
+    super::fit::evidence(&Vec::from_iter(gains.into_values())) - FEW_ROWS / rows as f64
+}

@@ -8,6 +8,7 @@
 //!
 //! This is linear in x, so it folds into the layer. Round 1 releases the [`statistics`] that give the centre, the radius, the slope and
 //! the classes to train. Later rounds release gradients of B and c. Everyone adds the same gradient of the basis's [`public_rows`].
+//! A token classifier's record has one row for each of its [`words`].
 //!
 //! **Sensitivity.** In every round a record yields one vector, from that record and public values alone. It enters the report through
 //! [`GradientSum::add`], which clips it last, so the bound holds whatever the model and the basis are.
@@ -18,6 +19,7 @@ mod public_rows;
 mod statistics;
 #[cfg(test)]
 mod tests;
+pub mod words;
 
 use std::sync::Arc;
 
@@ -31,7 +33,7 @@ use statistics::Statistics;
 use super::kernel::{flush, is_usable};
 use super::model::{BIAS_INPUT, LOGIT_RANGE};
 use super::{HeadError, Label, Linear, finite};
-use crate::gradient::{GradientSum, LENGTH_MAX, Mean, Shape};
+use crate::gradient::{GradientSum, LENGTH_MAX, Shape};
 use crate::holdout::{Outcome, Selector, Temperatures};
 use crate::training::Recipe;
 
@@ -55,6 +57,8 @@ pub struct Setup {
     pub steps: u32,
     /// The standard deviation of the committee's noise in round 1, in clip norms.
     pub noise: f64,
+    /// Whether a record has a row for each word.
+    pub has_words: bool,
 }
 
 impl Setup {
@@ -69,7 +73,9 @@ impl Setup {
             public_rows: campaign.method.last_layer()?.public_rows as usize,
             steps: round.steps,
             noise: variance.sqrt() / f64::from(round.steps.max(1)),
+            has_words: task.statistics.extra.structure().is_some(),
         };
+        let length = if setup.has_words { words::length } else { length };
         (round.length == length(setup.classes, setup.directions)).then_some(setup)
     }
 
@@ -146,17 +152,9 @@ impl<'a> LayerTraining<'a> {
     /// The report of the next round. Each person adds the clipped mean over their records.
     #[must_use]
     pub fn report<'r>(&self, shape: Shape, persons: impl IntoIterator<Item = Vec<Row<'r>>>) -> Vec<i64> {
-        let mut sum = GradientSum::new(shape);
-        for rows in persons {
-            let mut mean = Mean::default();
-            for row in rows {
-                let mut vector = vec![0.0; shape.len()];
-                self.measure(row, &mut vector);
-                mean.add(&vector);
-            }
-            sum.add(&mean.finish(), self.clip);
-        }
-        sum.report()
+        GradientSum::report_of((shape, self.clip), persons, |row, vector| {
+            self.measure(row, vector)
+        })
     }
 
     fn measure(&self, row: Row<'_>, vector: &mut [f32]) {
@@ -167,11 +165,11 @@ impl<'a> LayerTraining<'a> {
             _ if class >= self.setup.classes => {}
             Some(descent) => {
                 let target = |own| f32::from(own == class);
-                descent.gradient(&logits, &self.features(descent, &input), target, vector);
+                descent.gradient(&logits, &self.features(descent, &input), (target, 1.0), vector);
             }
             None => {
                 let coordinates = self.basis.coordinates(&input, self.setup.directions);
-                statistics::measure(&coordinates, &logits, class, vector);
+                statistics::measure(&self.setup, &[(&coordinates, &logits, class)], vector);
             }
         }
     }

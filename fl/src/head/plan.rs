@@ -21,7 +21,7 @@ mod stage;
 mod stand_in;
 
 pub use campaign::rehearse;
-pub use defaults::{improving, improving_last_layer};
+pub use defaults::{improving, improving_embedding, improving_last_layer, improving_tagger};
 pub use forecast::beats;
 pub(super) use projection::leading;
 pub use split::split_unevenly;

@@ -73,7 +73,7 @@ pub struct Compared {
 
 impl Compared {
     /// From the parent's mean score, the candidate's and the change, as fractions of `unit`.
-    fn new([parent, corrected, change]: [Estimate; 3], unit: f64, records: f64) -> Self {
+    pub(super) fn new([parent, corrected, change]: [Estimate; 3], unit: f64, records: f64) -> Self {
         Self {
             parent: Bounded::new(parent, unit, [0.0, 1.0]),
             corrected: Bounded::new(corrected, unit, [0.0, 1.0]),
@@ -98,7 +98,7 @@ pub struct Selection {
     pub is_class_weighted: bool,
     /// The mean clipped change in log-loss or squared error. Negative is better.
     pub loss_change: Option<Bounded>,
-    /// Accuracy, or the mean absolute error in the target's unit.
+    /// Accuracy, nDCG@10, F1, or the mean absolute error in the target's unit.
     pub headline: Option<Compared>,
     /// The recall of each class.
     pub recalls: Vec<Option<Compared>>,
@@ -138,16 +138,16 @@ impl Selection {
 }
 
 /// The standard deviations of a significant change, with a Bonferroni correction.
-fn threshold() -> f64 {
+pub(super) fn threshold() -> f64 {
     upper_quantile(FALSE_GAIN_RATE / FRACTIONS.len() as f64)
 }
 
-fn bound(estimate: Estimate, deviations: f64) -> f64 {
+pub(super) fn bound(estimate: Estimate, deviations: f64) -> f64 {
     estimate.value + deviations * estimate.variance.sqrt()
 }
 
 /// An entry of the sum, in records that each added this weight.
-fn weighted(sums: &[f64], noise: f64, at: usize, weight: f64) -> Estimate {
+pub(super) fn weighted(sums: &[f64], noise: f64, at: usize, weight: f64) -> Estimate {
     Estimate {
         value: sums.get(at).map_or(0.0, |sum| sum / weight),
         variance: noise * noise / (weight * weight),

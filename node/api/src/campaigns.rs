@@ -228,6 +228,7 @@ impl CampaignSummary {
     pub fn method(&self) -> CampaignKind {
         match (self.kind.as_str(), self.head, self.improvement) {
             ("last-layer", ..) => CampaignKind::LastLayer,
+            ("embedding", ..) => CampaignKind::Embedding,
             (_, true, true) => CampaignKind::HeadImprovement,
             (_, true, false) => CampaignKind::Head,
             (_, false, true) => CampaignKind::Correction,
@@ -270,7 +271,8 @@ impl CampaignSummary {
             | CampaignKind::Additive
             | CampaignKind::HeadImprovement
             | CampaignKind::Correction
-            | CampaignKind::LastLayer => true,
+            | CampaignKind::LastLayer
+            | CampaignKind::Embedding => true,
             CampaignKind::Part | CampaignKind::Statistics => false,
         }
     }
@@ -403,6 +405,8 @@ pub enum StepKind {
     Histograms,
     /// The mean and the norms of a last layer's inputs, the class counts, and the loss at several temperatures.
     Statistics,
+    /// The sum of embeddings, or a part of the covariance of queries minus their passages.
+    Moments,
     /// The sum of clipped gradients.
     #[default]
     Gradients,
@@ -421,6 +425,7 @@ impl StepKind {
             Self::Sums => "class sums",
             Self::Histograms => "histograms",
             Self::Statistics => "statistics",
+            Self::Moments => "moments",
             Self::Gradients => "gradients",
             Self::Comparison => "scores",
             Self::Selection => "selection",

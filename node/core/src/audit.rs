@@ -10,7 +10,7 @@ use fieldmark_ledger::{campaigns, catalogue, tasks};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::CampaignKind;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
-use fieldmark_protocol::task::{Task, TaskKind};
+use fieldmark_protocol::task::{Structure, Task, TaskKind};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, Record, RecordId, wire};
 
@@ -164,7 +164,12 @@ fn origin(contribution: &Contribution, task: Option<&Task>) -> Cause {
 /// What the report to a round of a campaign holds.
 fn round_content(store: &dyn Read, task: &Task) -> Result<&'static str, StoreError> {
     let is_first = task.round().is_some_and(|round| round.number == 0);
-    let view = match task.campaign_id().filter(|_| is_first) {
+    let is_search = task
+        .statistics
+        .extra
+        .structure()
+        .is_some_and(Structure::searches_corpus);
+    let view = match task.campaign_id().filter(|_| is_first || is_search) {
         Some(id) => readable(campaigns::campaign(store, &id))?,
         None => None,
     };
@@ -174,6 +179,7 @@ fn round_content(store: &dyn Read, task: &Task) -> Result<&'static str, StoreErr
         }
         Some(CampaignKind::Head | CampaignKind::HeadImprovement) => "sums of features",
         Some(CampaignKind::LastLayer) => "statistics of the features, the classes and the losses",
+        Some(CampaignKind::Embedding) => "sums of embeddings or of their products",
         Some(CampaignKind::Part) | None => "gradient",
     })
 }
@@ -198,9 +204,10 @@ fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, St
         .flat_map(|task| &task.committee)
         .map(|seat| seat.identity);
     let scope = match task.and_then(|task| task.statistics.extra.structure()) {
-        Some(structure) if structure.public_corpus => {
+        Some(structure) if structure.needs_corpus() => {
             "; its corpus is declared public, so only queries and judgements are protected"
         }
+        Some(structure) if structure.public_corpus => "; a corpus that is declared public is not protected",
         _ => "",
     };
     let entry = Entry::new(action, format!("encrypted {content} for {name}{scope}"));

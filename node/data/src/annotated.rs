@@ -28,7 +28,7 @@ mod rows;
 mod speech;
 
 use input::Origin;
-pub use retrieval::{CANDIDATES_MAX, Corpus, Passage, Passages};
+pub use retrieval::{CANDIDATES_MAX, Corpus, Passage, Passages, has_query_columns};
 pub(crate) use rows::{AnnotatedRows, column_names};
 
 /// In the order in which layouts are tried.

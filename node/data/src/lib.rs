@@ -102,6 +102,7 @@ mod workbook;
 pub use annotated::label_studio::applies as is_label_studio;
 pub use annotated::{
     CANDIDATES_MAX, Corpus, Passage, Passages, annotation, detect_kind, has_encoded_audio, has_layout,
+    has_query_columns,
 };
 pub use annotations::{Audio, Entities, Entity, Object, Query, Relevance};
 pub use audio::isolated::{audio_time, serve_audio};

@@ -74,7 +74,7 @@ fn purpose(campaign: &CampaignSummary, improves: &str) -> Html {
         @match campaign.method() {
             CampaignKind::Statistics => { "Joint statistics of a table" },
             CampaignKind::Additive => { "Additive model of a table" },
-            CampaignKind::Part | CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Correction | CampaignKind::LastLayer => {
+            CampaignKind::Part | CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::Correction | CampaignKind::LastLayer | CampaignKind::Embedding => {
                 (improves) (release(campaign.base.as_ref()))
             },
         }
@@ -448,6 +448,7 @@ fn people(campaign: &CampaignSummary, identities: &Identities) -> Html {
         @if !campaign.runs_model() { p.note { "Participants run only Fieldmark's own code on their records." } }
         @else if campaign.is_table() { p.note { "Participants run the base model on their records once, and train a correction of its output." } }
         @else if campaign.method() == CampaignKind::LastLayer { p.note { "Participants run the base model on their records once, and train its last layer." } }
+        @else if campaign.method() == CampaignKind::Embedding { p.note { "Participants embed their queries and passages once, and train one matrix." } }
         @else {
             p.note {
                 "The campaign trains "

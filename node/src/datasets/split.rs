@@ -43,8 +43,11 @@ pub(crate) fn is_held_out(source: &Source, columns: &[String]) -> bool {
         Some(View::Text(text)) => {
             hasher.update(text.as_bytes());
         }
+        Some(View::Query(query)) => {
+            hasher.update(query.text.trim().as_bytes());
+        }
         // No campaign trains on these.
-        Some(View::Query(_) | View::Audio(_)) | None => {}
+        Some(View::Audio(_)) | None => {}
     }
     is_chosen(&hasher)
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_fl::table::Setup;
 use fieldmark_node_core::io::Declaration;
 use fieldmark_node_core::privacy::generations;
@@ -109,6 +110,22 @@ pub(crate) fn check(data: &Declaration) -> Duration {
         _ => row_nanos(data).map_or(2_000, |row| row / 10),
     };
     Duration::from_millis(20) + Duration::from_nanos(data.rows_max.saturating_mul(row))
+}
+
+/// Whether only reading a dataset can verify it. Annotations can name files outside its path, but a directory of queries names none.
+pub(crate) fn is_read_again(data: &Declaration) -> bool {
+    let is_closed = DataKind::named(&data.kind) == Some(DataKind::Queries) && Path::new(&data.path).is_dir();
+    !data.has_snapshot && !is_closed && STRUCTURED.iter().any(|info| info.name == data.target)
+}
+
+/// The [`check`] before a step, with that reading.
+pub(crate) fn verifying(data: &Declaration) -> Duration {
+    match DataKind::named(&data.kind) {
+        Some(DataKind::Texts | DataKind::Queries) if is_read_again(data) => {
+            check(data) + joining(data, false)
+        }
+        _ => check(data),
+    }
 }
 
 /// All that a join reads between the last event that others can see and its consent. Images and recordings are decoded before the first.

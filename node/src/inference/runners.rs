@@ -201,6 +201,13 @@ impl Runners {
         load(self.builder.answered_by(spec, &self.release(id)?)).await
     }
 
+    /// The same for the features of a structured kind.
+    pub(crate) async fn for_features(&self, id: RecordId) -> Result<Model, CommandError> {
+        let mut spec = Box::pin(self.spec(id)).await?;
+        fieldmark_package::last_layer::expose_words(&mut spec, &*self.signature(id)?);
+        load(self.builder.answered_by(spec, &self.release(id)?)).await
+    }
+
     /// The same on a GPU, where there is one and the release's limits name no other device.
     pub(crate) async fn on_gpu(&self, id: RecordId) -> Result<Model, CommandError> {
         let mut builder = self.builder.clone();
@@ -233,10 +240,10 @@ impl Runners {
             .await
     }
 
-    /// As [`Self::private`], timed on this request, and on shorter texts if the task plans by size.
+    /// As [`Self::private`], timed on this request, and on shorter texts if the task plans by size. A campaign reads its features.
     pub(crate) async fn private_on(
         &self,
-        id: RecordId,
+        (id, gives_features): (RecordId, bool),
         request: Vec<Tensor>,
         largest: &Largest,
         room: Duration,
@@ -244,6 +251,9 @@ impl Runners {
         let (release, mut spec) = (self.release(id)?, Box::pin(self.spec(id)).await?);
         spec.is_sample_longest = true;
         let signature = self.signature(id)?;
+        if gives_features {
+            fieldmark_package::last_layer::expose_words(&mut spec, &signature);
+        }
         let (parameters, record): (Vec<_>, Vec<_>) = request
             .iter()
             .cloned()

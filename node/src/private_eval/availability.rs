@@ -40,7 +40,7 @@ pub(crate) async fn check(node: &NodeHandle, dataset: &Pinned) -> Result<(), Com
     if data.path.is_empty() {
         return Ok(());
     }
-    let (started, planned) = (Instant::now(), timing::check(&data.declaration()));
+    let (started, planned) = (Instant::now(), timing::verifying(&data.declaration()));
     let node = node.clone();
     let verified = blocking(move || verify(&node, &data, false)).await;
     timing::pad(started, planned).await;
@@ -76,8 +76,7 @@ fn verify(node: &NodeHandle, data: &Dataset, reads_all: bool) -> Result<bool, Co
     let current = (data.version.clone(), fingerprint::of(&data.path).to_string());
     let is_known = current.1 == data.fingerprint || lock(&verified.0).get(&data.path) == Some(&current);
     let dataset = registered(node.home.path(), data)?;
-    // Annotations can name files outside the dataset's path.
-    if !is_known || reads_all || dataset.options.target.kind().is_some() {
+    if !is_known || reads_all || timing::is_read_again(&data.declaration()) {
         let file = dataset.open(|options| DatasetFile::open_undecoded(data.path.as_ref(), options))?;
         // Other readers expect a summary of the decoded content.
         if !matches!(file.summary().kind, DataKind::Pictures | DataKind::Audio) {

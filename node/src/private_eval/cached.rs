@@ -1,4 +1,4 @@
-//! The ports of a campaign that runs its base release once: a head, a last layer, or the correction of a table model. Its steps are computed from
+//! The ports of a campaign that runs its base release once: a head, a last layer, a matrix, or the correction of a table model. Its steps are computed from
 //! the cached outputs, without model code.
 //!
 //! In isolated mode, the first step that finds no cache computes the features, after its charge and within its planned time. In
@@ -22,19 +22,21 @@ use fieldmark_node_core::io::{CommandError, Dataset, WorkPlan, Workload};
 use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_core::series::contributor::{self, Sample};
+use fieldmark_node_data::Corpus;
 use fieldmark_prediction::{ClassGroups, Decoder, LabelRules};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::task::Task;
+use tokio::time::Instant;
 
 use super::comparison::{self, Comparison};
 use super::declared::Declared;
 use super::plan::Prepared;
-use super::trial::{Tried, prepare as prepare_model, prepare_backbone};
-use super::{blocking, invalid, joined, pace, storage};
-use crate::datasets::sample;
+use super::trial::{Tried, prepare as prepare_model, prepare_backbone, prepare_trained};
+use super::{blocking, invalid, joined, pace, storage, structured};
+use crate::datasets::{sample, timing};
 use crate::services::handle::NodeHandle;
 use crate::services::persons;
 use crate::support::lock;
@@ -61,13 +63,14 @@ impl Step {
         dataset: &Pinned,
     ) -> Result<Self, CommandError> {
         let name = campaign.name().to_owned();
-        let base = base_of(node, batch, campaign).await?;
+        let data = joined(node, dataset)?;
+        let base = base_of(node, (batch, &data), campaign).await?;
         let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
         Ok(Self {
             batch,
             task,
             name,
-            data: joined(node, dataset)?,
+            data,
             mode: contribution.map_or(Mode::Isolated, |contribution| contribution.mode),
             base,
         })
@@ -76,6 +79,15 @@ impl Step {
     /// The `Trial` port.
     pub(super) async fn trial(&self, node: &NodeHandle) -> Result<WorkPlan, CommandError> {
         let each = u64::from(pace::records_each(&self.base, &self.data.declaration()));
+        let has_cache = self.has_cache(node).await?;
+        if !has_cache
+            || self
+                .task
+                .round()
+                .is_some_and(|round| round.is_selection || round.number == 0)
+        {
+            Box::pin(self.embed_corpus(node)).await?;
+        }
         let from_cache = match self.task.round() {
             Some(round) if round.is_selection => {
                 pace::selection(&self.base, round.number).saturating_mul(each)
@@ -86,7 +98,7 @@ impl Step {
                 pace::head_comparison(&self.base, self.task.statistics.records_max).saturating_mul(each)
             }
         };
-        if self.has_cache(node).await? {
+        if has_cache {
             return Ok(from_cache.into());
         }
         let mut prepared = self.prepare(node).await?;
@@ -121,6 +133,9 @@ impl Step {
             Decoder::Class(classifier) => classifier.threshold,
             _ => None,
         };
+        if lesson.is_selection {
+            Box::pin(self.embed_corpus(node)).await?;
+        }
         let (records, workload) = self.records(node).await?;
         let (base, lesson) = (Arc::clone(&self.base), lesson.clone());
         let cache = self.cache(node)?;
@@ -185,6 +200,38 @@ impl Step {
         .await
     }
 
+    /// Embeds the dataset's public corpus, if it has one, unless the trial has. A corpus that the selection could not search in time is refused.
+    async fn embed_corpus(&self, node: &NodeHandle) -> Result<(), CommandError> {
+        let Some((search, id)) = self
+            .base
+            .lacks_corpus()
+            .zip(self.base.statistics.releases.first())
+        else {
+            return Ok(());
+        };
+        let (data, home) = (self.data.clone(), Arc::clone(&node.home));
+        let (corpus, cache) = blocking(move || {
+            let corpus =
+                Corpus::open(data.path.as_ref(), &crate::datasets::reading(&data)).map_err(invalid)?;
+            Ok((
+                corpus,
+                features::corpus_directory(home.path(), &data).map_err(storage)?,
+            ))
+        })
+        .await?;
+        let each = u64::from(pace::records_each(&self.base, &self.data.declaration()));
+        if pace::search_selection(&self.base, search, corpus.count).saturating_mul(each) > search.round_ms {
+            return Err(invalid(format!(
+                "the selection could not search the {} passages of dataset '{}' within a round; register a part of the corpus, or \
+                 queries with their own passages",
+                corpus.count, self.data.name
+            )));
+        }
+        search
+            .embed(&Box::pin(structured::fresh(node, *id)).await?, &corpus, &cache)
+            .await
+    }
+
     /// The cache of all records, or of those that the campaign draws.
     fn cache(&self, node: &NodeHandle) -> Result<Cache, CommandError> {
         let whole = Cache::new(node.home.path(), &self.base, &self.data, self.mode);
@@ -198,7 +245,13 @@ impl Step {
     /// Whether the step can be planned without computing features. An outdated or damaged cache is removed.
     async fn has_cache(&self, node: &NodeHandle) -> Result<bool, CommandError> {
         let (cache, data, node) = (self.cache(node)?, self.data.clone(), node.clone());
-        blocking(move || {
+        let records = u64::from(self.base.statistics.records_max)
+            * u64::from(self.base.records_each(&data.declaration()));
+        let (started, planned) = (
+            Instant::now(),
+            pace::cache_check(cache.bytes(records.min(data.declaration().rows_max))),
+        );
+        let counts = blocking(move || {
             // The trial is not padded, so checking or removing such a cache here would show that it exists.
             if !was_reported(&node, cache.claimed_step())? {
                 return Ok(false);
@@ -209,7 +262,12 @@ impl Step {
             }
             Ok(counts)
         })
-        .await
+        .await?;
+        // The time for checking it grows with the records.
+        if counts {
+            timing::pad(started, planned).await;
+        }
+        Ok(counts)
     }
 
     /// Loads and times the backbone or the table model, for all records that a company may have.
@@ -234,9 +292,10 @@ impl Step {
         *most = most.saturating_mul(pace::records_each(&self.base, &self.data.declaration()));
         let declared = Declared::of(&self.data);
         // Without its type erased, the future nests deeper than the compiler's recursion limit.
-        let prepared: futures::future::BoxFuture<'_, _> = match self.base.has_backbone() {
-            true => Box::pin(prepare_backbone(node, &task, &declared)),
-            false => Box::pin(prepare_model(node, &task, Some(&declared))),
+        let prepared: futures::future::BoxFuture<'_, _> = match self.base.structured() {
+            Some(trained) => Box::pin(prepare_trained(node, &task, &declared, trained)),
+            None if self.base.has_backbone() => Box::pin(prepare_backbone(node, &task, &declared)),
+            None => Box::pin(prepare_model(node, &task, Some(&declared))),
         };
         prepared.await
     }
@@ -260,6 +319,7 @@ impl Step {
 
     /// Computes and caches the features in isolated mode.
     async fn compute(&self, node: &NodeHandle, prepared: &Prepared) -> Result<Vec<Record>, CommandError> {
+        Box::pin(self.embed_corpus(node)).await?;
         let (data, batch, cache) = (self.data.clone(), self.batch, self.cache(node)?);
         let stamp = blocking(move || Ok(Stamp::new(&data, Some(batch)))).await?;
         let (file, each) = (
@@ -289,12 +349,21 @@ impl Step {
 #[derive(Debug, Clone, Default)]
 struct TriedLayer(Arc<Mutex<Option<BaseOfStep>>>);
 
-type BaseOfStep = (BatchId, Arc<Base>);
+/// With the step, and the version and options of its dataset.
+type BaseOfStep = ((BatchId, [String; 2]), Arc<Base>);
 
 /// The base of a step. An author decides how long its graph takes to read, so a last layer is read only in the trial, before the charge.
-async fn base_of(node: &NodeHandle, batch: BatchId, campaign: Campaign) -> Result<Arc<Base>, CommandError> {
+async fn base_of(
+    node: &NodeHandle,
+    (batch, data): (BatchId, &Dataset),
+    campaign: Campaign,
+) -> Result<Arc<Base>, CommandError> {
+    let (key, data) = (
+        (batch, [data.version.clone(), data.reading.clone()]),
+        data.clone(),
+    );
     let tried = lock(&node.state::<TriedLayer>().0).clone();
-    if let Some((_, base)) = tried.filter(|(own, _)| *own == batch) {
+    if let Some((_, base)) = tried.filter(|(own, _)| *own == key) {
         return Ok(base);
     }
     let id = campaign
@@ -303,12 +372,11 @@ async fn base_of(node: &NodeHandle, batch: BatchId, campaign: Campaign) -> Resul
     let (release, handle) = (node.runners.release(id)?, node.clone());
     let is_layer = campaign.method.last_layer().is_some();
     let read = move || {
-        Base::of(&campaign, &release, &|path| {
-            handle.runners.file_of(&release, path)
-        })
+        let file = |path: &str| handle.runners.file_of(&release, path);
+        Base::of(&campaign, &release, &file, (&handle.store, &data))
     };
     let base = Arc::new(blocking(read).await?);
-    *lock(&node.state::<TriedLayer>().0) = is_layer.then(|| (batch, Arc::clone(&base)));
+    *lock(&node.state::<TriedLayer>().0) = is_layer.then(|| (key, Arc::clone(&base)));
     Ok(base)
 }
 

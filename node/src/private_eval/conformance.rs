@@ -270,6 +270,19 @@ impl Findings {
                 "the task scores {scored}, and the data annotates {}; predictions of the other types count as false positives, and \
                  --label-map VALUE=TYPE renames a type", listed(annotated)));
         }
+        let unscored = annotated.iter().filter(|own| {
+            !signed
+                .iter()
+                .any(|name| own.to_uppercase() == name.to_uppercase())
+        });
+        let unscored = Vec::from_iter(unscored.filter(|_| task.training.is_some()));
+        self.warnings.extend((!unscored.is_empty()).then(|| {
+            format!(
+                "the campaign neither trains nor scores the entities of {}; map each to one of {} with --label-map VALUE=TYPE",
+                listed(unscored),
+                listed(signed)
+            )
+        }));
         let mut oversized = 0_u64;
         for source in file.records_with(&[0; 32])? {
             oversized += u64::from(!bounds.admits(&source?));

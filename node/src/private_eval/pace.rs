@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use fieldmark_fl::head::last_layer;
+use fieldmark_fl::head::last_layer::words::{self, WORDS_MAX};
+use fieldmark_fl::head::{embedding, last_layer};
 use fieldmark_fl::holdout::FRACTIONS;
 use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_fl::schema::{ENTRIES_MAX, Schema};
@@ -16,6 +17,7 @@ use fieldmark_protocol::task::{Statistics, Task, TaskKind};
 
 use super::plan::{Prepared, input_numbers};
 use crate::datasets::{held_out, timing};
+use crate::training::features::structured::{Search, Structured, Tagger};
 use crate::training::features::{Base, Trainable};
 
 /// Reading and preprocessing one view of an array of images, which all have the size in its header.
@@ -33,6 +35,11 @@ mod nanos {
     pub(super) const GRADIENT: u64 = 60;
     /// For each parameter and view: its part of a projection or a prediction.
     pub(super) const PRODUCT: u64 = 10;
+    /// The same in the long loops of a matrix product, which are optimised in every build.
+    pub(super) const MATRIX: u64 = 1;
+    /// For each cached number of a query or a word, and for each byte of a cache that is checked.
+    pub(super) const CACHED: u64 = 100;
+    pub(super) const CHECKED_BYTE: u64 = 4;
     /// For each number that is read from or written to a file or a tensor.
     pub(super) const NUMBER: u64 = 300;
     /// For each view, whatever its size.
@@ -221,6 +228,9 @@ pub(super) fn head_round(base: &Base, released: u32) -> u64 {
         let rows = u64::from(setup.records_max).saturating_mul(table_row(setup));
         return from_cache(base, rows.saturating_add(table_start(setup)));
     }
+    if let Some(trained) = base.structured() {
+        return structured_round(base, trained, released);
+    }
     if let Trainable::LastLayer(setup, _) = &base.trainable {
         return layer_round(base, setup, released);
     }
@@ -245,11 +255,56 @@ fn layer_round(base: &Base, setup: &last_layer::Setup, released: u32) -> u64 {
     from_cache(base, records.saturating_add(start).saturating_add(replayed))
 }
 
+/// The same for queries or annotated texts, all of which may have the largest size.
+fn structured_round(base: &Base, trained: &Structured, released: u32) -> u64 {
+    let (length, record) = match trained {
+        Structured::Tagger(Tagger { setup, .. }) => {
+            let length = u64::from(words::length(setup.classes, setup.directions));
+            (
+                length,
+                WORDS_MAX as u64 * (length * nanos::PRODUCT + setup.classes as u64 * nanos::LOGIT),
+            )
+        }
+        Structured::Search(Search { setup, .. }) => (
+            embedding::length(setup.width, setup.directions).into(),
+            (setup.width * setup.directions) as u64 * nanos::MATRIX,
+        ),
+    };
+    let record = record + length * nanos::GRADIENT + nanos::VIEW + base.dimension() as u64 * nanos::CACHED;
+    let start = length * (nanos::SHARE + u64::from(released) * nanos::CELL);
+    planned_ms(
+        record
+            .saturating_mul(base.statistics.records_max.into())
+            .saturating_add(start),
+    )
+}
+
+/// The same for the selection of a matrix, with a corpus of so many passages: the eigenvectors, the products, and two searches for each query.
+pub(super) fn search_selection(base: &Base, search: &Search, corpus: u64) -> u64 {
+    let [width, directions, own] =
+        [search.setup.width, search.setup.directions, search.passages].map(|size| size as u64);
+    let matrix = 3 * embedding::SWEEPS_MAX as u64 * directions.pow(3) + 2 * directions * width * width;
+    let query =
+        (1 + own) * width * width + 2 * (corpus + own) * (width + 2 * embedding::JUDGEMENTS_MAX as u64);
+    let products = query
+        .saturating_mul(base.statistics.records_max.into())
+        .saturating_add(matrix + corpus * width * width);
+    head_round(base, embedding::rounds(search.setup.directions))
+        .saturating_add(planned_ms(products.saturating_mul(nanos::MATRIX)))
+}
+
 /// The same for a selection, which scores the parent and every candidate for the report, and again for the owner.
 pub(super) fn selection(base: &Base, released: u32) -> u64 {
     let row = match &base.trainable {
         Trainable::Head(_) | Trainable::LastLayer(..) => nanos::TABLE_ROW,
         Trainable::Correction(setup) => table_row(setup),
+        Trainable::Structured(trained) => match &**trained {
+            Structured::Search(search) => {
+                let numbers = search.corpus().map_or(0, |corpus| corpus.vectors.len());
+                return search_selection(base, search, (numbers / search.setup.width) as u64);
+            }
+            Structured::Tagger(_) => return head_round(base, released),
+        },
     };
     let record = 2 * (FRACTIONS.len() as u64 + 1) * (row + base.labels.len() as u64 * nanos::NUMBER);
     head_round(base, released).saturating_add(planned_ms(
@@ -300,6 +355,18 @@ pub(super) fn head_comparison(base: &Base, held_out: u32) -> u64 {
 
 /// Milliseconds for matching labels, projecting the backbone's vectors and writing the cache. They add to the backbone's time.
 pub(super) fn features(base: &Base) -> u64 {
+    if let Some(trained) = base.structured() {
+        let words = match trained {
+            Structured::Tagger(Tagger { setup, parent, .. }) => {
+                WORDS_MAX as u64
+                    * parent.dimension() as u64
+                    * (nanos::CACHED + (setup.classes + setup.directions) as u64 * nanos::MATRIX)
+            }
+            Structured::Search(_) => 0,
+        };
+        let record = nanos::VIEW + words + base.dimension() as u64 * nanos::NUMBER;
+        return planned_ms(record.saturating_mul(base.statistics.records_max.into()));
+    }
     let inputs = base.head().map_or(0, |head| head.projection.inputs()) as u64;
     let dimension = base.dimension() as u64;
     let view = nanos::VIEW + (inputs + dimension) * nanos::NUMBER + inputs * dimension * nanos::PRODUCT;
@@ -376,6 +443,11 @@ fn table_start(setup: &Setup) -> u64 {
     nanos::TABLE_ROUND
         + length * nanos::SHARE
         + u64::from(setup.rounds) * (nanos::RELEASED + length * nanos::CELL)
+}
+
+/// Verifying a cache of so many bytes.
+pub(super) fn cache_check(bytes: u64) -> Duration {
+    Duration::from_nanos(bytes.saturating_mul(nanos::CHECKED_BYTE)) + Duration::from_millis(10)
 }
 
 /// Milliseconds for reading the head and the cache, and for so many nanoseconds of `work`.

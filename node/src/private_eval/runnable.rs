@@ -2,14 +2,14 @@
 
 use fieldmark_api::challenges::{ChallengeSpec, InputsSpec, Mistake};
 use fieldmark_api::contract::ColumnSpec;
-use fieldmark_fl::registry::{KindInfo, STRUCTURED};
+use fieldmark_fl::registry::{Kind, KindInfo, STRUCTURED};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
-use fieldmark_prediction::{Decoder, LabelRules, Settings, Signature, Unfit, conditions};
+use fieldmark_prediction::{Decoder, Embedder, LabelRules, Settings, Signature, Unfit, conditions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ScoreKind, Statistic, Task};
 
@@ -97,6 +97,16 @@ fn completed(node: &NodeHandle, mut spec: ChallengeSpec) -> Result<ChallengeSpec
             .and_then(kind_of)
             .map(|info| info.metric.name.to_owned());
     }
+    let embeds = |name: &String| {
+        let signature = catalogue::resolve(&node.store, name)
+            .ok()
+            .and_then(|id| node.runners.signature(id).ok());
+        signature.is_some_and(|signature| Embedder::new(&signature).is_some())
+    };
+    let is_search = Draft(&spec)
+        .kind()
+        .is_some_and(|info| info.kind == Kind::Retrieval);
+    spec.public_corpus |= spec.feedback.is_some() && is_search && spec.models.iter().all(embeds);
     if let Some(first) = &first {
         levels::add_target_range(node, &mut spec, first);
     }

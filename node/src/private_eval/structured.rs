@@ -23,13 +23,14 @@ use super::pace;
 use super::plan::{Isolation, Timed};
 use crate::inference::largest::{Largest, prose};
 use crate::services::handle::NodeHandle;
+use crate::training::features;
 
 /// A recording with a higher sampling rate counts as longer, in proportion.
 const RATE_MAX: u32 = 48_000;
 
 /// The largest record and prediction of a task. They follow from the task alone, and are the same for all its models.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Bounds {
+pub(crate) struct Bounds {
     text_bytes: usize,
     passages: usize,
     seconds: usize,
@@ -52,7 +53,7 @@ impl Bounds {
     }
 
     /// The part that needs no model.
-    pub(super) fn of_inputs(extra: &Extra) -> Option<Self> {
+    pub(crate) fn of_inputs(extra: &Extra) -> Option<Self> {
         extra.structure().map(|structure| Self {
             text_bytes: extra.text_bytes_max as usize,
             passages: structure.passages_max as usize,
@@ -71,7 +72,7 @@ impl Bounds {
     }
 
     /// Whether a record is scored. An image or recording that was not decoded within its limits is empty.
-    pub(super) fn admits(&self, source: &Source) -> bool {
+    pub(crate) fn admits(&self, source: &Source) -> bool {
         let is_short = |text: &String| text.len() <= self.text_bytes;
         let fits = |view: &View| match view {
             View::Text(text) => is_short(text),
@@ -150,13 +151,15 @@ impl Passages {
             (None, _) => return Ok(()),
         };
         let why = match (self, signed) {
-            (Self::Own, None) => return Ok(()),
+            (Self::Own, _) if extra.structure().is_none_or(|structure| !structure.needs_corpus()) => return Ok(()),
             (Self::Public(own), Some(signed)) if own == signed => return Ok(()),
-            (_, None) => "has a shared corpus, but the challenge needs queries with their own passages".to_owned(),
-            (Self::Own, _) => "has no shared corpus, but the challenge searches one".to_owned(),
-            (Self::Private, _) => "has a shared corpus, which ε cannot protect: one document can change every query's score. If its \
-                documents may become known, add the dataset with `fieldmark data add FILE --name NAME --public-corpus`".to_owned(),
-            (_, Some(0)) => "has BM25 candidates, but the challenge searches the whole corpus; add it again without --candidates".to_owned(),
+            (_, None) => "has a shared corpus, but the task needs queries with their own passages; register a table of queries, each with its \
+                positive and negative passages".to_owned(),
+            (Self::Own, _) => "has no shared corpus, but the challenge searches one; register a directory with corpus, queries and qrels".to_owned(),
+            (Self::Private, _) => "has a shared corpus, which ε cannot protect: one document can change every query's score. If the \
+                model's vendor may learn its documents, and none is there because of a query, add the dataset with `fieldmark data \
+                add DIR --name NAME --public-corpus`. Otherwise give each query its own positive and negative passages".to_owned(),
+            (_, Some(0)) => "has BM25 candidates, but the task searches the whole corpus; add it again without --candidates".to_owned(),
             (_, Some(count)) => format!("lacks the challenge's BM25 candidates; add it again with --candidates {count}"),
         };
         Err(CommandError::new("refused", format!("dataset '{name}' {why}")))
@@ -171,10 +174,9 @@ pub(super) async fn indexes(
     cache: Option<&std::path::Path>,
 ) -> Result<Vec<Option<Arc<Index>>>, CommandError> {
     let mut all = vec![None; entrants.len()];
-    if extra
-        .structure()
-        .is_some_and(|structure| structure.searches_corpus())
-    {
+    if extra.structure().is_some_and(|structure| {
+        structure.searches_corpus() && (structure.needs_corpus() || file.corpus().is_some())
+    }) {
         let corpus = file
             .corpus()
             .ok_or_else(|| invalid("the challenge searches a shared corpus, but the data has none"))?;
@@ -188,12 +190,25 @@ pub(super) async fn indexes(
     Ok(all)
 }
 
+/// A release in a process of its own, which has seen no record.
+pub(super) async fn fresh(node: &NodeHandle, id: RecordId) -> Result<Entrant, CommandError> {
+    Ok(Entrant {
+        release: Some(id),
+        signature: node.runners.signature(id)?,
+        model: node.runners.fresh(id).await?,
+        reference: None,
+        digest: Some(fieldmark_pipeline::models::digest(&node.runners.signed(id)?)),
+    })
+}
+
 /// The trial of a task of a structured kind.
 pub(super) struct Trial<'a> {
     pub(super) question: Question<'a>,
     pub(super) schema: Option<&'a DatasetSchema>,
     pub(super) images: Option<&'a Images>,
     pub(super) corpus: Option<&'a Corpus>,
+    /// Present if a campaign reads the model's features.
+    pub(super) trained: Option<&'a features::structured::Structured>,
     /// The views of a record, each of which is a request of its own.
     pub(super) views: u32,
     pub(super) room: Duration,
@@ -205,15 +220,14 @@ impl Trial<'_> {
         let (signature, extra) = (node.runners.signature(id)?, self.question.extra);
         let unfit = |error: String| invalid(format!("{}: {error}", signature.title));
         let index = self.index(node, id).await?;
-        let decoder = self
-            .question
-            .searching(index.as_ref())
-            .decoder(&signature)
-            .map_err(|error| unfit(error.to_string()))?;
-        let (kind, bounds) = decoder
+        let of_task = || self.question.searching(index.as_ref()).decoder(&signature);
+        let decoder = self.trained.map_or_else(of_task, |own| own.decoder(&signature));
+        let decoder = decoder.map_err(|error| unfit(error.to_string()))?;
+        let (kind, mut bounds) = decoder
             .structured()
             .zip(Bounds::of(extra, &decoder))
             .ok_or_else(|| unfit("unknown kind".to_owned()))?;
+        bounds.passages *= usize::from(self.corpus.is_none());
         let text = prose(bounds.text_bytes);
         let trial = kind.trial(&bounds.limits(&text));
         let (preprocessing, pixels_max, mut inputs) = self
@@ -229,13 +243,12 @@ impl Trial<'_> {
             image: None,
             by_size: extra.plans_by_size,
         };
-        let (model, record, outputs) = node
-            .runners
-            .private_on(id, inputs, &largest, self.room / self.views)
-            .await?;
+        let (release, room) = ((id, self.trained.is_some()), self.room / self.views);
+        let (model, record, outputs) = node.runners.private_on(release, inputs, &largest, room).await?;
         let scoring = tokio::task::block_in_place(|| {
             let started = pace::CpuClock::start();
-            kind.read(&outputs)
+            decoder
+                .decode(&outputs, 1)
                 .map_err(|error| unfit(format!("the model fails on a generated record: {error}")))?;
             // An invalid prediction is measured again as an empty one.
             for prediction in [Some(trial.prediction.as_str()), None] {
@@ -246,7 +259,7 @@ impl Trial<'_> {
         })?;
         let reading = pace::structured(
             bounds.text_bytes * (bounds.passages + 1) + bounds.target_bytes,
-            self.corpus,
+            self.corpus.filter(|_| self.trained.is_none()),
         );
         let read = outputs.into_iter().filter(|output| output.name == kind.output());
         let shapes = read.map(|output| (output.name, output.shape)).collect();
@@ -269,17 +282,11 @@ impl Trial<'_> {
 
     /// Embeds the corpus, in a process that never sees a query.
     async fn index(&self, node: &NodeHandle, id: RecordId) -> Result<Option<Arc<Index>>, CommandError> {
-        let Some(corpus) = self.corpus else {
+        let Some(corpus) = self.corpus.filter(|_| self.trained.is_none()) else {
             return Ok(None);
         };
-        let entrant = Entrant {
-            release: Some(id),
-            signature: node.runners.signature(id)?,
-            model: node.runners.fresh(id).await?,
-            reference: None,
-            digest: None,
-        };
-        Ok(entrant
+        Ok(fresh(node, id)
+            .await?
             .index(corpus, None, &|_| {})
             .await?
             .map(|indexed| indexed.index))

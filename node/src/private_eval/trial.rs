@@ -32,6 +32,7 @@ use crate::inference::largest::Largest;
 use crate::services::handle::NodeHandle;
 use crate::support::lock;
 use crate::training::features;
+use crate::training::features::structured::Structured;
 
 /// How long the models of a trial wait for their batch.
 const KEPT: Duration = Duration::from_secs(60);
@@ -263,6 +264,7 @@ pub(super) async fn prepare(
             schema: given,
             images: None,
             corpus: None,
+            trained: None,
             views: view_count(task),
             room,
         };
@@ -372,6 +374,25 @@ async fn prepare_structured(
     let mut prepared = Prepared::new(task, models, images);
     prepared.add_fixed(reading_ms.saturating_add(opening_ms));
     Ok(prepared)
+}
+
+/// The same for the features of a structured kind.
+pub(super) async fn prepare_trained(
+    node: &NodeHandle,
+    task: &Task,
+    data: &Declared,
+    trained: &Structured,
+) -> Result<Prepared, CommandError> {
+    let trial = Trial {
+        question: Question::new(&task.statistics.slices, &task.statistics.extra),
+        schema: data.schema.as_ref(),
+        images: None,
+        corpus: None,
+        trained: Some(trained),
+        views: 1,
+        room: pace::room(task, 1),
+    };
+    Box::pin(prepare_structured(node, (task, Some(data)), trial, None)).await
 }
 
 /// The same for the features of a head campaign: the task's first release outputs its backbone's vector.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::releases::DataOutline;
+use fieldmark_fl::registry::STRUCTURED;
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_node_core::views::marketplace::texts;
 use fieldmark_node_core::views::search::{Inputs, Interface};
@@ -46,12 +47,13 @@ pub(crate) fn fits_restricted(
     Some(!needed.is_empty() && needed.keys().all(|key| data.columns.contains_key(key)))
 }
 
-/// A signature as the search index has it. Texts and images fit only the models that predict a class or a number.
+/// A signature as the search index has it. Texts and images without a structured kind fit only the models that predict a class or a number.
 pub(crate) fn interface(signature: &Signature) -> Interface {
     let (takes, task) = (signature.takes(), signature.task());
     let inputs = Inputs {
         texts: task == Some("text-classification"),
         images: task == Some("image-classification"),
+        kind: crate::private_eval::kind_of(signature).map(|info| info.name),
         columns: match takes {
             Takes::Columns(columns) if columns.len() <= COLUMNS_MAX => needed(&columns),
             _ => BTreeMap::new(),
@@ -67,6 +69,10 @@ pub(crate) fn inputs(outline: &DataOutline) -> Inputs {
         columns: outline.columns.iter().flat_map(keyed).collect(),
         texts: outline.texts,
         images: outline.images,
+        kind: STRUCTURED
+            .iter()
+            .map(|info| info.name)
+            .find(|name| outline.kind.as_deref() == Some(name)),
     }
 }
 
@@ -108,8 +114,7 @@ mod tests {
             let found = fieldmark_node_data::match_columns(&wanted, &columns);
             let offered = inputs(&DataOutline {
                 columns,
-                texts: false,
-                images: false,
+                ..DataOutline::default()
             });
             let has_all = needed(&wanted)
                 .keys()

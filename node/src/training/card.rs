@@ -7,6 +7,7 @@ use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::{Lesson, Trainer};
 use fieldmark_node_core::views::board::original_domain;
+use fieldmark_package::embedding::{self, MATRIX_FILE};
 use fieldmark_package::table::largest_corrections;
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::HEAD_FILE;
@@ -23,9 +24,11 @@ const NOT_MEASURED: &str = "The campaign did not measure that.";
 pub(super) fn campaign(node: &NodeHandle, lesson: &Lesson) -> Result<Option<CampaignView>, CommandError> {
     let view = ledger::campaign(&node.store, &lesson.campaign).map_err(storage)?;
     let has_card = match lesson.trainer {
-        Trainer::Head(_) | Trainer::HeadImprovement(_) | Trainer::Correction(..) | Trainer::LastLayer(..) => {
-            true
-        }
+        Trainer::Head(_)
+        | Trainer::HeadImprovement(_)
+        | Trainer::Correction(..)
+        | Trainer::LastLayer(..)
+        | Trainer::Embedding(..) => true,
         Trainer::Part | Trainer::Table(_) => false,
     };
     Ok(view.filter(|view| has_card && view.campaign.round.version.has_result_cards()))
@@ -100,6 +103,11 @@ pub(super) fn of_improvement(
                 classes.unwrap_or_default()
             )
         }
+        Trainer::Embedding(..) => format!(
+            "\nThe correction is one matrix after the parent's embeddings. Sentence Transformers and the ONNX graph apply it, but \
+             `AutoModel` alone does not. **{}** It may be worse on other domains. {NOT_MEASURED}\n",
+            embedding::notice(&parent, MATRIX_FILE)
+        ),
         Trainer::Part | Trainer::Head(_) | Trainer::Table(_) | Trainer::HeadImprovement(_) => String::new(),
     };
     format!(

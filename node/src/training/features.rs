@@ -10,6 +10,7 @@ mod cache;
 mod extractor;
 mod gain;
 mod record;
+pub(crate) mod structured;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +21,7 @@ use fieldmark_fl::head::Example;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, View};
-use fieldmark_pipeline::models::Models;
+use fieldmark_pipeline::models::{Models, Outputs};
 use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted};
 use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
 use fieldmark_protocol::campaign::Campaign;
@@ -28,10 +29,11 @@ use fieldmark_protocol::task::Extra;
 use fieldmark_serving::Model;
 
 use crate::datasets::sample::Drawn;
+use crate::home::Home;
 
 pub(crate) use base::{Base, Trainable, read_head, replay};
 pub(crate) use batched::Batched;
-pub(crate) use cache::{Cache, Stamp, keep_only};
+pub(crate) use cache::{Cache, Stamp, corpus_directory, keep_only};
 pub(crate) use extractor::{Extractor, rows, softmax};
 pub(crate) use gain::Scores;
 pub use gain::{OwnGain, OwnMetric, own_gain};
@@ -185,7 +187,15 @@ pub(crate) async fn vectors_of(
     data: (&str, &DatasetSchema),
     sources: Vec<Source>,
 ) -> Result<Vec<Vec<f32>>, CommandError> {
-    let candidates = [Candidate::new(fit(signature, data)?, model.clone())];
+    vectors_with(Candidate::new(fit(signature, data)?, model.clone()), sources).await
+}
+
+/// The same with any decoder of vectors.
+pub(crate) async fn vectors_with(
+    candidate: Candidate,
+    sources: Vec<Source>,
+) -> Result<Vec<Vec<f32>>, CommandError> {
+    let candidates = [candidate];
     let predicted = Predicted::new(&candidates, &[OWN_SLICE.to_owned()], sources, &|_| {}).await?;
     let outputs = predicted.records().flat_map(|(_, outputs)| outputs);
     Ok(outputs
@@ -250,10 +260,20 @@ fn cached_or_computed(
     contributor::measurable((required, &statistics.extra), &dataset.declaration())?;
     let models = match campaign.kind().is_table() {
         true => whole(host, &id.to_string())?,
+        false if statistics.extra.structure().is_some() => {
+            whole(host, &id.to_string())?.with_outputs(Outputs::Features)
+        }
         false => backbone(host, &id.to_string())?,
     };
     let (_, folder, release) = models.first().context("the base release was not found")?;
-    let base = Base::of(campaign, release, &|path| Some(folder.join(path)))?;
+    let store = Home::open(home)?.snapshot()?;
+    let base = Base::of(
+        campaign,
+        release,
+        &|path| Some(folder.join(path)),
+        (&*store, dataset),
+    )?;
+    drop(store);
 
     let spinner = host.spinner(&format!("reading {}", dataset.name));
     let stamp = Stamp::new(dataset, None);
@@ -283,6 +303,10 @@ fn cached_or_computed(
     }
     let mut batched = Batched::registered(dataset, &file, &base, host.secret());
     batched.is_reported = modes == [Mode::Trusted];
+    batched.corpus_cache = file
+        .corpus()
+        .map(|_| corpus_directory(home, dataset))
+        .transpose()?;
     let checkpoints = cache(Mode::Trusted).checkpoints();
     let (records, notes) = batched.with_progress(host, &models, Some(&checkpoints), |source, vectors| {
         base.record(source, &vectors, LabelRules::of(file.reading()))
@@ -293,7 +317,7 @@ fn cached_or_computed(
 
 /// A model that outputs its backbone's vector.
 fn backbone(host: &Context, model: &str) -> anyhow::Result<Models> {
-    Ok(whole(host, model)?.with_vector_outputs())
+    Ok(whole(host, model)?.with_outputs(Outputs::Vector))
 }
 
 /// A model on a GPU or on all cores.

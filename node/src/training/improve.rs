@@ -2,7 +2,7 @@
 //! bytes.
 //!
 //! Only the manifest and the trained files change: the head file of a head campaign, the graph of a corrected table model, each file that
-//! holds a trained last layer, or else the TorchScript archive. All but the last may also have their own [`card`], whose text is not verified.
+//! holds a trained last layer or matrix, or else the TorchScript archive. All but the last may also have their own [`card`], whose text is not verified.
 
 mod correction;
 mod probes;
@@ -12,11 +12,13 @@ pub(crate) mod table;
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
 
+use fieldmark_fl::head::embedding::EmbeddingTraining;
 use fieldmark_fl::head::last_layer::LayerTraining;
 use fieldmark_fl::head::{self, Head, Linear, Start};
 use fieldmark_fl::training::Training;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::{Finished, Lesson, Trainer};
+use fieldmark_package::embedding::Extensible;
 use fieldmark_package::last_layer::{Place, StoredLayer};
 use fieldmark_package::{Weights, import, place};
 use fieldmark_protocol::RecordId;
@@ -26,6 +28,7 @@ use fieldmark_protocol::release::Release;
 use toml_edit::{DocumentMut, Item, value};
 
 pub(crate) use correction::correctable;
+pub(super) use correction::untrainable;
 pub(crate) use probes::{basis, schema as generated_schema};
 pub(crate) use public_rows::PublicRows;
 
@@ -50,18 +53,9 @@ pub(crate) async fn improve(node: &NodeHandle, finished: &Finished) -> Result<Re
     })
 }
 
-/// The file of a release that holds the trained parameters.
-pub(crate) fn trained_file<'r>(release: &'r Release, lesson: &Lesson) -> &'r str {
-    match lesson.trainer {
-        Trainer::Head(_) | Trainer::HeadImprovement(_) => HEAD_FILE,
-        Trainer::Part | Trainer::Table(_) | Trainer::Correction(..) | Trainer::LastLayer(..) => {
-            release.entry.as_str()
-        }
-    }
-}
-
 /// How a file of the result differs from the base's.
 enum Change {
+    /// It has this content, and may be new.
     Replaced(Vec<u8>),
     /// A last layer is overwritten.
     Layer(Place, Linear),
@@ -70,21 +64,35 @@ enum Change {
 }
 
 impl Change {
-    fn write(&self, source: &Path, target: &Path, lesson: &Lesson) -> Result<(), CommandError> {
+    /// Writes the result's file for this `path` of the base.
+    fn write(
+        &self,
+        node: &NodeHandle,
+        (base, path): (&Release, &str),
+        target: &Path,
+        lesson: &Lesson,
+    ) -> Result<(), CommandError> {
         match self {
             Self::Replaced(bytes) => fs::write(target, bytes).map_err(storage),
-            Self::Layer(place, layer) => place.write(source, target, layer).map_err(storage),
-            Self::Archive => write_archive(source, target, lesson),
+            Self::Layer(place, layer) => place
+                .write(&held(node, base, path)?, target, layer)
+                .map_err(storage),
+            Self::Archive => write_archive(&held(node, base, path)?, target, lesson),
         }
     }
 
-    fn hash(&self, node: &NodeHandle, source: &Path, lesson: &Lesson) -> Result<ContentHash, CommandError> {
+    fn hash(
+        &self,
+        node: &NodeHandle,
+        source: (&Release, &str),
+        lesson: &Lesson,
+    ) -> Result<ContentHash, CommandError> {
         if let Self::Replaced(bytes) = self {
             return Ok(hash_of(bytes));
         }
         let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(storage)?;
         let copy = folder.path().join("copy");
-        self.write(source, &copy, lesson)?;
+        self.write(node, source, &copy, lesson)?;
         let mut hasher = blake3::Hasher::new();
         hasher
             .update_reader(File::open(copy).map_err(storage)?)
@@ -94,7 +102,8 @@ impl Change {
 }
 
 /// Checks that a release has the weights that the rounds give. A head or a correction must also have the recomputed manifest, and
-/// otherwise be its base. Only the base's artifacts have to be on this node. Returns the further files that hold the trained weights.
+/// otherwise be its base. Only the base's artifacts have to be on this node. Returns the files that hold the trained weights, the
+/// one that runs first.
 ///
 /// # Errors
 /// `refused`, naming the first difference.
@@ -105,19 +114,23 @@ pub(crate) fn check(
 ) -> Result<Vec<String>, CommandError> {
     let lesson = &finished.lesson;
     let is_archive = match &lesson.trainer {
-        Trainer::Table(setup) => return table::check(node, finished, setup, result).map(|()| Vec::new()),
-        Trainer::Part => true,
-        Trainer::Head(_) | Trainer::HeadImprovement(_) | Trainer::Correction(..) | Trainer::LastLayer(..) => {
-            false
+        Trainer::Table(setup) => {
+            return table::check(node, finished, setup, result).map(|()| vec![result.entry.clone()]);
         }
+        Trainer::Part => true,
+        Trainer::Head(_)
+        | Trainer::HeadImprovement(_)
+        | Trainer::Correction(..)
+        | Trainer::LastLayer(..)
+        | Trainer::Embedding(..) => false,
     };
     let base = match lesson.trainer {
-        Trainer::LastLayer(..) => whole(node, lesson.base)?,
+        Trainer::LastLayer(..) | Trainer::Embedding(..) => whole(node, lesson.base)?,
         _ => node.runners.signed(lesson.base)?,
     };
-    let mut expected = Vec::new();
-    for (path, change) in changes(node, &base, finished)? {
-        expected.push((path, change.hash(node, &held(node, &base, path)?, lesson)?));
+    let (changes, mut expected) = (changes(node, &base, finished)?, Vec::new());
+    for (path, change) in &changes {
+        expected.push((path.as_str(), change.hash(node, (&base, path), lesson)?));
     }
     let trained = Vec::from_iter(expected.iter().map(|(path, _)| *path));
     if !is_archive {
@@ -139,7 +152,7 @@ pub(crate) fn check(
         }
     }
     compare(result, &base, &expected, is_archive)?;
-    Ok(trained.into_iter().skip(1).map(str::to_owned).collect())
+    Ok(trained.into_iter().map(str::to_owned).collect())
 }
 
 /// Checks that a release has files with these hashes. Unless it is a TorchScript archive, it must otherwise be its base.
@@ -196,38 +209,61 @@ fn is_alike(result: &Release, base: &Release) -> bool {
         && result.outputs == base.outputs
 }
 
-/// The result's trained files, from the base release and the released rounds alone. The [`trained_file`] is the first.
-fn changes<'r>(
+/// The result's trained files, from the base release and the released rounds alone. The one that runs is the first.
+fn changes(
     node: &NodeHandle,
-    base: &'r Release,
+    base: &Release,
     finished: &Finished,
-) -> Result<Vec<(&'r str, Change)>, CommandError> {
+) -> Result<Vec<(String, Change)>, CommandError> {
     let lesson = &finished.lesson;
+    let (file, unfit) = (
+        |path: &str| node.runners.file_of(base, path),
+        |error| correction::layer_error(base, &error),
+    );
     let change = match &lesson.trainer {
         Trainer::Correction(setup, terms) => {
             Change::Replaced(correction::graph(node, base, finished, (setup, &terms.columns))?)
         }
         Trainer::Head(start) | Trainer::HeadImprovement(start) => {
-            Change::Replaced(trained_head(node, base, finished, *start)?)
+            return Ok(vec![(
+                HEAD_FILE.to_owned(),
+                Change::Replaced(trained_head(node, base, finished, *start)?),
+            )]);
+        }
+        Trainer::Embedding(setup, basis) => {
+            held(node, base, &base.entry)?;
+            correction::kept(finished)?;
+            let model =
+                Extensible::read(base, &*node.runners.signature(lesson.base)?, &file).map_err(unfit)?;
+            let training =
+                EmbeddingTraining::new(*setup, basis.as_ref(), &lesson.released).map_err(invalid)?;
+            if model.width != setup.width {
+                return Err(correction::refused(
+                    base,
+                    "its embeddings do not have the campaign's size",
+                ));
+            }
+            let files = model.with_matrix(&training.result()).map_err(unfit)?.into_iter();
+            return Ok(files
+                .map(|(path, bytes)| (path, Change::Replaced(bytes)))
+                .collect());
         }
         Trainer::LastLayer(setup, basis) => {
             held(node, base, &base.entry)?;
-            let file = |path: &str| node.runners.file_of(base, path);
-            let unfit = |error| correction::layer_error(base, &error);
             let stored = StoredLayer::read(base, &file).map_err(unfit)?;
             let training =
                 LayerTraining::new((*setup, lesson.recipe), basis, &stored.linear, &lesson.released);
             let layer = training.map_err(invalid)?.result(correction::kept(finished)?);
             let places = stored.places(base, &file).map_err(unfit)?.into_iter();
             return Ok(places
-                .map(|(path, place)| (path, Change::Layer(place, layer.clone())))
+                .map(|(path, place)| (path.to_owned(), Change::Layer(place, layer.clone())))
                 .collect());
         }
         Trainer::Part => Change::Archive,
         // An additive model is a whole new package.
         Trainer::Table(_) => return Ok(Vec::new()),
     };
-    Ok(vec![(trained_file(base, lesson), change)])
+    Ok(vec![(base.entry.clone(), change)])
 }
 
 fn hash_of(bytes: &[u8]) -> ContentHash {
@@ -265,11 +301,17 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
     }
     let base = whole(node, lesson.base)?;
     let changes = changes(node, &base, finished)?;
+    let target = |path: &str| {
+        let target = folder.join(path);
+        fs::create_dir_all(target.parent().unwrap_or(folder))
+            .map(|()| target)
+            .map_err(storage)
+    };
+    for (path, change) in &changes {
+        change.write(node, (&base, path), &target(path)?, lesson)?;
+    }
     for artifact in &base.artifacts {
-        let (source, target) = (held(node, &base, &artifact.path)?, folder.join(&artifact.path));
-        if let Some(parent) = target.parent() {
-            fs::create_dir_all(parent).map_err(storage)?;
-        }
+        let (source, target) = (held(node, &base, &artifact.path)?, target(&artifact.path)?);
         if artifact.path == MANIFEST_FILE {
             fs::write(target, manifest(node, &base, finished)?).map_err(storage)?;
         } else if artifact.path == CARD_FILE
@@ -281,9 +323,7 @@ fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), 
                 false => card::of_result(&campaign, &base, &text),
             };
             fs::write(target, text).map_err(storage)?;
-        } else if let Some((_, change)) = changes.iter().find(|(path, _)| *path == artifact.path) {
-            change.write(&source, &target, lesson)?;
-        } else {
+        } else if changes.iter().all(|(path, _)| *path != artifact.path) {
             place::share(&source, &target).map_err(storage)?;
         }
     }
@@ -325,7 +365,8 @@ fn trained_head(
         | Trainer::Part
         | Trainer::Table(_)
         | Trainer::Correction(..)
-        | Trainer::LastLayer(..) => trained,
+        | Trainer::LastLayer(..)
+        | Trainer::Embedding(..) => trained,
     };
     Ok(fieldmark_package::head::encode(&Head { projection, linear }))
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Campaign, CampaignError, Loss, NO_RELEASE, TaskPosition, range};
+use super::{Campaign, CampaignError, CampaignKind, Loss, NO_RELEASE, TaskPosition, range};
 use crate::release::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::task::{ColumnLevels, ConditionFamily, FAMILIES_MAX, Task, TaskVersion};
 use crate::{RecordId, text, wire};
@@ -60,7 +60,7 @@ impl ParentFinding {
 pub struct Improvement {
     /// The levels of a table that get an effect; empty for a head.
     pub columns: Vec<ColumnLevels>,
-    /// The base release's labels, in its order; empty for regression.
+    /// The base release's labels, in its order; empty for regression and for an embedding model.
     pub classes: Vec<String>,
     /// Numbers in a report to the selection.
     pub selection_length: u32,
@@ -177,6 +177,7 @@ impl Improvement {
         }
         self.families().try_for_each(|family| family.check())?;
         let classes = match campaign.loss {
+            Loss::CrossEntropy if campaign.kind() == CampaignKind::Embedding => (0, 0),
             Loss::CrossEntropy => (2, LABELS_MAX as u64),
             Loss::SquaredError => (0, 0),
         };

@@ -19,8 +19,10 @@ pub enum Method {
     HeadImprovement(HeadPlan, Improvement),
     /// An additive correction of a published table model. The last round is the selection.
     Correction(HeadPlan, Improvement),
-    /// A published classifier's own last layer. The last round is the selection.
+    /// The own last layer of a published classifier of texts, images or tokens. The last round is the selection.
     LastLayer(HeadPlan, Improvement, LastLayer),
+    /// One matrix after a published embedding model. The last round is the selection.
+    Embedding(HeadPlan, Improvement, LastLayer),
 }
 
 /// A [`Method`] without its terms.
@@ -33,6 +35,7 @@ pub enum CampaignKind {
     HeadImprovement,
     Correction,
     LastLayer,
+    Embedding,
 }
 
 impl Method {
@@ -56,6 +59,7 @@ impl Method {
             Self::HeadImprovement(..) => CampaignKind::HeadImprovement,
             Self::Correction(..) => CampaignKind::Correction,
             Self::LastLayer(..) => CampaignKind::LastLayer,
+            Self::Embedding(..) => CampaignKind::Embedding,
         }
     }
 
@@ -69,7 +73,8 @@ impl Method {
             | Self::Statistics(plan)
             | Self::HeadImprovement(plan, _)
             | Self::Correction(plan, _)
-            | Self::LastLayer(plan, ..) => Some(plan),
+            | Self::LastLayer(plan, ..)
+            | Self::Embedding(plan, ..) => Some(plan),
         }
     }
 
@@ -78,13 +83,14 @@ impl Method {
     pub const fn improvement(&self) -> Option<&Improvement> {
         match self {
             Self::Part | Self::Head(_) | Self::Additive(_) | Self::Statistics(_) => None,
-            Self::HeadImprovement(_, terms) | Self::Correction(_, terms) | Self::LastLayer(_, terms, _) => {
-                Some(terms)
-            }
+            Self::HeadImprovement(_, terms)
+            | Self::Correction(_, terms)
+            | Self::LastLayer(_, terms, _)
+            | Self::Embedding(_, terms, _) => Some(terms),
         }
     }
 
-    /// Its basis, if it trains a last layer.
+    /// Its sizes and basis, if it trains a last layer or adds one to an embedding model.
     #[must_use]
     pub const fn last_layer(&self) -> Option<&LastLayer> {
         match self {
@@ -94,7 +100,7 @@ impl Method {
             | Self::Statistics(_)
             | Self::HeadImprovement(..)
             | Self::Correction(..) => None,
-            Self::LastLayer(_, _, layer) => Some(layer),
+            Self::LastLayer(_, _, layer) | Self::Embedding(_, _, layer) => Some(layer),
         }
     }
 
@@ -103,8 +109,13 @@ impl Method {
         match (self, layer) {
             (method, None) => Ok(method),
             (Self::HeadImprovement(plan, terms), Some(layer)) => {
+                let method = if layer.is_embedding {
+                    Self::Embedding
+                } else {
+                    Self::LastLayer
+                };
                 let layer = LastLayer::from_wire(layer, &terms)?;
-                Ok(Self::LastLayer(plan, terms, layer))
+                Ok(method(plan, terms, layer))
             }
             (_, Some(_)) => Err(CampaignError::Missing("selection, which a last layer needs")),
         }
@@ -135,7 +146,7 @@ impl CampaignKind {
     pub const fn is_table(self) -> bool {
         match self {
             Self::Additive | Self::Statistics | Self::Correction => true,
-            Self::Part | Self::Head | Self::HeadImprovement | Self::LastLayer => false,
+            Self::Part | Self::Head | Self::HeadImprovement | Self::LastLayer | Self::Embedding => false,
         }
     }
 
@@ -144,15 +155,20 @@ impl CampaignKind {
     pub const fn trains_head(self) -> bool {
         match self {
             Self::Head | Self::HeadImprovement => true,
-            Self::Part | Self::Additive | Self::Statistics | Self::Correction | Self::LastLayer => false,
+            Self::Part
+            | Self::Additive
+            | Self::Statistics
+            | Self::Correction
+            | Self::LastLayer
+            | Self::Embedding => false,
         }
     }
 
-    /// Whether it trains a linear layer on the features of a frozen network: a head, or that network's own last layer.
+    /// Whether it trains a linear layer on the features of a frozen network: a head, that network's own last layer, or a matrix.
     #[must_use]
     pub const fn has_backbone(self) -> bool {
         match self {
-            Self::Head | Self::HeadImprovement | Self::LastLayer => true,
+            Self::Head | Self::HeadImprovement | Self::LastLayer | Self::Embedding => true,
             Self::Part | Self::Additive | Self::Statistics | Self::Correction => false,
         }
     }
@@ -161,7 +177,7 @@ impl CampaignKind {
     #[must_use]
     pub const fn is_improvement(self) -> bool {
         match self {
-            Self::HeadImprovement | Self::Correction | Self::LastLayer => true,
+            Self::HeadImprovement | Self::Correction | Self::LastLayer | Self::Embedding => true,
             Self::Part | Self::Head | Self::Additive | Self::Statistics => false,
         }
     }
@@ -170,7 +186,12 @@ impl CampaignKind {
     #[must_use]
     pub const fn runs_model(self) -> bool {
         match self {
-            Self::Part | Self::Head | Self::HeadImprovement | Self::Correction | Self::LastLayer => true,
+            Self::Part
+            | Self::Head
+            | Self::HeadImprovement
+            | Self::Correction
+            | Self::LastLayer
+            | Self::Embedding => true,
             Self::Additive | Self::Statistics => false,
         }
     }
@@ -179,7 +200,7 @@ impl CampaignKind {
     #[must_use]
     pub const fn caches_outputs(self) -> bool {
         match self {
-            Self::Head | Self::HeadImprovement | Self::Correction | Self::LastLayer => true,
+            Self::Head | Self::HeadImprovement | Self::Correction | Self::LastLayer | Self::Embedding => true,
             Self::Part | Self::Additive | Self::Statistics => false,
         }
     }
@@ -195,7 +216,8 @@ impl CampaignKind {
             | Self::Statistics
             | Self::HeadImprovement
             | Self::Correction
-            | Self::LastLayer => true,
+            | Self::LastLayer
+            | Self::Embedding => true,
         }
     }
 
@@ -208,6 +230,7 @@ impl CampaignKind {
             Self::Additive | Self::Correction => "additive",
             Self::Statistics => "statistics",
             Self::LastLayer => "last-layer",
+            Self::Embedding => "embedding",
         }
     }
 }

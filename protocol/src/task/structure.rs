@@ -31,17 +31,23 @@ pub struct Structure {
     pub passages_max: u32,
     /// The longest recording.
     pub seconds_max: u32,
-    /// Whether a contributor's queries share a corpus, which is not protected.
+    /// Whether a contributor's queries may share a corpus, which is not protected.
     pub public_corpus: bool,
     /// The passages that BM25 takes from that corpus for each query; 0: models search all of it.
     pub candidates: u32,
 }
 
 impl Structure {
-    /// Whether models embed and search a whole corpus.
+    /// Whether models embed and search the whole corpus of a dataset that has one.
     #[must_use]
     pub const fn searches_corpus(&self) -> bool {
         self.public_corpus && self.candidates == 0
+    }
+
+    /// Whether every dataset must have a corpus. Otherwise its queries may have their own passages.
+    #[must_use]
+    pub const fn needs_corpus(&self) -> bool {
+        self.public_corpus && (self.candidates > 0 || self.passages_max == 0)
     }
 
     pub(super) fn check(&self, extra: &Extra) -> Result<(), TaskError> {
@@ -125,10 +131,13 @@ impl Structure {
 impl Task {
     pub(super) fn check_structure(&self) -> Result<(), TaskError> {
         match self.statistics.extra.structure() {
-            Some(own) if self.training.is_some() || own.public_corpus && self.recurrence.is_some() => {
+            Some(own)
+                if self.is_comparison()
+                    || own.needs_corpus() && (self.recurrence.is_some() || self.training.is_some()) =>
+            {
                 Err(TaskError::Needs {
                     what: "structured predictions",
-                    needs: "a challenge, or a feedback series without a shared corpus",
+                    needs: "a challenge, or else a feedback series or an improvement in which queries may have their own passages",
                 })
             }
             _ => Ok(()),

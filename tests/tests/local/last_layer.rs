@@ -1,5 +1,6 @@
 //! Campaigns on the last layers of DistilBERT and ResNet-18, with the product's trainer and selection on cached features of real shifts.
 
+mod kinds;
 mod refit;
 
 use std::f64::consts::TAU;
@@ -142,6 +143,7 @@ impl Shift {
             |sigma_squared: u64| (sigma_squared as f64 * f64::from(AGGREGATORS)).sqrt() / f64::from(steps);
         let sigmas = noise(shape(length, 1.0)?, settings.rounds)?;
         let setup = Setup {
+            has_words: false,
             classes,
             directions: DIRECTIONS,
             public_rows: self.basis.public_rows().len(),

@@ -3,6 +3,8 @@
 //! What this guards: a report or a leaderboard that differs from `evaluate`; a model that fails in a fork; a corpus that is used
 //! without its owner's declaration.
 
+mod support;
+
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

@@ -67,7 +67,14 @@ impl Harness {
     }
 
     fn with(companies: &'static [&'static str], prepare: impl FnOnce(&People) -> Result<()>) -> Result<Self> {
-        let programs = Programs::beside_this_test()?;
+        Self::running(&Programs::beside_this_test()?, companies, prepare)
+    }
+
+    fn running(
+        programs: &Programs,
+        companies: &'static [&'static str],
+        prepare: impl FnOnce(&People) -> Result<()>,
+    ) -> Result<Self> {
         let network = Consortium::prepared(
             |_| programs.clone(),
             companies,

@@ -111,6 +111,7 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
     } = forecast;
     let trained = match forecast.columns.len() {
         0 if forecast.last_layer => format!("the last layer of {model}"),
+        0 if forecast.kind.is_some() => format!("one matrix after the embeddings of {model}"),
         0 => format!("the head of {model}"),
         count => format!(
             "a correction of {model} over the levels of {}",
@@ -143,10 +144,11 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
             if forecast.public_labels { "and labels of" } else { "of" },
             if forecast.public_labels { "the loss of accuracy on the original domain" } else { "how many predictions change, because they have no labels" }
         ),
+        None if forecast.kind.is_some() => "The version may be worse on the model's original domain.".to_owned(),
         None => "The version may be worse on the model's original domain; --public-rows limits and measures that.".to_owned(),
     }));
-    // No verdict is expected, so no finding is expected to improve.
-    if !forecast.warnings.is_empty() {
+    // Without a verdict no finding improves, and the selection of a structured kind tests none.
+    if !forecast.warnings.is_empty() || forecast.kind.is_some() {
         return text::paragraph(&lines);
     }
     lines.push(match (&forecast.series, forecast.findings.as_deref()) {

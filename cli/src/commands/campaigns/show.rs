@@ -438,6 +438,7 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
             format!("a head with {} parameters, on frozen features", campaign.numbers)
         }
         CampaignKind::LastLayer => "the base model's own last layer".to_owned(),
+        CampaignKind::Embedding => "one matrix after the base model's embeddings".to_owned(),
         CampaignKind::Part => format!(
             "{} ({} parameters)",
             text::joined(&campaign.parameters),
@@ -495,7 +496,13 @@ fn training(campaign: &CampaignSummary) -> String {
     let sums = StepKind::Sums.label(&campaign.loss);
     match (campaign.method(), campaign.schedule.len().saturating_sub(1)) {
         (CampaignKind::Statistics, _) => String::new(),
-        (CampaignKind::HeadImprovement | CampaignKind::Correction | CampaignKind::LastLayer, rounds) => {
+        (
+            CampaignKind::HeadImprovement
+            | CampaignKind::Correction
+            | CampaignKind::LastLayer
+            | CampaignKind::Embedding,
+            rounds,
+        ) => {
             format!(
                 "{}, then a selection on held-out records",
                 text::plural(rounds, "training round")

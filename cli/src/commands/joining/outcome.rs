@@ -368,8 +368,10 @@ const fn reports(kind: CampaignKind) -> &'static str {
         CampaignKind::Additive | CampaignKind::Correction => {
             "sends secret shares of its histograms, gradients and held-out scores"
         }
-        CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::LastLayer | CampaignKind::Part => {
-            "reports in every round"
-        }
+        CampaignKind::Head
+        | CampaignKind::HeadImprovement
+        | CampaignKind::LastLayer
+        | CampaignKind::Embedding
+        | CampaignKind::Part => "reports in every round",
     }
 }

@@ -170,6 +170,12 @@ impl Session<'_> {
     fn features(&self, campaign: &CampaignDetail, dataset: &Dataset) -> anyhow::Result<Scored> {
         let signed = campaigns::signed(campaign)?;
         let host = host::joining(self.global, &self.invocation.runner, self.out);
+        if signed.round.statistics.extra.structure().is_some() {
+            // The features of words are projected on the campaign's basis.
+            let path = format!("campaigns/{}/fetch", campaign.summary.id);
+            self.client
+                .post::<CampaignDetail>(&path, &serde_json::json!({}))?;
+        }
         let draw = self.draw(campaign.summary.id, dataset)?;
         let data = (dataset, draw.as_ref().map(Draw::drawn));
         let features = features::for_join(&host, self.client.home(), &signed, data)

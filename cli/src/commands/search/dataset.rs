@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use fieldmark_api::node::Status;
 use fieldmark_api::releases::{DataOutline, Matches, NearMiss, ReleaseDetail, ReleaseRow};
 use fieldmark_eval::conclusion::{is_unranked, ranked};
+use fieldmark_fl::registry::Kind;
 use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_node_core::kernel::company_policy::Subject;
 use fieldmark_node_data::{TargetKind, alike};
@@ -97,6 +98,10 @@ pub(super) fn search(global: &Global, args: &Search, dataset: &str, out: &Output
         columns: outline.columns,
         texts: outline.has_texts,
         images: outline.has_images,
+        kind: outline
+            .kind
+            .and_then(Kind::structured)
+            .map(|info| info.name.to_owned()),
     };
     let mut found = matching(global, &client, args, &outline)?;
     label.iter().for_each(|label| found.note_label_as_input(label));
@@ -215,7 +220,7 @@ fn notes(matches: &Matches, outline: &DataOutline) -> Vec<String> {
             names.join(", ")
         ));
     }
-    if matches.fitting.total == 0 && !outline.texts && !outline.images {
+    if matches.fitting.total == 0 && !outline.texts && !outline.images && outline.kind.is_none() {
         notes.push(
             "If a model spells a column differently, pass --column YOURS=ITS. For texts, name their column with --text. A model without \
              column names is never matched, but `fieldmark evaluate` takes it."

@@ -12,7 +12,9 @@ use super::problem::{FOLDS, Problem};
 use super::{Refitted, Row, Truth};
 use crate::head::kernel::{add_scaled, difference, dot, norm, normalise, scale};
 use crate::head::plan::leading;
+use crate::head::tags::{Annotated, Tags, WordLabel};
 use crate::head::{Linear, finite};
+use crate::splitmix::mixed;
 use crate::synthetic::Draws;
 
 /// So many leading directions are scaled down to the variance of the next one.
@@ -26,6 +28,9 @@ const VALIDATED_ROWS: usize = 600;
 /// The fraction of a campaign's change that the anchor keeps, for a company with at most `FEW_ROWS` of some class.
 const KEPT: f32 = 0.6;
 const FEW_ROWS: usize = 75;
+/// One of so many words is fitted among those whose tag has a probability of at least 1 / `SURE_ODDS`.
+const THINNING: u64 = 4;
+const SURE_ODDS: f32 = 1.001;
 
 /// Where a layer comes from, which decides how far its logits are trusted.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +55,7 @@ pub fn refit(layer: &Linear, origin: Origin<'_>, rows: &[Row<'_>]) -> Option<Ref
     let inputs = Inputs::new(rows, layer.dimension());
     let regression = Regression::new(&problem, &inputs);
     let mut folds = problem.folds();
-    folds.truncate((VALIDATED_ROWS * FOLDS).div_ceil(rows.len()));
+    folds.truncate((VALIDATED_ROWS * FOLDS).div_ceil(problem.records()));
     let tuned = regression.tune(&folds);
 
     let (mut gains, mut errors) = (Vec::new(), vec![0.0; layer.outputs()]);
@@ -84,6 +89,36 @@ pub fn refit(layer: &Linear, origin: Origin<'_>, rows: &[Row<'_>]) -> Option<Ref
     })
 }
 
+/// The rows of a text's words, given their `inputs`. Most words are surely outside entities, so one in four of those stands for all.
+#[must_use]
+pub fn word_rows<'a>(
+    (layer, tags): (&Linear, &Tags),
+    annotated: &Annotated,
+    inputs: impl Iterator<Item = &'a [f32]>,
+    unit: u64,
+) -> Vec<(&'a [f32], Truth)> {
+    let row = |((label, input), at): ((&WordLabel, &'a [f32]), u64)| {
+        let logits = layer.apply(input);
+        let class = tags.trained(label, &logits)?;
+        let own = logits.get(class)?;
+        let odds: f32 = logits.iter().map(|logit| libm::expf(logit - own)).sum();
+        let stands_for = if tags.outside() == Some(class) && odds < SURE_ODDS {
+            THINNING
+        } else {
+            1
+        };
+        let is_taken = mixed(unit ^ at).is_multiple_of(stands_for);
+        is_taken.then(|| (input, Truth::Tag(class, stands_for as f32 * tags.weight(class))))
+    };
+    annotated
+        .words
+        .iter()
+        .zip(inputs)
+        .zip(0..)
+        .filter_map(row)
+        .collect()
+}
+
 /// The anchor and its factor t₀.
 fn anchor(layer: &Linear, origin: Origin<'_>, rows: &[Row<'_>]) -> (Linear, f32) {
     let size = |layer: &Linear| (layer.outputs(), layer.dimension());
@@ -109,7 +144,7 @@ fn anchor(layer: &Linear, origin: Origin<'_>, rows: &[Row<'_>]) -> (Linear, f32)
     }
 }
 
-/// The number of rows of the rarest class; 0 for regression.
+/// The number of rows of the rarest class; 0 for regression and for words.
 fn rarest(rows: &[Row<'_>], outputs: usize) -> usize {
     let mut counts = BTreeMap::from_iter((0..outputs.max(2)).map(|class| (class, 0)));
     for row in rows {

@@ -6,15 +6,11 @@ use std::collections::BTreeMap;
 
 use super::{Row, Truth};
 use crate::head::finite;
-use crate::head::fit::evidence;
 use crate::head::kernel::{norm, scale};
 use crate::head::model::LOGIT_RANGE;
 use crate::splitmix::mixed;
 
 pub(super) const FOLDS: usize = 4;
-/// A refit on this many rows needs one more standard error of gain, and one on twice as many half of one. Few rows often lack the
-/// rare large losses of an overconfident fit, and a needless refit on them is much worse than its parent.
-const FEW_ROWS: f64 = 100.0;
 
 /// The rows that train, and those that validate.
 pub(super) struct Fold {
@@ -43,7 +39,7 @@ impl<'a> Problem<'a> {
     pub(super) fn new(rows: &'a [Row<'a>], mut anchors: Vec<f32>, outputs: usize, start: f32) -> Self {
         let residual = |(row, anchor): (&Row<'_>, &f32)| match row.truth {
             Truth::Value(value) => Some(value - f64::from(*anchor)),
-            Truth::Classes(_) => None,
+            Truth::Classes(_) | Truth::Tag(..) => None,
         };
         let residuals = Vec::from_iter(rows.iter().zip(&anchors).filter_map(residual));
         let (mut centre, mut scale) = (0.0, 1.0);
@@ -61,8 +57,11 @@ impl<'a> Problem<'a> {
             }
         }
         let occurs = |output: &usize| {
-            let has =
-                |row: &Row<'_>| matches!(row.truth, Truth::Classes(classes) if classes.contains(output));
+            let has = |row: &Row<'_>| match row.truth {
+                Truth::Classes(classes) => classes.contains(output),
+                Truth::Tag(class, _) => class == output,
+                Truth::Value(_) => false,
+            };
             outputs <= 2 || rows.iter().any(has)
         };
         Self {
@@ -119,6 +118,11 @@ impl<'a> Problem<'a> {
                 libm::logf(1.0 + odds) - margin.min(0.0)
             }
             (Truth::Classes(classes), _) => cross_entropy(scores, classes, errors),
+            (Truth::Tag(class, weight), _) => {
+                let loss = cross_entropy(scores, &[*class], errors);
+                scale(errors, *weight);
+                weight * loss
+            }
         }
     }
 
@@ -138,7 +142,14 @@ impl<'a> Problem<'a> {
         for (row, gain) in gains {
             *sums.entry(self.rows[row].unit).or_default() += gain;
         }
-        evidence(&Vec::from_iter(sums.into_values())) - FEW_ROWS / self.rows.len() as f64
+        super::evidence(sums, self.records())
+    }
+
+    /// The number of records. The words of a text are one.
+    pub(super) fn records(&self) -> usize {
+        let is_same =
+            |one: &Row<'_>, next: &Row<'_>| matches!(one.truth, Truth::Tag(..)) && one.unit == next.unit;
+        self.rows.chunk_by(is_same).count()
     }
 }
 

@@ -39,6 +39,7 @@ fn loss(sample: &Sample, scores: impl Fn(&[f32]) -> Vec<f32>) -> f64 {
     let of_row = |(features, truth): &(Vec<f32>, Truth)| {
         let mut scores = Vec::from_iter(scores(features).into_iter().map(f64::from));
         match truth {
+            Truth::Tag(..) => unreachable!(),
             Truth::Value(value) => (scores[0] - value).abs(),
             Truth::Classes(classes) => {
                 if scores.len() == 1 {

@@ -26,23 +26,7 @@ impl Basis {
     /// # Errors
     /// Fewer than half of the vectors are finite, non-zero and of that width, or they are all equal.
     pub fn of_probes(vectors: &[Vec<f32>], width: usize, directions: usize) -> Result<Self, HeadError> {
-        let usable = Vec::from_iter(vectors.iter().filter(|vector| is_usable(vector, width)));
-        if 2 * usable.len() < vectors.len() || usable.iter().all(|vector| Some(vector) == usable.first()) {
-            return Err(HeadError::Invalid(
-                "it fails on generated inputs, or gives them all the same features",
-            ));
-        }
-        let mut origin = vec![0.0; width];
-        for vector in &usable {
-            add_scaled(&mut origin, 1.0 / usable.len() as f32, vector);
-        }
-        let mut centred = Vec::from_iter(usable.iter().flat_map(|vector| vector.iter().copied()));
-        for row in centred.chunks_exact_mut(width) {
-            add_scaled(row, -1.0, &origin);
-        }
-        let total = norm(&centred).powi(2) / usable.len() as f64;
-        normalise(&mut centred);
-
+        let (origin, centred, total) = centred(vectors, width)?;
         let found = leading(&centred, (width, directions), VARIANCE_MIN, &mut Draws::seeded(0));
         let variance = |direction: &[f32]| -> f32 {
             let along = centred.chunks_exact(width).map(|row| dot(row, direction));
@@ -69,6 +53,21 @@ impl Basis {
             matrix.append(&mut direction);
         }
         Self::new(&origin, &matrix)
+    }
+
+    /// The same directions at unit length, and with the origin at zero.
+    ///
+    /// # Errors
+    /// As [`Self::of_probes`].
+    pub fn orthonormal(vectors: &[Vec<f32>], width: usize, directions: usize) -> Result<Self, HeadError> {
+        let (_, centred, _) = centred(vectors, width)?;
+        let found = leading(
+            &centred,
+            (width, directions),
+            0.05 / directions as f32,
+            &mut Draws::seeded(0),
+        );
+        Self::new(&vec![0.0; width], &found.concat())
     }
 
     /// Tiny numbers become zero. Their products could be subnormal, which would make some records slow.
@@ -152,11 +151,11 @@ impl Basis {
         ))
     }
 
-    pub(super) fn width(&self) -> usize {
+    pub(in crate::head) fn width(&self) -> usize {
         self.0.inputs()
     }
 
-    pub(super) fn directions(&self) -> usize {
+    pub(in crate::head) fn directions(&self) -> usize {
         self.0.dimension()
     }
 
@@ -164,12 +163,33 @@ impl Basis {
         self.0.mean()
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = &[f32]> {
+    pub(in crate::head) fn rows(&self) -> impl Iterator<Item = &[f32]> {
         self.0.matrix().chunks_exact(self.width())
     }
 
     /// The first entries of P(x − o).
-    pub(super) fn coordinates(&self, input: &[f32], count: usize) -> Vec<f32> {
+    pub(in crate::head) fn coordinates(&self, input: &[f32], count: usize) -> Vec<f32> {
         flushed(&self.0.coordinates(input, count))
     }
+}
+
+/// The mean of the usable vectors; their differences from it, scaled so that the variances add up to 1; and their total variance.
+fn centred(vectors: &[Vec<f32>], width: usize) -> Result<(Vec<f32>, Vec<f32>, f64), HeadError> {
+    let usable = Vec::from_iter(vectors.iter().filter(|vector| is_usable(vector, width)));
+    if 2 * usable.len() < vectors.len() || usable.iter().all(|vector| Some(vector) == usable.first()) {
+        return Err(HeadError::Invalid(
+            "it fails on generated inputs, or gives them all the same features",
+        ));
+    }
+    let mut origin = vec![0.0; width];
+    for vector in &usable {
+        add_scaled(&mut origin, 1.0 / usable.len() as f32, vector);
+    }
+    let mut centred = Vec::from_iter(usable.iter().flat_map(|vector| vector.iter().copied()));
+    for row in centred.chunks_exact_mut(width) {
+        add_scaled(row, -1.0, &origin);
+    }
+    let total = norm(&centred).powi(2) / usable.len() as f64;
+    normalise(&mut centred);
+    Ok((origin, centred, total))
 }

@@ -78,11 +78,12 @@ impl Descent {
     }
 
     /// The gradient of the cross-entropy over all classes, by the rows of the trained ones. `target` gives a class's true probability.
+    /// It is added to `vector`, times the `weight`.
     pub(super) fn gradient(
         &self,
         parent: &[f32],
         features: &[f32],
-        target: impl Fn(usize) -> f32,
+        (target, weight): (impl Fn(usize) -> f32, f32),
         vector: &mut [f32],
     ) {
         let logits = self.logits(parent, &self.weights, features);
@@ -97,7 +98,7 @@ impl Descent {
             .zip(vector.chunks_exact_mut(features.len()))
         {
             let probability = odds.get(*own).map_or(0.0, |odds| odds / total);
-            add_scaled(row, flush(probability - target(*own)), features);
+            add_scaled(row, flush(weight * (probability - target(*own))), features);
         }
     }
 }

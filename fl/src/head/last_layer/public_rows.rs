@@ -67,7 +67,7 @@ impl<'a> Replay<'a> {
         for (row, features, probabilities) in &self.rows {
             own.fill(0.0);
             let target = |class: usize| probabilities.get(class).copied().unwrap_or(0.0);
-            descent.gradient(&row.logits, features, target, &mut own);
+            descent.gradient(&row.logits, features, (target, 1.0), &mut own);
             let length = norm(&own);
             if length.is_finite() && length > 0.0 {
                 let factor =

@@ -8,7 +8,8 @@
 //! | losses | one for each slope | its capped losses, centred and at most 1 long | the temperatures |
 //! | classes | one for each, if there are more than 12 | 1 at its class | which are trained |
 //!
-//! Each part is multiplied by the root of its share of the round, so a record's vector is at most 1 long.
+//! Each part is multiplied by the root of its share of the round, so a record's vector is at most 1 long. A record with several rows
+//! adds their mean direction and histogram, and their summed losses.
 
 use super::{Setup, odds};
 use crate::cast::to_usize;
@@ -34,6 +35,14 @@ const FEW_CLASSES: usize = 12;
 /// Of more classes, those are trained whose count is so many standard deviations of the noise.
 const DEVIATIONS: f64 = 3.5;
 
+/// The classes among which round 1 chooses. Nearly all words are outside entities, so the counts of tags would choose none.
+fn candidates(setup: &Setup) -> usize {
+    match setup.has_words {
+        true => setup.classes.min(FEW_CLASSES),
+        false => setup.classes,
+    }
+}
+
 /// The number of entries and the weight of each part, in the order of the table.
 fn parts(classes: usize, directions: usize) -> [(usize, f64); 5] {
     let (counted, losses, counts) = match classes {
@@ -58,32 +67,46 @@ pub(super) fn length(classes: usize, directions: usize) -> usize {
         .sum()
 }
 
-/// Writes a record's vector, from its coordinates in the basis and the parent's finite logits.
-pub(super) fn measure(coordinates: &[f32], logits: &[f32], class: usize, vector: &mut [f32]) {
-    let length = norm(coordinates).max(1e-15);
-    if !coordinates.iter().all(|value| value.is_finite()) {
+/// A row's coordinates in the basis, the parent's finite logits, and its class.
+pub(super) type Projected<'a> = (&'a [f32], &'a [f32], usize);
+
+/// Writes the vector of a record with these rows.
+pub(super) fn measure(setup: &Setup, rows: &[Projected<'_>], vector: &mut [f32]) {
+    let mut coordinates = rows.iter().flat_map(|(coordinates, ..)| *coordinates);
+    if rows.is_empty() || !coordinates.all(|value| value.is_finite()) {
         return;
     }
-    let one_hot = |at: usize| Vec::from_iter((0..=at).map(|own| f64::from(own == at)));
-    let bin = to_usize((2.0 * libm::log2(length) + UNIT_BIN).round().max(0.0)).min(BINS - 1);
-    let values = [
-        vec![1.0],
-        Vec::from_iter(coordinates.iter().map(|value| f64::from(*value) / length)),
-        one_hot(bin),
-        losses(logits, class),
-        one_hot(class),
-    ];
-    let mut entries = vector.iter_mut();
-    for ((count, weight), values) in parts(logits.len(), coordinates.len()).into_iter().zip(values) {
-        let padded = values.into_iter().chain(std::iter::repeat(0.0));
-        for (value, entry) in padded.take(count).zip(&mut entries) {
-            *entry = flush(finite(weight * value));
+    let parts = parts(candidates(setup), setup.directions);
+    let mut values = parts.map(|(count, _)| vec![0.0; count]);
+    let [count, directions, norms, losses, classes] = &mut values;
+    let share = 1.0 / rows.len() as f64;
+    let add =
+        |counts: &mut [f64], at: usize| counts.get_mut(at).into_iter().for_each(|count| *count += share);
+    for &(coordinates, logits, class) in rows {
+        let length = norm(coordinates).max(1e-15);
+        let bin = to_usize((2.0 * libm::log2(length) + UNIT_BIN).round().max(0.0)).min(BINS - 1);
+        add(count, 0);
+        add(norms, bin);
+        add(classes, class);
+        for (sum, value) in directions.iter_mut().zip(coordinates) {
+            *sum += share * f64::from(*value) / length;
         }
+        for (sum, loss) in losses.iter_mut().zip(centred_losses(logits, class)) {
+            *sum += loss;
+        }
+    }
+    let divisor = norm(losses).max(LOSSES_NORM);
+    losses.iter_mut().for_each(|loss| *loss /= divisor);
+    let weighted = parts.into_iter().zip(values);
+    let weighted =
+        weighted.flat_map(|((_, weight), values)| values.into_iter().map(move |value| weight * value));
+    for (entry, value) in vector.iter_mut().zip(weighted) {
+        *entry = flush(finite(value));
     }
 }
 
-/// The capped log-loss at each slope, centred and clipped.
-fn losses(logits: &[f32], class: usize) -> Vec<f64> {
+/// The capped log-loss at each slope, less their mean.
+fn centred_losses(logits: &[f32], class: usize) -> [f64; SLOPES.len()] {
     let cap = LOSS_CAP + libm::log(logits.len() as f64);
     let losses = SLOPES.map(|slope| {
         let (odds, total) = odds(logits, finite(slope));
@@ -91,9 +114,7 @@ fn losses(logits: &[f32], class: usize) -> Vec<f64> {
             .map_or(cap, |own| libm::log(f64::from(total / own)).min(cap))
     });
     let mean = losses.iter().sum::<f64>() / SLOPES.len() as f64;
-    let centred = losses.map(|loss| loss - mean);
-    let divisor = norm(&centred).max(LOSSES_NORM);
-    centred.map(|loss| loss / divisor).into()
+    losses.map(|loss| loss - mean)
 }
 
 /// What round 1 decides.
@@ -106,6 +127,8 @@ pub(super) struct Statistics {
     /// The classes that are trained, in order.
     pub(super) classes: Vec<usize>,
     pub(super) temperatures: Temperatures,
+    /// A token classifier's F1.
+    pub(super) f1: f64,
 }
 
 /// The sums of one part, in records.
@@ -120,7 +143,7 @@ impl Statistics {
         let steps = f64::from(setup.steps.max(1));
         let mut entries = released.iter().copied().chain(std::iter::repeat(0));
         let [count, directions, norms, losses, classes] =
-            parts(setup.classes, setup.directions).map(|(count, weight)| Part {
+            parts(candidates(setup), setup.directions).map(|(count, weight)| Part {
                 sums: Vec::from_iter((&mut entries).take(count).map(|sum| sum as f64 / steps / weight)),
                 noise: setup.noise / weight,
             });
@@ -139,7 +162,7 @@ impl Statistics {
         Self {
             centre: mean.iter().map(|value| flush(finite(length * value))).collect(),
             radius: finite(length * spread),
-            classes: match setup.classes {
+            classes: match candidates(setup) {
                 ..=FEW_CLASSES => (0..setup.classes).collect(),
                 _ => frequent(&classes),
             },
@@ -147,6 +170,7 @@ impl Statistics {
                 start: best(|slope| STARTS.contains(slope)),
                 best: best(|_| true),
             },
+            f1: super::words::f1(released),
         }
     }
 }

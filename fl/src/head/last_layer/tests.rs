@@ -61,6 +61,7 @@ impl Case {
 
     fn terms(&self) -> (Setup, Recipe) {
         let setup = Setup {
+            has_words: false,
             classes: self.parent.outputs(),
             directions: WIDTH,
             public_rows: self.basis.public_rows().len(),

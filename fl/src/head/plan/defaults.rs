@@ -4,7 +4,7 @@ use super::stage::Stage;
 use super::{Scenario, Settings};
 use crate::gradient::{LENGTH_MAX, NORM_MAX, steps_for};
 use crate::head::model::BIAS_INPUT;
-use crate::head::{Objective, dimension_max};
+use crate::head::{Objective, dimension_max, embedding};
 use crate::privacy::{Delta, Epsilon, rho_limit};
 
 const DIMENSIONS: [u32; 10] = [8, 16, 24, 32, 48, 64, 96, 128, 192, 256];
@@ -141,6 +141,40 @@ pub fn improving_last_layer(scenario: &Scenario, epsilon: f64) -> Settings {
         scale: 1.0,
         prior: 1.0,
         bounds: std::iter::once(bound(scenario, 1.0)).chain(gradients).collect(),
+    }
+}
+
+/// The same for a token classifier. A text's gradient is the sum over its words, and so is nearly always clipped.
+#[must_use]
+pub fn improving_tagger(scenario: &Scenario, epsilon: f64) -> Settings {
+    Settings {
+        clip: 1.0,
+        learning_rate: short((0.003 * precision(scenario, epsilon)).min(30.0)),
+        ..improving_last_layer(scenario, epsilon)
+    }
+}
+
+/// The same for the matrix of an [embedding model](embedding), whose `dimension` is the number of directions. It takes no steps.
+#[must_use]
+pub fn improving_embedding(scenario: &Scenario, _epsilon: f64) -> Settings {
+    let rounds = embedding::rounds(scenario.dimension.unwrap_or(1));
+    let slices = bounds(
+        &Scenario {
+            outputs: 1,
+            ..*scenario
+        },
+        rounds,
+    )
+    .into_iter()
+    .skip(1);
+    Settings {
+        rounds,
+        sums_share: embedding::CENTRE_SHARE,
+        clip: 1.0,
+        learning_rate: 1.0,
+        scale: 1.0,
+        prior: 1.0,
+        bounds: std::iter::once(bound(scenario, 1.0)).chain(slices).collect(),
     }
 }
 

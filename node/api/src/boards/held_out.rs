@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 3;
 
 /// The statements about a `candidate`, the verdict first.
 pub(crate) fn statements(scores: &HeldOutScores, candidate: &str) -> Vec<String> {
-    let headline = scores.metrics.get(1);
+    let headline = scores.headline();
     let is_better = |metric: &&MetricChange| metric.outcome == Outcome::Better;
     let balanced = scores.balanced_accuracy.as_ref();
     let leading = headline.filter(is_better).or(balanced.filter(is_better));
@@ -87,11 +87,15 @@ pub(crate) fn original_domain(
 /// Whether there is a new version, and why. `leading` is the metric in which it is significantly better.
 fn verdict(scores: &HeldOutScores, candidate: &str, leading: Option<&MetricChange>) -> String {
     let parent = scores.parent.name.as_deref().unwrap_or("its parent");
+    let has_loss = scores.metrics.first() != scores.headline();
     let reason = match scores.decision {
         SelectionDecision::Kept => {
             let start = format!("{candidate} is significantly better than {parent}");
             return match (leading, scores.metrics.first()) {
                 (Some(metric), _) => format!("{start}: {} {}.", metric.name, figures(metric)),
+                (None, Some(metric)) if !has_loss => {
+                    format!("{start} in a paired test of its {}.", metric.name)
+                }
                 (None, Some(loss)) if loss.name.contains("log-loss") => {
                     format!(
                         "{start} only in its probabilities: {} {}.",
@@ -103,11 +107,14 @@ fn verdict(scores: &HeldOutScores, candidate: &str, leading: Option<&MetricChang
             };
         }
         SelectionDecision::TooFewRecords => "there are too few held-out records",
+        SelectionDecision::NoSignificantGain if !has_loss => {
+            "the candidate does not score significantly higher"
+        }
         SelectionDecision::NoSignificantGain => "no candidate has a significantly lower loss",
         SelectionDecision::LowersRecall => "the correction may lower the recall of a rare class",
         SelectionDecision::LowersAccuracy => "the correction makes the model less accurate",
     };
-    let figures = if scores.metrics.len() > 1 {
+    let figures = if scores.headline().is_some() {
         " These figures are the best candidate's."
     } else {
         ""

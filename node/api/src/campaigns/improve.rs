@@ -72,6 +72,9 @@ pub struct ImprovementForecast {
     /// Whether the model's own last layer is trained.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub last_layer: bool,
+    /// `retrieval` or `entities`, for a model of that kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
     /// How many public rows of the original domain are used; in a dry run, at most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_rows: Option<u32>,

@@ -22,7 +22,7 @@ pub struct HeldOutScores {
     pub decision: SelectionDecision,
     /// Noisy number of held-out records, or persons.
     pub records: u64,
-    /// The loss that decides, and then accuracy or MAE; empty if there are too few records.
+    /// The loss that decides, and then accuracy or MAE; or only nDCG@10 or the entity F1. Empty if there are too few records.
     pub metrics: Vec<MetricChange>,
     /// The recall of each class that has enough records for an estimate.
     pub recalls: Vec<MetricChange>,
@@ -225,6 +225,12 @@ impl MetricChange {
 }
 
 impl HeldOutScores {
+    /// The metric that has a score for both models.
+    #[must_use]
+    pub fn headline(&self) -> Option<&MetricChange> {
+        self.metrics.last().filter(|metric| metric.parent.is_some())
+    }
+
     /// The same without the findings whose status a `later` result of the version gives. A significant loss stays until that shows a gain.
     #[must_use]
     pub fn before(mut self, later: &Weaknesses) -> Self {

@@ -146,7 +146,7 @@ section! {
         /// The spoken language. Default: multilingual models detect it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub language: Option<String>,
-        /// Whether each company's queries share a corpus, which is not protected. Default: each query has its own passages.
+        /// Whether each company's queries share a corpus, which is not protected. Default: each query has its own passages. A series of embedding models takes both.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub public_corpus: bool,
         /// With `public_corpus`: models rerank this many BM25 candidates, in trusted mode. Default: they search the whole corpus.

@@ -65,6 +65,9 @@ pub struct Upgrade {
     /// The command that compares both versions on this node's traffic, if requests to the model are stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compare: Option<String>,
+    /// What to do about stored vectors, if a campaign has changed the model's embeddings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vectors: Option<String>,
     /// The command that upgrades.
     pub command: String,
     /// The command that rolls back.

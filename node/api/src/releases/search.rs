@@ -157,6 +157,9 @@ pub struct DataOutline {
     pub texts: bool,
     /// Whether they are images.
     pub images: bool,
+    /// `retrieval`, `entities`, `speech` or `detection`, if it has the layout of that kind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
 }
 
 /// The models that take a dataset.

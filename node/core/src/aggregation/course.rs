@@ -27,7 +27,7 @@ mod trainer;
 pub(crate) use selection::{Selected, read_selection};
 pub(crate) use steps::follows;
 pub use steps::{is_step, is_table};
-pub use trainer::Trainer;
+pub use trainer::{Trainer, basis};
 
 /// A round that was released.
 #[derive(Debug, Clone, PartialEq)]
@@ -344,7 +344,10 @@ pub(crate) fn final_step(
 ) -> Result<Option<RecordId>, StoreError> {
     for step in steps {
         let is_final = match campaign.campaign.kind() {
-            CampaignKind::HeadImprovement | CampaignKind::Correction | CampaignKind::LastLayer => {
+            CampaignKind::HeadImprovement
+            | CampaignKind::Correction
+            | CampaignKind::LastLayer
+            | CampaignKind::Embedding => {
                 step.task.is_selection() && follows(campaign, step) && sum(store, step)?.is_some()
             }
             CampaignKind::Statistics => follows(campaign, step) && sum(store, step)?.is_some(),

@@ -186,6 +186,7 @@ impl Shares {
             download.attempts = 0;
             download.wake(ctx.now);
         }
+        self.bases.want(&ctx.view, *campaign)?;
         self.bases.wake();
         let waiting = Waiting {
             campaign: *campaign,

@@ -28,8 +28,8 @@ mod waiting;
 
 pub(crate) use crate::aggregation::course::awaits_outcome;
 pub use crate::aggregation::course::{
-    Course, Finished, Lesson, Released, Stage, Trainer, course, finished, first_refusal, is_step, is_table,
-    lesson, outcome, progress, under_way,
+    Course, Finished, Lesson, Released, Stage, Trainer, basis, course, finished, first_refusal, is_step,
+    is_table, lesson, outcome, progress, under_way,
 };
 pub use crate::views::news::open_campaigns;
 pub use crate::views::verdict::{campaign_of, verdict, worse_than_parent};

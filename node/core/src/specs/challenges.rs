@@ -57,6 +57,7 @@ pub use plan::statistics;
 pub(crate) use scoring::text_limit;
 pub use send_time::is_slow;
 pub use structure::protection;
+pub(crate) use structure::{PASSAGES as PASSAGES_DEFAULT, TEXT_BYTES as STRUCTURED_TEXT_BYTES};
 pub use window::to_join;
 
 /// A challenge that is planned and not signed.

@@ -46,6 +46,17 @@ const GRADE: &[&str] = &["label", "relevance", "relevant", "grade", "score"];
 
 type Grades = BTreeMap<String, u32>;
 
+/// Whether a table has the usual names for a query and its passages.
+#[must_use]
+pub fn has_query_columns(columns: &[String]) -> bool {
+    let has = |names: &[&str]| {
+        names
+            .iter()
+            .any(|name| columns.iter().any(|column| crate::alike(column, name)))
+    };
+    has(QUERY) && (has(table::POSITIVE) || has(PASSAGE) && has(GRADE))
+}
+
 fn open(path: &Path, options: &ReadOptions) -> Result<Annotations, DataError> {
     let open =
         || beir::Files::find(path).map_or_else(|| table::open(path, options), |files| files.open(options));

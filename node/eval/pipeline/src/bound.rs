@@ -1,14 +1,16 @@
 //! Models and a dataset, found and bound as `evaluate` does it, for a command that needs each record's prediction or features.
 
+use std::sync::Arc;
+
 use anyhow::Context as _;
 use fieldmark_node_data::{DatasetFile, Source, open_with};
-use fieldmark_prediction::{DatasetSchema, Decoder, Prediction};
+use fieldmark_prediction::{DatasetSchema, Decoder, Index, Prediction, Settings};
 use fieldmark_results::{CommandError, Warning};
 
 use crate::binding::{Binding, Facts, bind};
 use crate::evaluate::{Request, open};
 use crate::host::{Context, invalid};
-use crate::models::Models;
+use crate::models::{Models, Outputs};
 use crate::packaged::Entrant;
 use crate::reading::{Predicted, Reading, Selection};
 use crate::runner::{Candidate, Fit};
@@ -45,8 +47,18 @@ pub enum Wanted<'a> {
     Prediction(usize),
     /// Those of the first of these models, for its own classes.
     Ungrouped(&'a Models),
-    /// The input of the first model's last layer or head.
+    /// The input of the first model's last layer or head, or its features if the data has a structured kind.
     Vector,
+}
+
+impl Wanted<'_> {
+    const fn outputs(self, is_structured: bool) -> Outputs {
+        match self {
+            Self::Vector if is_structured => Outputs::Features,
+            Self::Vector => Outputs::Vector,
+            Self::Prediction(_) | Self::Ungrouped(_) => Outputs::Own,
+        }
+    }
 }
 
 /// A record with a model's output.
@@ -58,6 +70,8 @@ pub struct RecordOutput<'a> {
     /// The slice of the view that the model got: the unmodified one, or else the first that the file has.
     pub slice: &'a str,
     pub prediction: &'a Prediction,
+    /// The model's embeddings of the dataset's corpus, if it searches one.
+    pub index_of_corpus: Option<&'a Index>,
 }
 
 impl BoundModels {
@@ -138,6 +152,7 @@ impl BoundModels {
         let records = usize::try_from(file.summary().records)?;
         let bar = self.host.records_bar(&format!("running {}", stated.title));
         bar.set_length((selection.count(records) * slices.len()) as u64);
+        let kind = file.summary().target.kind();
         let run = async |entrant: &Entrant| {
             let (signature, name) = (&*entrant.signature, self.name.as_str());
             if signature.inputs.len() < stated.inputs.len() {
@@ -146,9 +161,21 @@ impl BoundModels {
                     "{title} is packaged for single texts, not pairs; remove --text-pair"
                 )));
             }
-            let fit = match wanted {
-                Wanted::Prediction(_) => Fit::bound(signature, (name, &file), &self.binding, at)?,
-                Wanted::Ungrouped(_) | Wanted::Vector => Fit::new(
+            let corpus = Box::pin(self.index(entrant)).await?;
+            let fit = match (wanted, kind) {
+                (_, Some(kind)) => {
+                    let settings = Settings {
+                        corpus: corpus.clone(),
+                        ..Settings::default()
+                    };
+                    let mut fit = Fit::structured(signature, (name, &file), kind, settings)?;
+                    if matches!(wanted, Wanted::Vector) {
+                        fit.decoder = fit.decoder.into_features(usize::MAX);
+                    }
+                    fit
+                }
+                (Wanted::Prediction(_), None) => Fit::bound(signature, (name, &file), &self.binding, at)?,
+                (Wanted::Ungrouped(_) | Wanted::Vector, None) => Fit::new(
                     signature,
                     Ok(Decoder::of(signature)),
                     None,
@@ -166,6 +193,7 @@ impl BoundModels {
                             source,
                             slice,
                             prediction: &output.prediction,
+                            index_of_corpus: corpus.as_deref(),
                         });
                     }
                 }
@@ -177,9 +205,27 @@ impl BoundModels {
             reading.predict(candidates, &slices, &advance, pass_on).await?;
             candidate.fit.finish()
         };
-        let notes = models.ask_one(at, matches!(wanted, Wanted::Vector), run);
+        let notes = models.ask_one(at, wanted.outputs(kind.is_some()), run);
         bar.finish_and_clear();
         notes
+    }
+
+    /// A model's embeddings of the dataset's corpus, if it has one.
+    async fn index(&self, entrant: &Entrant) -> Result<Option<Arc<Index>>, CommandError> {
+        let Some(corpus) = self.file.corpus() else {
+            return Ok(None);
+        };
+        let (cache, bar) = (
+            self.host.cache().ok(),
+            self.host.records_bar("embedding the corpus"),
+        );
+        bar.set_length(corpus.count);
+        let advance = |done: usize| bar.inc(done as u64);
+        let indexed = entrant
+            .index(&corpus, cache.as_deref().map(|cache| (cache, true)), &advance)
+            .await;
+        bar.finish_and_clear();
+        Ok(indexed?.map(|indexed| indexed.index))
     }
 
     /// The slices that are in the file, without corrupted copies.

@@ -3,7 +3,10 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use fieldmark_node_data::{KeyThreshold, ReadOptions, alike, has_encoded_images, usual_column_names};
+use fieldmark_fl::registry::Kind;
+use fieldmark_node_data::{
+    KeyThreshold, ReadOptions, alike, detect_kind, has_encoded_images, has_query_columns, usual_column_names,
+};
 use fieldmark_prediction::{Signature, Takes};
 use fieldmark_results::{CommandError, Evaluated};
 
@@ -28,6 +31,8 @@ pub struct Outline {
     pub label: Option<String>,
     pub has_texts: bool,
     pub has_images: bool,
+    /// The structured kind whose layout it has.
+    pub kind: Option<Kind>,
 }
 
 impl Outline {
@@ -40,14 +45,15 @@ impl Outline {
         Self {
             has_texts: options.text.is_some() || columns.iter().any(is_text),
             has_images: false,
+            kind: has_query_columns(&columns).then_some(Kind::Retrieval),
             columns,
             label,
         }
     }
 }
 
-/// The outline of a registered dataset or a path. No value of a record has an influence on it, and of JSON only the keys that
-/// exceed the node's [`KeyThreshold`].
+/// The outline of a registered dataset or a path. Only its format has an influence on it, no value of a record, and of JSON only the
+/// keys that exceed the node's [`KeyThreshold`].
 ///
 /// # Errors
 /// It does not exist, or is neither a table nor images.
@@ -56,6 +62,12 @@ pub fn outline(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Res
         Some(dataset) => (dataset.path, dataset.options),
         None => (absolute(Path::new(name))?, stated.clone()),
     };
+    if let kind @ Some(_) = detect_kind(&path, &options) {
+        return Ok(Outline {
+            kind,
+            ..Outline::default()
+        });
+    }
     if is_image(&path) || has_encoded_images(&path, &options) {
         return Ok(Outline {
             has_images: true,

@@ -31,6 +31,17 @@ use crate::versions::Lineage;
 /// The default time limit of a request of a structured kind.
 const STRUCTURED_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// What a model is loaded to return.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outputs {
+    /// What it declares.
+    Own,
+    /// Only its backbone's vector, which a head reads.
+    Vector,
+    /// What the features of a structured kind are read from.
+    Features,
+}
+
 /// Models that are ready to be loaded.
 #[derive(Debug)]
 pub struct Models {
@@ -39,8 +50,7 @@ pub struct Models {
     found: Vec<Found>,
     /// Embedding models on servers, in the order of their places.
     pub(crate) servers: Vec<ServerModel>,
-    /// Whether they output their backbone's vector instead of a prediction.
-    has_vector_outputs: bool,
+    outputs: Outputs,
     /// Packages that were made of models' files; removed in the end.
     _made: TempDir,
 }
@@ -120,7 +130,7 @@ impl Models {
             builder,
             found,
             servers,
-            has_vector_outputs: false,
+            outputs: Outputs::Own,
             host: Context::clone(host),
             _made: made,
         })
@@ -174,10 +184,10 @@ impl Models {
         }
     }
 
-    /// Makes [`Self::ask`] load each as a model whose only output is its backbone's vector, which a head reads.
+    /// Makes [`Self::ask`] load each with these outputs.
     #[must_use]
-    pub fn with_vector_outputs(mut self) -> Self {
-        self.has_vector_outputs = true;
+    pub fn with_outputs(mut self, outputs: Outputs) -> Self {
+        self.outputs = outputs;
         self
     }
 
@@ -256,15 +266,15 @@ impl Models {
         }))?
     }
 
-    /// Runs `ask` with only the model at this index. If `is_vector`, its output is its backbone's vector.
+    /// Runs `ask` with only the model at this index.
     pub(crate) fn ask_one<T>(
         &self,
         at: usize,
-        is_vector: bool,
+        outputs: Outputs,
         ask: impl AsyncFnOnce(&Entrant) -> Result<T, CommandError>,
     ) -> anyhow::Result<T> {
         block_on(Box::pin(async {
-            let entrant = self.entrant(at, is_vector).await?;
+            let entrant = self.entrant(at, outputs).await?;
             let answered = ask(&entrant).await;
             entrant.model.close().await;
             Ok(answered?)
@@ -299,12 +309,23 @@ impl Models {
     }
 
     /// Starts the one at this index.
-    async fn entrant(&self, at: usize, is_vector: bool) -> anyhow::Result<Entrant> {
+    async fn entrant(&self, at: usize, outputs: Outputs) -> anyhow::Result<Entrant> {
         let found = self.found.get(at).context("there is no such model")?;
-        let (servable, signature) = if is_vector {
-            self.vector_model(found).await?
-        } else {
-            (self.servable(at).await?, Arc::clone(&found.signature))
+        let (servable, signature) = match outputs {
+            Outputs::Own => (self.servable(at).await?, Arc::clone(&found.signature)),
+            Outputs::Vector => self.vector_model(found).await?,
+            Outputs::Features => {
+                let mut spec = Box::pin(
+                    self.builder
+                        .prepare(&found.release, Source::Folder(&found.folder)),
+                )
+                .await?;
+                fieldmark_package::last_layer::expose_words(&mut spec, &found.signature);
+                (
+                    self.builder.answered_by(spec, &found.release),
+                    Arc::clone(&found.signature),
+                )
+            }
         };
         Ok(Entrant {
             release: found.id,
@@ -319,7 +340,7 @@ impl Models {
     async fn load(&self) -> anyhow::Result<Vec<Entrant>> {
         let mut entrants = Vec::with_capacity(self.found.len());
         for at in 0..self.found.len() {
-            entrants.push(self.entrant(at, self.has_vector_outputs).await?);
+            entrants.push(self.entrant(at, self.outputs).await?);
         }
         for server in &self.servers {
             entrants.insert(server.at, server.load().await?);
@@ -365,7 +386,8 @@ pub(crate) fn is_model_file(named: &str) -> bool {
 }
 
 /// The hash of all files of a release.
-pub(crate) fn digest(release: &Release) -> String {
+#[must_use]
+pub fn digest(release: &Release) -> String {
     let mut hasher = blake3::Hasher::new();
     for artifact in &release.artifacts {
         hasher.update(format!("{} {}\n", artifact.blake3, artifact.path).as_bytes());

@@ -178,6 +178,16 @@ impl Fit {
         !self.merged.is_empty()
     }
 
+    /// The types of entities or objects that count in a dataset; empty for all.
+    #[must_use]
+    pub fn scored_types(file: &DatasetFile) -> Vec<String> {
+        let drops_types = file.reading().mapping.labels.values().any(String::is_empty);
+        match file.declared_types() {
+            [] if drops_types => file.annotated_types().to_vec(),
+            declared => declared.to_vec(),
+        }
+    }
+
     /// A model of a structured kind. Unless `settings` has types, those that the dataset declares count.
     pub(crate) fn structured(
         signature: &Signature,
@@ -186,11 +196,7 @@ impl Fit {
         mut settings: Settings,
     ) -> Result<Self, CommandError> {
         if settings.types.is_empty() {
-            let drops_types = file.reading().mapping.labels.values().any(String::is_empty);
-            settings.types = match file.declared_types() {
-                [] if drops_types => file.annotated_types().to_vec(),
-                declared => declared.to_vec(),
-            };
+            settings.types = Self::scored_types(file);
         }
         let decoder = Decoder::of_kind(kind, signature, settings);
         let decoder = decoder

@@ -210,7 +210,9 @@ impl ServedPipeline {
                     fields.take("raw_scores", "true or false")? != Some(true) && is_logit;
                 return Ok(wanted);
             }
-            Decoder::Structured(_) | Decoder::Text | Decoder::Word(_) => return Ok(wanted),
+            Decoder::Structured(_) | Decoder::Features(_) | Decoder::Text | Decoder::Word(_) => {
+                return Ok(wanted);
+            }
             Decoder::Class(_) if unstated.is_some() => &["none", "softmax"],
             Decoder::Class(_) => &["softmax"],
             Decoder::Labels(_) => &["sigmoid"],

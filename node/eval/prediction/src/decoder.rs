@@ -10,8 +10,8 @@ use fieldmark_protocol::release::Threshold;
 use crate::kinds::{self, Generator};
 use crate::outputs::Share;
 use crate::{
-    ClassGroups, Classifier, Embedding, Independent, ModelKind, Regressor, Settings, Signature, Structured,
-    Unfit, Word,
+    ClassGroups, Classifier, Embedding, Features, Independent, ModelKind, Regressor, Settings, Signature,
+    Structured, Unfit, Word,
 };
 
 /// How the outputs of a model are read. It dereferences to the model's [`ModelKind`].
@@ -31,6 +31,8 @@ pub enum Decoder {
     Vector(Embedding),
     /// As a structured kind, which the data or the task selects.
     Structured(Arc<dyn Structured>),
+    /// As the [`Structured::features`] of such a kind.
+    Features(Features),
 }
 
 /// The outputs that hold the prediction of a classifier or a regressor.
@@ -148,11 +150,20 @@ impl Decoder {
         }
     }
 
+    /// For a structured kind, the decoder of its features, of which a record has at most so many.
+    #[must_use]
+    pub fn into_features(self, numbers_max: usize) -> Self {
+        match self {
+            Self::Structured(model) => Self::Features(Features { model, numbers_max }),
+            other => other,
+        }
+    }
+
     /// The model, if it is read as a structured kind.
     #[must_use]
     pub fn structured(&self) -> Option<&dyn Structured> {
         match self {
-            Self::Structured(model) => Some(&**model),
+            Self::Structured(model) | Self::Features(Features { model, .. }) => Some(&**model),
             _ => None,
         }
     }
@@ -220,6 +231,7 @@ impl Deref for Decoder {
             Self::Value(model) => model,
             Self::Word(model) => model,
             Self::Text => &Generator,
+            Self::Features(model) => model,
             Self::Vector(model) => model,
             Self::Structured(model) => model,
         }

@@ -26,7 +26,7 @@ mod vector;
 pub use class::Word;
 pub use labels::Independent;
 pub use retrieval::{Embedder, Index, Side};
-pub use structured::{Accumulator, Measured, RecordLimits, Settings, Structured, TrialRecord};
+pub use structured::{Accumulator, Features, Measured, RecordLimits, Settings, Structured, TrialRecord};
 pub(crate) use text::Generator;
 pub use value::Regressor;
 pub use vector::Embedding;

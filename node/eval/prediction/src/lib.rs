@@ -40,8 +40,8 @@ pub use error::{RecordError, Unfit};
 pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use interface::Takes;
 pub use kinds::{
-    Accumulator, Embedder, Embedding, Independent, Index, Measured, ModelKind, RecordLimits, Regressor,
-    Settings, Side, Structured, TrialRecord, Word,
+    Accumulator, Embedder, Embedding, Features, Independent, Index, Measured, ModelKind, RecordLimits,
+    Regressor, Settings, Side, Structured, TrialRecord, Word,
 };
 pub use labels::{
     CLASS_SEPARATOR, ClassGroups, LabelRules, binary_names, class_of_column, own_codes, similar_classes,

@@ -138,7 +138,7 @@ impl Preparation {
         given: &DatasetSchema,
         decoder: &Decoder,
     ) -> Result<Self, Unfit> {
-        let Decoder::Structured(model) = decoder else {
+        let (Decoder::Structured(model) | Decoder::Features(crate::Features { model, .. })) = decoder else {
             return Self::new(signature, given);
         };
         if model.data() != given.kind {

@@ -12,6 +12,7 @@ mod advice;
 mod allowance;
 mod builder;
 mod compressed;
+pub mod embedding;
 mod error;
 mod files;
 mod folder;

@@ -19,6 +19,7 @@ pub use card::largest_corrections;
 pub use onnx::average::{Correspondence, Mergeable, PROBABILITY_MIN};
 pub use onnx::correction::Correctable;
 pub use onnx::correction::boosted::InputCells;
+pub(crate) use onnx::matrix::multiplied;
 
 /// The model file of the package.
 pub const MODEL_FILE: &str = "model.onnx";

@@ -335,9 +335,9 @@ pub(crate) async fn verify(
         let (release, files) = (finished.lesson.base, Files::All);
         handle.command(RegistryCommand::Cache { release, files }).await?;
     }
-    let file = improve::trained_file(&base, &finished.lesson).to_owned();
     let (node, checked) = (handle.clone(), release.clone());
-    let copies = super::blocking(move || Ok(improve::check(&node, &finished, &checked)?)).await?;
+    let mut copies = super::blocking(move || Ok(improve::check(&node, &finished, &checked)?)).await?;
+    let file = String::from_iter(copies.drain(..copies.len().min(1)));
     // The check has shown that the recomputed file has this hash.
     let trained = release.artifacts.iter().find(|artifact| artifact.path == file);
     let hash = trained.ok_or_else(super::models::unexpected)?.blake3;

@@ -15,6 +15,7 @@ use fieldmark_ledger::catalogue::{self, Model, ReleaseView, ResolveError};
 use fieldmark_ledger::identity;
 use fieldmark_node_core::io::{Command, RegistryCommand, Reply};
 use fieldmark_node_core::{registry::blobs, registry::inventory, series::campaigns, served};
+use fieldmark_package::embedding::{self, MATRIX_FILE};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{PublicKey, RecordId};
@@ -148,7 +149,20 @@ fn upgrade(
             .find(|parent| is_better && Some(parent.id) == own.release.parent);
     }
     let pull = |view| format!("fieldmark pull {}", catalogue::resolve::exact(view));
+    let has_matrix = latest
+        .release
+        .artifacts
+        .iter()
+        .find(|file| file.path == MATRIX_FILE);
+    let vectors = has_matrix.filter(|file| !view.release.artifacts.contains(file)).map(|_| {
+        let exact = shell_quoted(&catalogue::resolve::exact(&latest));
+        match latest.release.parent == Some(view.id) {
+            true => format!("{} `fieldmark pull {exact} --out DIR` writes it.", embedding::notice(&view.label(), MATRIX_FILE)),
+            false => format!("Its vectors differ: embed your passages again, or apply the {MATRIX_FILE} of each version in between, in order."),
+        }
+    });
     Ok(Some(Upgrade {
+        vectors,
         version: latest.release.version.clone(),
         is_better: step.is_some(),
         compare: comparison(store, view, &latest)?,

@@ -71,8 +71,13 @@ async fn with_basis(
     rows: Option<PublicRows>,
     forecast: &mut ImprovementForecast,
 ) -> Result<Request, Failure> {
-    let (Some(base), Method::LastLayer(_, _, layer)) = (campaign.base(), &mut campaign.method) else {
-        return Ok(Request::Create(campaign));
+    let (base, layer) = match (campaign.base(), &mut campaign.method) {
+        (Some(base), Method::LastLayer(_, _, layer) | Method::Embedding(_, _, layer))
+            if layer.has_basis() =>
+        {
+            (base, layer)
+        }
+        _ => return Ok(Request::Create(campaign)),
     };
     let basis = improve::basis(node, base, layer, rows).await?;
     let (count, basis) = (

@@ -1,14 +1,16 @@
 //! Features in isolated mode: each record's vectors come from a fork of its own or a stateless graph, as predictions do.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::DatasetFile;
+use fieldmark_node_data::{DatasetFile, Source};
 use fieldmark_prediction::{DatasetSchema, LabelRules};
+use fieldmark_protocol::task::Statistics;
 
 use crate::datasets::split::RowSplit;
 use crate::private_eval::contained::contained;
-use crate::private_eval::plan::Prepared;
+use crate::private_eval::plan::{Prepared, Timed};
 use crate::private_eval::private::{Alone, Chunks, truncate};
 use crate::private_eval::{invalid, without_sizes};
 use crate::services::handle::NodeHandle;
@@ -36,7 +38,7 @@ pub(super) async fn records(
     let backbone = Alone {
         fit,
         model: timed.model.clone(),
-        limits: None,
+        limits: timed.limits.clone(),
         pixels_max: timed.pixels_max,
     };
     let (columns, statistics) = (backbone.fit.inputs.preparation.columns(), &base.statistics);
@@ -51,11 +53,9 @@ pub(super) async fn records(
             // The split must not depend on the campaign's limit on texts.
             let held_out = extractor.rule.holds_out(&source);
             extractor.keep_view(&mut source, &statistics.slices, &options);
-            described.push((
-                held_out,
-                truncate(&mut source, &columns, statistics.extra.text_bytes_max),
-            ));
-            prepared.allow(backbone.allowance(timed, &source, &statistics.slices));
+            let (is_cut, allowance) = bound((&backbone, timed), &mut source, (statistics, &columns));
+            described.push((held_out, is_cut));
+            prepared.allow(allowance);
             sources.push(Arc::new(source));
         }
         let outputs = backbone.predict_all(timed, &sources, &statistics.slices).await?;
@@ -69,14 +69,32 @@ pub(super) async fn records(
             let vectors = contained(&source.target, || {
                 extractor.vectors(source, &statistics.slices, predictions, held_out)
             });
-            let vectors = vectors
-                .unwrap_or_else(|| Vectors::new(source, &statistics.slices, std::iter::empty(), held_out));
-            records.push(Record {
-                truncated,
-                ..base.record(source, &vectors, LabelRules::of(&options))
-            });
+            let record = |vectors: &Vectors| base.record(source, vectors, LabelRules::of(&options));
+            let failed = || {
+                record(&Vectors::new(
+                    source,
+                    &statistics.slices,
+                    std::iter::empty(),
+                    held_out,
+                ))
+            };
+            let record = vectors
+                .and_then(|vectors| contained(&source.target, || record(&vectors)))
+                .unwrap_or_else(failed);
+            records.push(Record { truncated, ..record });
         }
     }
     chunks.reading.finish().await?;
     Ok(records)
+}
+
+/// Keeps a record within the campaign's limits. Returns whether a text was cut, and the time that the record is allowed.
+fn bound((backbone, timed): (&Alone, &Timed), source: &mut Source, (statistics, columns): (&Statistics, &[String])) -> (bool, Duration) {
+    // A structured record is never cut. If it is too large, the model does not get it.
+    if backbone.limits.as_ref().is_some_and(|limits| !limits.bounds.admits(source)) {
+        source.views = std::iter::empty().collect();
+        return (false, timed.allowance.largest);
+    }
+    let is_cut = backbone.limits.is_none() && truncate(source, columns, statistics.extra.text_bytes_max);
+    (is_cut, backbone.allowance(timed, source, &statistics.slices))
 }

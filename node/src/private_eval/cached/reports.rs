@@ -1,5 +1,7 @@
 //! The report of a round from cached records: the training ones, or in an improvement's selection the held-out ones.
 
+mod structured;
+
 use fieldmark_fl::gradient::Shape;
 use fieldmark_fl::head::last_layer::{LayerTraining, Row};
 use fieldmark_fl::head::{Example, Head, HeadTraining, Label, Linear};
@@ -30,6 +32,9 @@ impl Round<'_> {
     pub(super) fn report(&self, mut records: Vec<Record>) -> Option<Report> {
         records.retain(|record| record.held_out == self.lesson.is_selection);
         records.sort_by_key(|record| record.person);
+        if let Some(trained) = self.base.structured() {
+            return self.of_structured(trained, &records);
+        }
         if !self.groups.is_empty() {
             let groups = self.indices();
             for record in &mut records {
@@ -47,7 +52,7 @@ impl Round<'_> {
                     LayerTraining::new((*setup, self.lesson.recipe), basis, parent, &self.lesson.released);
                 return Some(self.train_layer(&training.ok()?, &records));
             }
-            Trainer::Part | Trainer::Table(_) => return None,
+            Trainer::Part | Trainer::Table(_) | Trainer::Embedding(..) => return None,
         };
         let head = self.base.head()?;
         let training = features::replay(self.lesson, start, &head.linear);
@@ -99,6 +104,7 @@ impl Round<'_> {
             Trainable::Correction(setup) => features.get(setup.layout.columns().len() + class).copied(),
             Trainable::Head(head) => logit(&head.linear),
             Trainable::LastLayer(_, parent) => logit(parent),
+            Trainable::Structured(_) => None,
         }
     }
 

@@ -37,8 +37,7 @@ impl<'a> Question<'a> {
             normaliser: stated(&structure.normaliser),
             language: stated(&structure.language),
             threshold: Threshold::from_micro(self.extra.threshold_micro),
-            corpus: structure
-                .searches_corpus()
+            corpus: (structure.searches_corpus() && (structure.needs_corpus() || self.index.is_some()))
                 .then(|| self.index.cloned().unwrap_or_default()),
         };
         Some(Decoder::of_kind(info.kind, signature, settings))

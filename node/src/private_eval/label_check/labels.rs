@@ -111,7 +111,10 @@ impl Labels {
     /// The largest number of classes among the models, or why they are not tested against chance.
     pub(super) fn classes(&self) -> Result<u32, String> {
         let is_trained = self.campaign.is_none_or(|kind| match kind {
-            CampaignKind::Correction | CampaignKind::HeadImprovement | CampaignKind::LastLayer => true,
+            CampaignKind::Correction
+            | CampaignKind::HeadImprovement
+            | CampaignKind::LastLayer
+            | CampaignKind::Embedding => true,
             CampaignKind::Head | CampaignKind::Part | CampaignKind::Additive | CampaignKind::Statistics => {
                 false
             }

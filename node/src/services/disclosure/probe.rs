@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_data::{
-    DataError, DatasetFile, Source, View, alike, cell_number, in_utc, is_gap, is_spelling,
+    DataError, DatasetFile, Query, Source, View, alike, cell_number, in_utc, is_gap, is_spelling,
     names_ordinary_category,
 };
 use fieldmark_protocol::manifest::Input;
@@ -314,7 +314,9 @@ impl Names {
                     row.extend(Cell::number(*number).map(|cell| (name, cell)));
                 }
             }
-            Some(View::Text(text)) => row.extend(Cell::parse(text).map(|cell| (UNNAMED, cell))),
+            Some(View::Text(text) | View::Query(Query { text, .. })) => {
+                row.extend(Cell::parse(text).map(|cell| (UNNAMED, cell)));
+            }
             _ => {}
         }
         for name in &self.attributes {

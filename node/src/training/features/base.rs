@@ -2,24 +2,30 @@
 
 use std::path::PathBuf;
 
-use fieldmark_fl::head::last_layer;
+use fieldmark_fl::head::tags::Tags;
 use fieldmark_fl::head::{self, Head, HeadTraining, Label, Linear, Start};
+use fieldmark_fl::head::{embedding, last_layer};
 use fieldmark_fl::table::Setup;
-use fieldmark_node_core::io::{CommandError, Declaration};
-use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_node_core::io::{CommandError, Dataset, Declaration};
+use fieldmark_node_core::series::campaigns::{self, Lesson};
+use fieldmark_node_core::series::contributor::available_ms;
 use fieldmark_node_data::PERSON_RECORDS_MAX;
 use fieldmark_node_data::{Source, Target};
 use fieldmark_package::last_layer::StoredLayer;
 use fieldmark_prediction::{LabelRules, binary_names};
 use fieldmark_protocol::campaign::{Campaign, Improvement};
+use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::Statistics;
+use fieldmark_protocol::task::{Statistics, Structure};
 
 use super::cache;
 use super::record::{Record, Vectors};
+use super::structured::{Search, Structured, Tagger};
+use crate::datasets::reading;
 use crate::datasets::split::has_side;
-use crate::support::invalid;
+use crate::private_eval::{Bounds, check_corpus};
+use crate::support::{invalid, storage};
 
 /// Reads the head of a release from `path`, which is `None` if the file is not on this node.
 pub(crate) fn read_head(release: &Release, path: Option<PathBuf>) -> Result<Head, CommandError> {
@@ -53,6 +59,8 @@ pub(crate) enum Trainable {
     Correction(Setup),
     /// The release's own last layer, with its published weights.
     LastLayer(last_layer::Setup, Linear),
+    /// That of a token classifier, or a matrix after an embedding model.
+    Structured(Box<Structured>),
 }
 
 /// The public inputs of a campaign's features.
@@ -67,14 +75,28 @@ pub(crate) struct Base {
 }
 
 impl Base {
-    /// The base of a campaign. It blocks to read the trained layer from the release's files, which `file` locates.
+    /// The base of a campaign, for a dataset. It blocks to read the trained layer from the release's files, which `file` locates.
     pub(crate) fn of(
         campaign: &Campaign,
         release: &Release,
         file: &dyn Fn(&str) -> Option<PathBuf>,
+        (store, data): (&dyn Read, &Dataset),
     ) -> Result<Self, CommandError> {
         let statistics = &campaign.round.statistics;
-        let mut base = if campaign.kind().is_table() {
+        let mut base = if let Some(structure) = statistics.extra.structure() {
+            let base = Self {
+                trainable: Trainable::Structured(Box::new(structured(
+                    (campaign, structure),
+                    release,
+                    file,
+                    (store, data),
+                )?)),
+                labels: Vec::new(),
+                improvement: None,
+                statistics: statistics.clone(),
+            };
+            base.within_limit(release)?
+        } else if campaign.kind().is_table() {
             let setup = Setup::of(campaign).map_err(invalid)?;
             let base = Self {
                 labels: setup.layout.classes().to_vec(),
@@ -151,7 +173,7 @@ impl Base {
     fn row_bytes(&self) -> usize {
         let logits = match &self.trainable {
             Trainable::LastLayer(setup, _) => 2 * size_of::<f32>() * setup.classes,
-            Trainable::Head(_) | Trainable::Correction(_) => 0,
+            Trainable::Head(_) | Trainable::Correction(_) | Trainable::Structured(_) => 0,
         };
         cache::row_bytes(self.statistics.slices.len(), self.dimension()) + logits
     }
@@ -173,7 +195,7 @@ impl Base {
     /// Whether its features are a backbone's vector, and not the whole model's prediction.
     pub(crate) const fn has_backbone(&self) -> bool {
         match &self.trainable {
-            Trainable::Head(_) | Trainable::LastLayer(..) => true,
+            Trainable::Head(_) | Trainable::LastLayer(..) | Trainable::Structured(_) => true,
             Trainable::Correction(_) => false,
         }
     }
@@ -182,7 +204,23 @@ impl Base {
     pub(crate) const fn head(&self) -> Option<&Head> {
         match &self.trainable {
             Trainable::Head(head) => Some(head),
-            Trainable::Correction(_) | Trainable::LastLayer(..) => None,
+            Trainable::Correction(_) | Trainable::LastLayer(..) | Trainable::Structured(_) => None,
+        }
+    }
+
+    /// `None` unless its records are queries or annotated texts.
+    pub(crate) fn structured(&self) -> Option<&Structured> {
+        match &self.trainable {
+            Trainable::Structured(own) => Some(own),
+            Trainable::Head(_) | Trainable::Correction(_) | Trainable::LastLayer(..) => None,
+        }
+    }
+
+    /// Present if a dataset's corpus has yet to be embedded.
+    pub(crate) fn lacks_corpus(&self) -> Option<&Search> {
+        match self.structured()? {
+            Structured::Search(search) => search.corpus().is_none().then_some(search),
+            Structured::Tagger(_) => None,
         }
     }
 
@@ -192,6 +230,7 @@ impl Base {
             Trainable::Head(head) => head.projection.dimension(),
             Trainable::Correction(setup) => setup.layout.columns().len() + self.labels.len().max(1),
             Trainable::LastLayer(_, linear) => linear.dimension(),
+            Trainable::Structured(own) => own.dimension(),
         }
     }
 
@@ -215,13 +254,8 @@ impl Base {
     /// The features and label of a record.
     pub(crate) fn record(&self, source: &Source, vectors: &Vectors, rules: LabelRules<'_>) -> Record {
         let features = |view: &Option<Vec<f32>>| {
-            view.as_deref().map(|vector| match self.head() {
-                Some(head) => head.projection.features(vector),
-                None if vector.len() == self.dimension() && vector.iter().all(|value| value.is_finite()) => {
-                    vector.to_vec()
-                }
-                None => vec![0.0; self.dimension()],
-            })
+            let features = self.features(view.as_deref()?, source);
+            Some(features.unwrap_or_else(|| vec![0.0; self.dimension()]))
         };
         let mut groups = self.statistics.extra.groups.iter();
         let group = groups.position(|group| Some(group) == source.group.as_ref());
@@ -235,7 +269,25 @@ impl Base {
         }
     }
 
+    /// `None` for a failure, and for a structured record that is too large.
+    fn features(&self, vector: &[f32], source: &Source) -> Option<Vec<f32>> {
+        match &self.trainable {
+            Trainable::Head(head) => Some(head.projection.features(vector)),
+            Trainable::Structured(own) => {
+                let fits = Bounds::of_inputs(&self.statistics.extra)?.admits(source);
+                own.features(vector, source.target.class().filter(|_| fits)?)
+            }
+            Trainable::Correction(_) | Trainable::LastLayer(..) => (vector.len() == self.dimension()
+                && vector.iter().all(|value| value.is_finite()))
+            .then(|| vector.to_vec()),
+        }
+    }
+
     fn label(&self, target: &Target, rules: LabelRules<'_>) -> Option<Label> {
+        // The annotation is among the features.
+        if self.structured().is_some() {
+            return Some(Label::Class(0));
+        }
         if self.labels.is_empty() {
             return target
                 .value()
@@ -247,6 +299,49 @@ impl Base {
         let index = self.labels.iter().position(|known| known == class);
         index.map(Label::Class)
     }
+}
+
+/// What a campaign of a structured kind trains. It refuses a dataset with a private corpus.
+fn structured(
+    (campaign, structure): (&Campaign, &Structure),
+    release: &Release,
+    file: &dyn Fn(&str) -> Option<PathBuf>,
+    (store, data): (&dyn Read, &Dataset),
+) -> Result<Structured, CommandError> {
+    check_corpus(&campaign.round, data)?;
+    if let Some(setup) = embedding::Setup::of(campaign) {
+        let passages = if reading(data).shared_corpus {
+            0
+        } else {
+            structure.passages_max as usize
+        };
+        return Ok(Structured::Search(Search::new(
+            setup,
+            passages,
+            available_ms(&campaign.round, 0),
+        )));
+    }
+    let stored =
+        StoredLayer::read(release, file).map_err(|error| untrainable(release, &error.to_string()))?;
+    let basis = campaigns::basis(store, campaign)
+        .map_err(storage)?
+        .ok_or_else(|| {
+            CommandError::new(
+                "not-found",
+                "the campaign's basis is not on this node yet; try again when its author's node is online",
+            )
+        })?;
+    let has_tags = campaign
+        .method
+        .improvement()
+        .is_some_and(|terms| terms.classes == stored.tags);
+    let tags = Tags::new(&stored.tags, &structure.types);
+    let tagger = last_layer::Setup::of(campaign)
+        .filter(|_| has_tags)
+        .and_then(|setup| Tagger::new(setup, stored.linear, tags, basis));
+    tagger
+        .map(Structured::Tagger)
+        .ok_or_else(|| untrainable(release, "its last layer does not fit the campaign"))
 }
 
 fn untrainable(release: &Release, problem: &str) -> CommandError {

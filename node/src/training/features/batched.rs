@@ -1,7 +1,7 @@
 //! Trusted mode: a backbone runs on batches of records, in the pipeline of `evaluate` and under its guard against outputs that depend
 //! on the batch.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DatasetFile, RecordSet, Source, open_with};
@@ -32,6 +32,8 @@ pub(crate) struct Batched<'a> {
     pub(super) secret: [u8; 32],
     /// Whether a report follows, which leaves even if the model fails on every record.
     pub(super) is_reported: bool,
+    /// Where the embeddings of a corpus are kept.
+    pub(crate) corpus_cache: Option<PathBuf>,
 }
 
 impl<'a> Batched<'a> {
@@ -59,6 +61,7 @@ impl<'a> Batched<'a> {
             selection: Selection::All,
             secret,
             is_reported: true,
+            corpus_cache: None,
         }
     }
 
@@ -82,6 +85,7 @@ impl<'a> Batched<'a> {
             ),
             secret,
             is_reported: false,
+            corpus_cache: None,
         }
     }
 
@@ -126,6 +130,13 @@ impl<'a> Batched<'a> {
         advance: &(dyn Fn(Option<usize>) + Sync),
         convert: impl Fn(&Source, Vectors) -> T,
     ) -> Result<(Vec<T>, Vec<String>), CommandError> {
+        if let Some((search, (corpus, cache))) = self
+            .base
+            .and_then(Base::lacks_corpus)
+            .zip(self.file.corpus().zip(self.corpus_cache.as_ref()))
+        {
+            Box::pin(search.embed(entrant, &corpus, cache)).await?;
+        }
         let (fit, extractor) = Extractor::new(
             self.base,
             &self.secret,

@@ -125,6 +125,7 @@ impl Cache {
         let division = if extra.counts_omissions() { " by row" } else { "" };
         let layer = match base.trainable {
             Trainable::LastLayer(..) => format!(" last layer {}", base.dimension()),
+            Trainable::Structured(ref own) => format!(" {:?} {}", extra.structure(), own.key()),
             Trainable::Head(_) | Trainable::Correction(_) => String::new(),
         };
         // An improvement has its own cells, and its own rules for labels and views.
@@ -168,6 +169,11 @@ impl Cache {
     /// Its stamp; `None` if it is missing or damaged.
     pub(crate) fn stamp(&self) -> Option<Stamp> {
         self.scan(|_| Some(()))
+    }
+
+    /// The bytes of so many records.
+    pub(crate) fn bytes(&self, records: u64) -> u64 {
+        records.saturating_mul((row_bytes(self.slices, self.dimension) + self.person_bytes) as u64)
     }
 
     /// Where a command keeps the backbone's outputs until the cache is written, so that it can resume.
@@ -329,6 +335,13 @@ fn prefix(dataset: &Dataset) -> String {
     blake3::hash(format!("{identity}{bound}").as_bytes())
         .to_hex()
         .to_string()
+}
+
+/// Where the embeddings of a dataset's public corpus are kept between the steps of a campaign.
+pub(crate) fn corpus_directory(home: &Path, dataset: &Dataset) -> io::Result<PathBuf> {
+    let directory = home.join(DIRECTORY).join(prefix(dataset) + ".corpus");
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    Ok(directory)
 }
 
 /// Removes the caches of all other datasets, and of those without a snapshot whose file was deleted.

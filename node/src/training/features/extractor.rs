@@ -42,7 +42,9 @@ impl Extractor {
         let improvement = base.and_then(|base| base.improvement.as_ref());
         let table = base.filter(|base| matches!(base.trainable, Trainable::Correction(_)));
         let decoder = match table {
-            None => Ok(Decoder::of(signature)),
+            None => base
+                .and_then(Base::structured)
+                .map_or_else(|| Ok(Decoder::of(signature)), |own| own.decoder(signature)),
             Some(base) if base.labels.is_empty() => Regressor::new(signature).map(Decoder::Value),
             Some(_) => Decoder::classes_for(signature, &[]),
         };

@@ -46,7 +46,7 @@ impl OwnGain {
 /// A metric of both models, without noise.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct OwnMetric {
-    /// `log-loss`, `accuracy` or `rmse`.
+    /// `log-loss`, `accuracy`, `rmse`, `nDCG@10` or `entity F1`.
     pub name: String,
     /// The published model's score.
     pub parent: f64,

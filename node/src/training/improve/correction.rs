@@ -3,13 +3,16 @@
 use std::fs;
 
 use fieldmark_fl::head::Linear;
+use fieldmark_fl::head::embedding::Matrix;
 use fieldmark_fl::holdout::Selection;
+use fieldmark_fl::registry::Kind;
 use fieldmark_fl::table::{Setup, TableTraining};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::series::campaigns::{Finished, ImprovedPart, Trained};
+use fieldmark_package::embedding::Extensible;
 use fieldmark_package::last_layer::{LayerError, StoredLayer};
 use fieldmark_package::table::Correctable;
-use fieldmark_prediction::Decoder;
+use fieldmark_prediction::{Decoder, Embedder, Signature};
 use fieldmark_protocol::campaign::LastLayer;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
@@ -17,6 +20,7 @@ use fieldmark_protocol::task::ColumnLevels;
 use fieldmark_protocol::{RecordId, Runtime};
 
 use super::{held, probes};
+use crate::private_eval::kind_of;
 use crate::services::handle::NodeHandle;
 use crate::support::{invalid, storage};
 use crate::training::features::read_head;
@@ -45,10 +49,7 @@ pub(crate) fn correctable(
     let reason = if !facts.positional.is_empty() {
         "it does not name its columns; list them as `columns` in [[input]] of its fieldmark.toml, and publish that version"
     } else if facts.columns.is_empty() {
-        return Ok((
-            ImprovedPart::LastLayer(last_layer(node, base, &release)?),
-            Vec::new(),
-        ));
+        return Ok((layer(node, base, &release)?, Vec::new()));
     } else if release.runtime != Runtime::Onnx {
         "a correction can only be added to an ONNX graph; publish it as an ONNX file, or as a saved scikit-learn, XGBoost, \
          LightGBM or .pt2 model"
@@ -65,33 +66,57 @@ pub(crate) fn correctable(
     Err(refused(&release, reason))
 }
 
-/// The terms of a classifier's last layer, without its basis.
-fn last_layer(node: &NodeHandle, id: RecordId, release: &Release) -> Result<LastLayer, CommandError> {
+/// The terms of a model's last layer or matrix, without their basis.
+fn layer(node: &NodeHandle, id: RecordId, release: &Release) -> Result<ImprovedPart, CommandError> {
     let signature = node.runners.signature(id)?;
-    match Decoder::of(&signature) {
-        Decoder::Vector(_) => {
-            return Err(refused(
-                release,
-                "it has no classes; fit a head on public examples with \
-                 `fieldmark campaign plan MODEL --dataset FILE --companies 3 --records 1000 --out FILE`, then \
-                 publish the package that it writes, and improve that",
-            ));
-        }
-        Decoder::Class(_) if probes::schema(&signature).is_some() => {}
-        _ => {
-            return Err(refused(
-                release,
-                "only table models, heads, and classifiers with one class for each text or image can be",
-            ));
-        }
+    let (file, unfit) = (
+        |path: &str| node.runners.file_of(release, path),
+        |error| layer_error(release, &error),
+    );
+    let size = |size: usize| u32::try_from(size).unwrap_or(u32::MAX);
+    if let Some(reason) = untrainable(&signature) {
+        return Err(refused(release, reason));
     }
-    let file = |path: &str| node.runners.file_of(release, path);
-    let stored =
-        StoredLayer::read(release, &file).and_then(|layer| layer.places(release, &file).map(|_| layer));
-    let linear = stored.map_err(|error| layer_error(release, &error))?.linear;
-    let [width, classes] =
-        [linear.dimension(), linear.outputs()].map(|size| u32::try_from(size).unwrap_or(u32::MAX));
-    Ok(LastLayer::new(width, classes))
+    if Embedder::new(&signature).is_some() {
+        let model = Extensible::read(release, &signature, &file).map_err(unfit)?;
+        model.with_matrix(&Matrix::identity(model.width)).map_err(unfit)?;
+        return Ok(ImprovedPart::Embedding(LastLayer::new(size(model.width), 0)));
+    }
+    let stored = StoredLayer::read(release, &file).map_err(unfit)?;
+    stored.places(release, &file).map_err(unfit)?;
+    let terms = LastLayer::new(size(stored.linear.dimension()), size(stored.linear.outputs()));
+    Ok(match stored.tags.is_empty() {
+        true => ImprovedPart::LastLayer(terms),
+        false => ImprovedPart::Tagger(terms, stored.tags),
+    })
+}
+
+/// Why neither a campaign nor `refit` can train a model of texts, images or audio without a head, and what to do instead.
+pub(in crate::training) fn untrainable(signature: &Signature) -> Option<&'static str> {
+    Some(
+        match (kind_of(signature).map(|info| info.kind), Decoder::of(signature)) {
+            (Some(Kind::Entities), _) => return None,
+            (Some(Kind::Retrieval), _) if Embedder::new(signature).is_some() => return None,
+            (_, Decoder::Class(_)) if probes::schema(signature).is_some() => return None,
+            (Some(Kind::Retrieval), _) => {
+                "the last layer of a reranker gains almost nothing; name the embedding model that retrieves its passages. If its score is \
+             the logit of two classes, import it with --labels NEGATIVE,POSITIVE"
+            }
+            (_, Decoder::Value(_)) => {
+                "it predicts a number from a text or an image; if that is the logit of two classes, import it with --labels \
+             NEGATIVE,POSITIVE. Otherwise fit a head with `fieldmark campaign plan MODEL --dataset FILE --out FILE`"
+            }
+            (None, Decoder::Vector(_)) => {
+                "it has no classes; fit a head on public examples with \
+             `fieldmark campaign plan MODEL --dataset FILE --companies 3 --records 1000 --out FILE`, then \
+             publish the package that it writes, and name that"
+            }
+            _ => {
+                "only table models, heads, classifiers with one class for each text or image, token classifiers and embedding models can \
+             be. Train it elsewhere, and compare the versions with `fieldmark evaluate OLD NEW --dataset FILE`"
+            }
+        },
+    )
 }
 
 pub(super) fn layer_error(release: &Release, error: &LayerError) -> CommandError {

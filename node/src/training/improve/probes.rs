@@ -3,22 +3,29 @@
 use std::collections::BTreeMap;
 
 use fieldmark_fl::head::last_layer::Basis;
+use fieldmark_fl::registry::Kind;
 use fieldmark_fl::splitmix::mixed;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::{DataKind, View, shapes};
-use fieldmark_prediction::{DatasetSchema, Preparation, Signature};
+use fieldmark_node_data::{DataKind, Query, View, shapes};
+use fieldmark_pipeline::{Candidate, Fit};
+use fieldmark_prediction::{DatasetSchema, Decoder, Preparation, Settings, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::LastLayer;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::PublicRows;
 use super::correction::refused;
 use crate::inference::runners::load;
+use crate::private_eval::kind_of;
 use crate::services::handle::NodeHandle;
 use crate::support::blocking;
-use crate::training::features::{unlabelled, vectors_of};
+use crate::training::features::structured::word_inputs;
+use crate::training::features::{unlabelled, vectors_of, vectors_with};
 
+/// The probes of a classifier, of a token classifier, whose words are its probes, and of an embedding model.
 const TEXTS: usize = 1_000;
+const TAGGED_TEXTS: usize = 500;
+const EMBEDDED_TEXTS: usize = 2_000;
 /// The least and the most words of a text.
 const WORDS: [usize; 2] = [3, 11];
 const IMAGES: usize = 500;
@@ -26,9 +33,8 @@ const IMAGE_SIDE: usize = 128;
 /// The column of a pair's second text.
 const SECOND: &str = "second";
 
-/// The kind of generated records that a model takes: a text, a pair of texts, or an image.
-pub(crate) fn schema(signature: &Signature) -> Option<DatasetSchema> {
-    let plain = |kind| DatasetSchema {
+const fn plain(kind: DataKind) -> DatasetSchema {
+    DatasetSchema {
         kind,
         columns: Vec::new(),
         words: Vec::new(),
@@ -36,7 +42,11 @@ pub(crate) fn schema(signature: &Signature) -> Option<DatasetSchema> {
         pair: None,
         image: None,
         range: None,
-    };
+    }
+}
+
+/// The kind of generated records that a model takes: a text, a pair of texts, or an image.
+pub(crate) fn schema(signature: &Signature) -> Option<DatasetSchema> {
     let pair = DatasetSchema {
         words: vec![SECOND.to_owned()],
         pair: Some(["text", SECOND].map(str::to_owned)),
@@ -61,6 +71,9 @@ pub(crate) async fn basis(
     layer: &LastLayer,
     rows: Option<PublicRows>,
 ) -> Result<Basis, CommandError> {
+    if let Some(info) = kind_of(&*node.runners.signature(id)?) {
+        return Box::pin(structured_basis(node, id, info.kind, layer)).await;
+    }
     let (release, backbone) = (node.runners.release(id)?, node.runners.vector_model(id).await?);
     let signature = Signature::new(&backbone.release, Some(&backbone.manifest));
     let schema = schema(&signature).ok_or_else(|| refused(&release, "it takes neither texts nor images"))?;
@@ -112,6 +125,65 @@ pub(crate) async fn basis(
         Some(rows) => Box::pin(rows.add_to(basis, node, id, (model, signature))).await,
         None => Ok(basis),
     }
+}
+
+/// The same from the words of a token classifier's texts, or from the embeddings of a wide model.
+async fn structured_basis(
+    node: &NodeHandle,
+    id: RecordId,
+    kind: Kind,
+    layer: &LastLayer,
+) -> Result<Basis, CommandError> {
+    let (release, signature) = (node.runners.release(id)?, node.runners.signature(id)?);
+    let read = |path: &str| std::fs::read(node.runners.file_of(&release, path)?).ok();
+    let pieces = || {
+        Some(json!({ "model": { "vocab": Vec::from_iter(String::from_utf8_lossy(&read("vocab.txt")?).lines().map(|line| [line])) } }).to_string().into_bytes())
+    };
+    let tokenizer = read("tokenizer.json")
+        .or_else(|| read("exported/tokenizer.json"))
+        .or_else(pieces);
+    let (words, mut random) = (vocabulary(&tokenizer.unwrap_or_default()), (1..).map(mixed));
+    let mut text = move || text(&words, &mut || random.next().unwrap_or_default());
+    let is_search = kind == Kind::Retrieval;
+    let view = |text| match is_search {
+        true => View::Query(Query {
+            text,
+            passages: Vec::new(),
+        }),
+        false => View::Text(text),
+    };
+    let sources = Vec::from_iter(
+        (0..if is_search { EMBEDDED_TEXTS } else { TAGGED_TEXTS }).map(|at| unlabelled(at, view(text()))),
+    );
+    let settings = Settings {
+        corpus: is_search.then(Default::default),
+        ..Settings::default()
+    };
+    let decoder = Decoder::of_kind(kind, &signature, settings).map(|own| own.into_features(usize::MAX));
+    let schema = plain(if is_search {
+        DataKind::Queries
+    } else {
+        DataKind::Texts
+    });
+    let fit = Fit::new(&signature, decoder, None, ("generated inputs", &schema))?;
+    let vectors = Box::pin(vectors_with(
+        Candidate::new(fit, node.runners.for_features(id).await?),
+        sources,
+    ))
+    .await?;
+    let (width, directions) = (layer.width as usize, layer.directions as usize);
+    blocking(move || {
+        let basis = if is_search {
+            Basis::orthonormal(&vectors, width, directions)
+        } else {
+            let words = vectors
+                .iter()
+                .flat_map(|numbers| word_inputs(numbers, width).map(<[_]>::to_vec));
+            Basis::of_probes(&Vec::from_iter(words), width, directions)
+        };
+        basis.map_err(|error| refused(&release, &error.to_string()))
+    })
+    .await
 }
 
 /// The words and word pieces of a `tokenizer.json`, or else syllables.

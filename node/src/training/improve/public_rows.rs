@@ -43,7 +43,13 @@ impl PublicRows {
         (path, read): (&str, Reader),
         allow_private_data: bool,
     ) -> Result<Self, CommandError> {
-        let Some(base) = campaign.method.last_layer().and(campaign.base()) else {
+        let is_classifier = |_: &_| campaign.round.statistics.extra.structure().is_none();
+        let Some(base) = campaign
+            .method
+            .last_layer()
+            .and(campaign.base())
+            .filter(is_classifier)
+        else {
             return Err(invalid(
                 "--public-rows applies only to a text or image classifier whose own last layer is trained; omit it",
             ));

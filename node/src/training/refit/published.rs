@@ -1,4 +1,4 @@
-//! `refit`: adapts any table model or classifier to one company's records, and compares the result with the alternatives.
+//! `refit`: adapts a table model, a classifier, a token classifier or an embedding model to one company's records, and compares the result with the alternatives.
 //!
 //! The model runs once. A first fit leaves out the held-out records, and is scored on them. The package that is written gets a second
 //! fit, on all records.
@@ -6,11 +6,13 @@
 mod comparison;
 mod part;
 mod records;
+mod structured;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Context as _;
+use fieldmark_package::embedding::{self, MATRIX_FILE};
 use fieldmark_pipeline::{BoundModels, Context, Request, Selection};
 
 use self::part::Part;
@@ -41,7 +43,7 @@ pub struct Refit<'a> {
 pub struct Report {
     /// The model that was refitted, as `name@version`.
     pub model: String,
-    /// `correction and trees`, `last layer` or `head`.
+    /// `correction and trees`, `last layer`, `head` or `matrix`.
     pub part: &'static str,
     /// The usable records, on which the written model is fitted.
     pub records: usize,
@@ -189,6 +191,12 @@ impl Prepared<'_> {
             self.part
                 .check_written(host, &self.bound, &written.model, &records)?;
             self.part.write(&self.bound, &written.model, directory)?;
+            let notice = embedding::notice(&report.model, &directory.join(MATRIX_FILE).to_string_lossy());
+            report.notes.extend(
+                self.part
+                    .is_matrix()
+                    .then(|| format!("the refitted model has a further matrix. {notice}")),
+            );
         }
         Ok(report)
     }
@@ -239,7 +247,7 @@ impl Prepared<'_> {
         if fitted
             .iter()
             .zip(fitted.iter().skip(1))
-            .all(|(one, next)| one.truth == next.truth)
+            .all(|(one, next)| one.truth == next.truth && one.annotation.is_none())
         {
             return Err(invalid(format!(
                 "all training records of dataset '{name}' have the same label, so a refitted model would always predict it; add \

@@ -40,6 +40,7 @@ fn joint(shift: &Shift, companies: &[&[Row<'_>]], random: &mut Random) -> Result
         settings.sums_share,
     )?;
     let setup = Setup {
+        has_words: false,
         classes,
         directions: DIRECTIONS,
         public_rows: 0,

@@ -12,6 +12,7 @@ use super::{LIMIT, number, text};
 use crate::modes::at;
 
 mod deep;
+mod domains;
 mod improving;
 
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/data");
@@ -26,6 +27,10 @@ fn start() -> Result<Option<Consortium>> {
 
 /// The same with the Python packages that this variable names.
 fn start_with(packages: &str) -> Result<Option<Consortium>> {
+    start_among(&COMPANIES, packages)
+}
+
+fn start_among(companies: &'static [&'static str], packages: &str) -> Result<Option<Consortium>> {
     if !Path::new(DATA).exists() {
         skip("../shared/data not found");
         return Ok(None);
@@ -33,7 +38,7 @@ fn start_with(packages: &str) -> Result<Option<Consortium>> {
     let start = |packages| {
         Consortium::with_programs(
             &Programs::beside_this_test()?.with_env("PYTHONPATH", packages),
-            &COMPANIES,
+            companies,
         )
     };
     prepared(packages).map(start).transpose()
@@ -53,9 +58,10 @@ fn write_case(network: &Consortium, case: &str) -> Result<()> {
 fn participants(network: &Consortium) -> Result<String> {
     let (committee, eligible) = network.identities()?;
     Ok(format!(
-        "--committee {} --eligible {} --reports-expected 3",
+        "--committee {} --eligible {} --reports-expected {}",
         committee.join(","),
-        eligible.join(",")
+        eligible.join(","),
+        eligible.len()
     ))
 }
 

@@ -23,6 +23,10 @@ pub(super) enum Kind {
     Texts,
     Images,
     Entities,
+    /// Queries with their own passages.
+    Queries,
+    /// Queries that search a public corpus.
+    Corpus,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -35,7 +39,7 @@ impl Kind {
     const fn classes(self) -> [&'static str; 2] {
         match self {
             Self::Table => ["no", "yes"],
-            Self::Texts => ["billing", "refund"],
+            Self::Texts | Self::Queries | Self::Corpus => ["billing", "refund"],
             Self::Images => ["day", "night"],
             Self::Entities => ["PER", "ORG"],
         }
@@ -52,6 +56,7 @@ impl Kind {
                 });
             }
             Self::Entities => return tagger(harness, name),
+            Self::Queries | Self::Corpus => anyhow::bail!("embedding models come from tiny_hub.py"),
             Self::Texts => "tickets",
             Self::Images => "exports/photos",
         };
@@ -132,7 +137,8 @@ impl Data<'_> {
             Kind::Table => ("x0,x1", format!("{}.csv", self.name)),
             Kind::Texts => ("text", format!("{}.csv", self.name)),
             Kind::Images => ("file", "labels.csv".to_owned()),
-            Kind::Entities => ("", format!("{}.jsonl", self.name)),
+            Kind::Entities | Kind::Queries => ("", format!("{}.jsonl", self.name)),
+            Kind::Corpus => ("", "queries.jsonl".to_owned()),
         };
         let (column, option) = match self.unit {
             Unit::Record => ("", ""),
@@ -146,6 +152,28 @@ impl Data<'_> {
             text += &self.line(&path, at, person)?;
         }
         fs::write(path.join(&file), text)?;
+        if self.kind == Kind::Corpus {
+            let passage = |at| {
+                format!(
+                    "{}\n",
+                    serde_json::json!({ "_id": format!("p{at}"), "text": format!("film {at}") })
+                )
+            };
+            fs::write(path.join("corpus.jsonl"), String::from_iter((0..20).map(passage)))?;
+            // The corpus lacks one of the further unit's passages.
+            let judged = self.rows().into_iter().map(|(at, _)| {
+                format!(
+                    "{PLANTED}-{}-row-{at}\tp{}\t1\n",
+                    self.name,
+                    if at == 401 { at } else { at % 20 }
+                )
+            });
+            fs::write(
+                path.join("qrels.tsv"),
+                "query-id\tcorpus-id\tscore\n".to_owned() + &String::from_iter(judged),
+            )?;
+            return Ok(format!("--dataset {folder}{option} --public-corpus"));
+        }
         let dataset = if self.kind == Kind::Images {
             folder
         } else {
@@ -182,6 +210,12 @@ impl Data<'_> {
             true => second,
             false => first,
         };
+        // Hostile networks return NaN for a question mark, and the other text exceeds every default limit.
+        let odd = match at {
+            403 => " ?".to_owned(),
+            404 => " a".repeat(1_100),
+            _ => String::new(),
+        };
         let inputs = match self.kind {
             Kind::Table if at == MALFORMED_ROW => ">89,0.5".to_owned(),
             Kind::Table => format!(
@@ -197,8 +231,27 @@ impl Data<'_> {
                 let span = |word: usize| serde_json::json!({ "start": 3 * word, "end": 3 * word + 2, "label": if word.is_multiple_of(2) { first } else { second } });
                 let row = serde_json::json!({
                     "id": format!("{PLANTED}-{name}-row-{at}"), "customer": format!("{PLANTED}-{name}-{unit}"),
-                    "text": format!("{}{PLANTED} {at} {random}", "ab ".repeat(words)), "entities": Vec::from_iter((0..words).map(span)),
+                    "text": format!("{}{PLANTED} {at} {random}{odd}", "ab ".repeat(words)), "entities": Vec::from_iter((0..words).map(span)),
                 });
+                return Ok(format!("{row}\n"));
+            }
+            Kind::Queries | Kind::Corpus => {
+                let (id, query) = (
+                    format!("{PLANTED}-{name}-row-{at}"),
+                    format!("{at} {random} {PLANTED}{odd}"),
+                );
+                let mut row = serde_json::json!({ "_id": id, "customer": format!("{PLANTED}-{name}-{unit}"), "text": query });
+                if self.kind == Kind::Queries {
+                    let negative = Vec::from_iter(
+                        (0..if at == 402 { 40 } else { 3 }).map(|at| format!("film {at} {shade}")),
+                    );
+                    let positive = if at == 401 {
+                        query.clone()
+                    } else {
+                        format!("{random} good")
+                    };
+                    row = serde_json::json!({ "id": id, "customer": row.get("customer"), "query": query, "positive": [positive], "negative": negative });
+                }
                 return Ok(format!("{row}\n"));
             }
             Kind::Images => {

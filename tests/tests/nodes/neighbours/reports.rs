@@ -15,7 +15,9 @@ use fieldmark_protocol::machine::{Column, Read as _};
 use fieldmark_protocol::report::{Report, seal_info};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{RecordId, wire};
-use fieldmark_tests::{COMPANIES, OPERATOR, audit_log, together, until};
+use fieldmark_tests::{
+    COMPANIES, OPERATOR, Programs, audit_log, tiny_models, together, until, with_transformers,
+};
 use prost::Message as _;
 use serde_json::Value;
 
@@ -277,7 +279,7 @@ fn series_and_challenges(harness: &Harness, kind: Kind) -> Result<()> {
     // A report waits for the worst case, which for images follows from their number and size.
     let (sample, more) = match kind {
         Kind::Table => (40, CONTRACT),
-        Kind::Texts | Kind::Entities => (40, "conditions = true"),
+        Kind::Texts | Kind::Entities | Kind::Queries | Kind::Corpus => (40, "conditions = true"),
         Kind::Images => (4, "pixels_max = 4096\nconditions = true"),
     };
     for (unit, name, commands) in [
@@ -513,6 +515,55 @@ fn one_person_changes_only_bounded_sums_of_entity_types() -> Result<()> {
         "no types are tested"
     );
     Ok(())
+}
+
+/// Compares the first round, a later one and the selection of a campaign on a model of `tiny_hub.py`, for each kind of data.
+fn improve_hostile(model: &str, kinds: &[(Kind, &str)]) -> Result<()> {
+    let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
+        return Ok(());
+    };
+    let harness = Harness::running(&programs, &COMPANIES, |_| Ok(()))?;
+    tiny_models(&programs, &harness.network.path("hub"), &[model])?;
+    harness.ask(
+        OPERATOR,
+        &format!("import packages/hostile --from hub/{model} --no-onnx"),
+    )?;
+    harness.ask(OPERATOR, "publish packages/hostile")?;
+    for &(kind, name) in kinds {
+        let options = format!("{} --companies 2 --records 110 --name {name}", harness.parties);
+        let created = harness.ask(OPERATOR, &format!("campaign create --improve hostile {options}"))?;
+        let is_own = |task: &Task| {
+            task.campaign_id()
+                .is_some_and(|id| created["id"] == id.to_string())
+        };
+        let data = Data {
+            kind,
+            unit: Unit::Person,
+            name,
+            has_more: false,
+        };
+        join(&harness, "campaign", name, data)?;
+        compare_round(&harness, |task| {
+            is_own(task) && task.round().is_some_and(|round| round.number == 1)
+        })?;
+        compare_round(&harness, |task| is_own(task) && task.is_selection())?;
+    }
+    stranger::search(&harness)
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_person_changes_only_bounded_sums_of_a_hostile_token_classifier() -> Result<()> {
+    improve_hostile("hostile_ner", &[(Kind::Entities, "tags")])
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_person_changes_only_bounded_sums_of_a_hostile_embedding_model() -> Result<()> {
+    improve_hostile(
+        "hostile_encoder",
+        &[(Kind::Corpus, "corpus"), (Kind::Queries, "queries")],
+    )
 }
 
 #[test]

@@ -181,7 +181,10 @@ fn render(spec: &CampaignSpec) -> anyhow::Result<String> {
     let mut values = toml::Table::try_from(spec)?;
     let unused: &[&str] = match spec.kind() {
         CampaignKind::Part => &[],
-        CampaignKind::Head | CampaignKind::HeadImprovement | CampaignKind::LastLayer => &["train"],
+        CampaignKind::Head
+        | CampaignKind::HeadImprovement
+        | CampaignKind::LastLayer
+        | CampaignKind::Embedding => &["train"],
         CampaignKind::Additive | CampaignKind::Correction => &["train", "clip", "learning_rate"],
         CampaignKind::Statistics => &["train", "clip", "learning_rate", "rounds", "comparison_epsilon"],
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fieldmark_fl::head::last_layer::{self, Basis};
-use fieldmark_fl::head::{Objective, Start};
+use fieldmark_fl::head::{Objective, Start, embedding};
 use fieldmark_fl::table::Setup;
 use fieldmark_protocol::campaign::{Campaign, HeadPlan, Improvement, Method};
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -25,19 +25,29 @@ pub enum Trainer {
     Correction(Setup, Improvement),
     /// A published classifier's own last layer.
     LastLayer(last_layer::Setup, Arc<Basis>),
+    /// A matrix after an embedding model. Only a wide one has a basis.
+    Embedding(embedding::Setup, Option<Arc<Basis>>),
+}
+
+/// A campaign's basis; `None` if it has none, and while that is not on this node.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn basis(store: &dyn Read, campaign: &Campaign) -> Result<Option<Arc<Basis>>, StoreError> {
+    let Some(layer) = campaign.method.last_layer().filter(|layer| layer.has_basis()) else {
+        return Ok(None);
+    };
+    let sizes = [layer.width, layer.directions, layer.classes].map(|size| size as usize);
+    Ok(load_basis(store, layer)?.and_then(|bytes| Basis::decode(&bytes, sizes).map(Arc::new)))
 }
 
 impl Trainer {
     /// `None` if a campaign's rounds do not match its columns or classes, and while its basis is not on this node.
     pub(super) fn of(store: &dyn Read, campaign: &Campaign) -> Result<Option<Self>, StoreError> {
-        let basis = campaign.method.last_layer().map(|layer| load_basis(store, layer));
-        Ok(Self::with_basis(
-            campaign,
-            basis.transpose()?.flatten().as_deref(),
-        ))
+        Ok(Self::with_basis(campaign, basis(store, campaign)?))
     }
 
-    fn with_basis(campaign: &Campaign, basis: Option<&[u8]>) -> Option<Self> {
+    fn with_basis(campaign: &Campaign, basis: Option<Arc<Basis>>) -> Option<Self> {
         let range = campaign
             .round
             .statistics
@@ -55,13 +65,9 @@ impl Trainer {
             Method::Additive(_) | Method::Statistics(_) => Self::Table(Setup::of(campaign).ok()?),
             Method::HeadImprovement(plan, _) => Self::HeadImprovement(start(plan)),
             Method::Correction(_, terms) => Self::Correction(Setup::of(campaign).ok()?, terms.clone()),
-            Method::LastLayer(_, _, layer) => Self::LastLayer(
-                last_layer::Setup::of(campaign)?,
-                Arc::new(Basis::decode(
-                    basis?,
-                    [layer.width, layer.directions, layer.classes].map(|size| size as usize),
-                )?),
-            ),
+            Method::LastLayer(..) => Self::LastLayer(last_layer::Setup::of(campaign)?, basis?),
+            Method::Embedding(_, _, layer) if layer.has_basis() && basis.is_none() => return None,
+            Method::Embedding(..) => Self::Embedding(embedding::Setup::of(campaign)?, basis),
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::Declaration;
-use fieldmark_fl::head::last_layer;
+use fieldmark_fl::head::{embedding, last_layer};
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::privacy::{self, Delta, Rho};
 use fieldmark_fl::rehearsal::Expected;
@@ -151,8 +151,7 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
     let outputs = u32::try_from(release.labels.len().max(1)).unwrap_or(u32::MAX);
     if let Some(terms) = campaign.method.improvement()
         && (!release.labels.is_empty() && terms.classes != release.labels
-            || terms.selection_length
-                != fieldmark_fl::improvement::selection_length(terms, campaign.round.version))
+            || terms.selection_length != fieldmark_fl::improvement::selection_length(terms, &campaign.round))
     {
         return Some(format!(
             "the campaign's selection does not fit the classes of {label}"
@@ -162,8 +161,14 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
         // Before each charge, the `Trial` port checks that the base is the constant model, or runs the one that is improved.
         CampaignKind::Additive | CampaignKind::Statistics | CampaignKind::Correction => return None,
         CampaignKind::LastLayer => {
-            let fits = last_layer::Setup::of(campaign).is_some() && !release.has_head() && outputs > 1;
+            // The tags of a token classifier are in its files.
+            let fits = last_layer::Setup::of(campaign).is_some_and(|setup| setup.has_words || outputs > 1)
+                && !release.has_head();
             return (!fits).then(|| format!("the campaign's rounds do not fit the last layer of {label}"));
+        }
+        CampaignKind::Embedding => {
+            let fits = embedding::Setup::of(campaign).is_some() && !release.has_head();
+            return (!fits).then(|| format!("the campaign's rounds do not fit the embeddings of {label}"));
         }
         CampaignKind::Head | CampaignKind::HeadImprovement => true,
         CampaignKind::Part => false,

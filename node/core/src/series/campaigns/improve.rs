@@ -2,8 +2,9 @@
 
 use fieldmark_api::campaigns::{CampaignSpec, ImproveModel, ImprovementForecast};
 use fieldmark_api::challenges::Mistake;
-use fieldmark_fl::head::{Objective, last_layer, plan};
+use fieldmark_fl::head::{Objective, embedding, last_layer, plan};
 use fieldmark_fl::improvement::{LEARNING_RATE, ROUNDS, detectable_gain, records_needed};
+use fieldmark_fl::registry::{Kind, KindInfo};
 use fieldmark_fl::table::{Layout, Scenario};
 use fieldmark_ledger::campaigns as ledger;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
@@ -27,6 +28,7 @@ use crate::specs::spec_file::{Refused, Spec as _};
 use crate::views::verdict::campaign_of;
 
 mod series;
+mod structured;
 
 pub use series::ModelSeries;
 
@@ -36,6 +38,7 @@ const COMPANIES_DEFAULT: u32 = 3;
 const TABLE_HEADROOM: u32 = 5;
 /// The same for a head. Isolated mode plans the backbone's time for the whole limit.
 const HEAD_HEADROOM: u32 = 2;
+const LAYER: &[&str] = &["last_layer.weight", "last_layer.bias"];
 
 /// The part of a model that its improvement trains.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +49,27 @@ pub enum ImprovedPart {
     Head(Trained),
     /// Its own last layer. The campaign is drafted with a placeholder for the basis.
     LastLayer(LastLayer),
+    /// The same for a token classifier with these tags.
+    Tagger(LastLayer, Vec<String>),
+    /// A matrix after its embeddings.
+    Embedding(LastLayer),
+}
+
+impl ImprovedPart {
+    const fn layer(&self) -> Option<&LastLayer> {
+        match self {
+            Self::Correction | Self::Head(_) => None,
+            Self::LastLayer(layer) | Self::Tagger(layer, _) | Self::Embedding(layer) => Some(layer),
+        }
+    }
+
+    fn kind(&self) -> Option<&'static KindInfo> {
+        match self {
+            Self::Correction | Self::Head(_) | Self::LastLayer(_) => None,
+            Self::Tagger(..) => Kind::Entities.structured(),
+            Self::Embedding(_) => Kind::Retrieval.structured(),
+        }
+    }
 }
 
 /// A release of this identity, with what its files and its series show.
@@ -87,8 +111,12 @@ impl Improvable {
             .unwrap_or(RECORDS_DEFAULT);
         let mut extra = self.measures();
         let labels = &self.base.release.labels;
-        let classes = if labels.is_empty() { &extra.classes } else { labels }.clone();
-        if classes.is_empty() {
+        let classes = match &self.part {
+            ImprovedPart::Tagger(_, tags) => tags.clone(),
+            _ if labels.is_empty() => extra.classes.clone(),
+            _ => labels.clone(),
+        };
+        if classes.is_empty() && self.part.kind().is_none() {
             let stated = series.and_then(|series| series.task.statistics.extra.target_range);
             let ranges = stated.into_iter().chain(self.range_after_training(store)?);
             let widest = ranges.max_by_key(|range| range.high_micro - range.low_micro);
@@ -99,8 +127,10 @@ impl Improvable {
         let mut wishes = wishes(&spec, store, now_ms, (self.base.id, trained))?;
         // One record in five is held out.
         wishes.records = (spec.companies.saturating_mul(records).saturating_mul(4) / 5).max(1);
-        extra.score = wishes.statistics.extra.score;
-        extra.target_range = wishes.statistics.extra.target_range;
+        if self.part.kind().is_none() {
+            extra.score = wishes.statistics.extra.score;
+            extra.target_range = wishes.statistics.extra.target_range;
+        }
         wishes.statistics.extra = extra;
         wishes.statistics.paired = false;
         if let Some(inherited) = self.inherited_eligibility(request) {
@@ -118,10 +148,11 @@ impl Improvable {
         let mut campaign = compose(wishes)
             .and_then(|campaign| with_selection(campaign, terms))
             .map_err(|error| refused(&error, outputs))?;
-        campaign.method = match (campaign.method, &self.part) {
-            (Method::HeadImprovement(plan, terms), ImprovedPart::LastLayer(layer)) => {
-                Method::LastLayer(plan, terms, layer.clone())
-            }
+        campaign.method = match (campaign.method, self.part.layer().cloned()) {
+            (Method::HeadImprovement(plan, terms), Some(layer)) => match self.part {
+                ImprovedPart::Embedding(_) => Method::Embedding(plan, terms, layer),
+                _ => Method::LastLayer(plan, terms, layer),
+            },
             (method, _) => method,
         };
         let mut forecast = self.forecast(spec, request, records);
@@ -134,7 +165,7 @@ impl Improvable {
     /// Whether its campaign would publish a basis of a restricted model's features.
     #[must_use]
     pub const fn discloses_restricted_features(&self) -> bool {
-        self.is_last_layer() && self.base.release.restriction.is_some()
+        self.part.layer().is_some() && self.base.release.restriction.is_some()
     }
 
     /// Who may report to the series, unless the request states who may join.
@@ -150,14 +181,7 @@ impl Improvable {
     }
 
     const fn has_backbone(&self) -> bool {
-        match self.part {
-            ImprovedPart::Correction => false,
-            ImprovedPart::Head(_) | ImprovedPart::LastLayer(_) => true,
-        }
-    }
-
-    const fn is_last_layer(&self) -> bool {
-        matches!(self.part, ImprovedPart::LastLayer(_))
+        !matches!(self.part, ImprovedPart::Correction)
     }
 
     /// The range of the campaign that made the base, widened as far as its held-out records were clipped.
@@ -237,6 +261,9 @@ impl Improvable {
             plans_by_size: is_slow(release),
             ..Extra::default()
         });
+        if let Some(info) = self.part.kind() {
+            return structured::measures(info, &self.part, &stated);
+        }
         let extra = Extra {
             missing_views: true,
             classes: stated.classes,
@@ -263,7 +290,7 @@ impl Improvable {
         records: u32,
     ) -> Result<Trained, Refused> {
         let unfit = |message: String| Refused::Mistakes(vec![Mistake::new("model", message)]);
-        if classes.is_empty() && spec.target_range.is_none() {
+        if classes.is_empty() && spec.target_range.is_none() && self.part.kind().is_none() {
             let label = self.base.label();
             return Err(unfit(format!(
                 "{label} has no classes and no public target range; first create a feedback series that states the range"
@@ -274,23 +301,24 @@ impl Improvable {
         let (head, settings): (_, fn(&plan::Scenario, f64) -> plan::Settings) = match &self.part {
             ImprovedPart::Head(head) => (head.clone(), plan::improving),
             ImprovedPart::LastLayer(layer) => {
-                let trained = Trained {
-                    parameters: vec!["last_layer.weight".to_owned(), "last_layer.bias".to_owned()],
-                    length: last_layer::length(outputs, layer.directions as usize),
-                };
-                (trained, plan::improving_last_layer)
+                let length = last_layer::length(outputs, layer.directions as usize);
+                (named(LAYER, length), plan::improving_last_layer)
+            }
+            ImprovedPart::Tagger(layer, _) => {
+                let length = last_layer::words::length(outputs, layer.directions as usize);
+                (named(LAYER, length), plan::improving_tagger)
+            }
+            ImprovedPart::Embedding(layer) => {
+                let length = embedding::length(layer.width as usize, layer.directions as usize);
+                (named(&["matrix"], length), plan::improving_embedding)
             }
             ImprovedPart::Correction => {
                 spec.kind = Some(CampaignKind::Additive.name().to_owned());
                 spec.rounds = ROUNDS;
                 spec.learning_rate = LEARNING_RATE;
                 let layout = Layout::of_levels(&self.columns, classes, spec.target_range.map(Into::into));
-                return Ok(Trained {
-                    parameters: vec!["effects".to_owned()],
-                    length: layout
-                        .and_then(|layout| layout.length(ROUNDS))
-                        .map_err(|error| unfit(error.message))?,
-                });
+                let length = layout.and_then(|layout| layout.length(ROUNDS));
+                return Ok(named(&["effects"], length.map_err(|error| unfit(error.message))?));
             }
         };
         let scenario = plan::Scenario {
@@ -303,7 +331,10 @@ impl Improvable {
                 .target_range
                 .map_or(Objective::Classes, |[low, high]| Objective::Value { low, high }),
             outputs,
-            dimension: Some((head.length as usize / outputs).saturating_sub(1)),
+            dimension: Some(match &self.part {
+                ImprovedPart::Embedding(layer) => layer.directions as usize,
+                _ => (head.length as usize / outputs).saturating_sub(1),
+            }),
             seed: 0,
             scoring: None,
         };
@@ -349,11 +380,12 @@ impl Improvable {
             unusable_records: all.checked_sub(records).filter(|count| *count > 0),
             epsilon: spec.epsilon,
             columns: self.columns.iter().map(|column| column.name.clone()).collect(),
-            last_layer: self.is_last_layer(),
+            last_layer: matches!(self.part, ImprovedPart::LastLayer(_) | ImprovedPart::Tagger(..)),
+            kind: self.part.kind().map(|info| info.name.to_owned()),
             public_rows: None,
             public_labels: false,
             regression: spec.target_range.is_some(),
-            detectable_gain: detectable_gain(&scenario),
+            detectable_gain: detectable_gain(&scenario).filter(|_| self.part.kind().is_none()),
             findings: series.and_then(|series| series.forecasts(self)),
         }
     }
@@ -388,6 +420,13 @@ impl Improvable {
             version = next_version(&version);
         }
         Ok(version)
+    }
+}
+
+fn named(parameters: &[&str], length: u32) -> Trained {
+    Trained {
+        parameters: parameters.iter().copied().map(str::to_owned).collect(),
+        length,
     }
 }
 

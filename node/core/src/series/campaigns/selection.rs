@@ -19,7 +19,7 @@ pub fn with_selection(mut campaign: Campaign, mut terms: Improvement) -> Result<
         round.rounds = round.rounds.saturating_add(1);
     }
     let steps = task.round().map_or(0, |round| round.steps);
-    let length = improvement::selection_length(&terms, task.version);
+    let length = improvement::selection_length(&terms, task);
     // A report with more held-out records is scaled down, so that none of them displaces another.
     let norm_max = gradient::norm_max(1.0, held_out_max(task.statistics.records_max), steps);
     let shape = gradient_shape(length, norm_max, steps).ok_or(ComposeError::Length { length })?;
@@ -35,7 +35,8 @@ pub fn with_selection(mut campaign: Campaign, mut terms: Improvement) -> Result<
         | Method::Statistics(_)
         | Method::HeadImprovement(..)
         | Method::Correction(..)
-        | Method::LastLayer(..) => {
+        | Method::LastLayer(..)
+        | Method::Embedding(..) => {
             return Err(ComposeError::NotImprovable);
         }
     };

@@ -234,8 +234,10 @@ fn kind(campaign: &Campaign, number: Option<u32>) -> StepKind {
             }
             CampaignKind::Head | CampaignKind::HeadImprovement => StepKind::Sums,
             CampaignKind::LastLayer => StepKind::Statistics,
+            CampaignKind::Embedding => StepKind::Moments,
             CampaignKind::Part => StepKind::Gradients,
         },
+        Some(_) if campaign.kind() == CampaignKind::Embedding => StepKind::Moments,
         Some(_) => StepKind::Gradients,
     }
 }

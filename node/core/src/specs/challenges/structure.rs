@@ -13,8 +13,8 @@ use super::{Draft, SpecError};
 use crate::specs::spec_file::Checks;
 
 /// The largest record, unless a challenge states another. The text has about 512 tokens.
-const TEXT_BYTES: u32 = 2048;
-const PASSAGES: u32 = 32;
+pub(crate) const TEXT_BYTES: u32 = 2048;
+pub(crate) const PASSAGES: u32 = 32;
 const SECONDS: u32 = 30;
 /// BM25 candidates are not timed, and one long passage would leave out every query that retrieves it.
 const CANDIDATE_BYTES: u32 = 16_384;
@@ -90,13 +90,13 @@ impl Draft<'_> {
             ),
             (
                 "passages_max",
-                self.passages_max.is_some() && self.public_corpus,
+                self.passages_max.is_some() && self.public_corpus && self.feedback.is_none(),
                 "does not apply to a shared corpus; remove it",
             ),
             (
-                "public_corpus",
-                self.feedback.is_some() && self.public_corpus,
-                "served requests have no shared corpus; remove it",
+                "candidates",
+                self.feedback.is_some() && self.candidates.is_some(),
+                "served requests have no shared corpus to take them from; remove it",
             ),
         ] {
             checks.need(!is_invalid, key, || message.to_owned());
@@ -135,7 +135,8 @@ impl Draft<'_> {
             types: self.types.clone(),
             normaliser: self.normaliser.clone().or(normaliser).unwrap_or_default(),
             language: self.language.clone().unwrap_or_default(),
-            passages_max: if self.public_corpus {
+            // A served request has its own passages, so a series takes those too.
+            passages_max: if self.public_corpus && self.feedback.is_none() {
                 candidates
             } else {
                 limit("passages_max", self.passages_max, PASSAGES)
@@ -156,6 +157,12 @@ impl Draft<'_> {
 /// What follows the metric's title, so that numbers with different meanings have different names.
 pub(super) fn qualifier(structure: &Structure) -> String {
     match (structure.types.len(), structure.normaliser.as_str()) {
+        _ if structure.public_corpus && !structure.needs_corpus() => {
+            format!(
+                " on a whole corpus or up to {} candidates",
+                structure.passages_max
+            )
+        }
         _ if structure.searches_corpus() => " on a whole corpus".to_owned(),
         _ if structure.public_corpus => format!(" on {} BM25 candidates", structure.candidates),
         _ if structure.passages_max > 0 => format!(" on up to {} candidates", structure.passages_max),
@@ -208,9 +215,14 @@ pub(super) fn settings(extra: &Extra) -> Vec<String> {
 #[must_use]
 pub fn protection(extra: &Extra) -> Option<&'static str> {
     match extra.structure()? {
-        structure if structure.public_corpus => Some(
+        structure if structure.needs_corpus() => Some(
             "Only queries and their relevance judgements are protected. Each contributor's corpus is declared public, because one \
              document can change every query's score.",
+        ),
+        structure if structure.public_corpus => Some(
+            "A query is protected together with its relevance judgements and its own passages. A passage that k queries share is \
+             protected only as their group, like k records. A corpus that is registered with --public-corpus is not protected at \
+             all, and the model's vendor may learn it.",
         ),
         structure => (structure.passages_max > 0).then_some(
             "A query is protected together with its own passages and relevance judgements. A passage that is repeated under k \

@@ -8,6 +8,7 @@ use fieldmark_api::campaigns::{
 use fieldmark_fl::cast::to_u64;
 use fieldmark_fl::head::last_layer;
 use fieldmark_fl::holdout::{Bounded, Compared, Decision, Selection};
+use fieldmark_fl::registry::KindInfo;
 use fieldmark_ledger::board::ResultInputs;
 use fieldmark_ledger::campaigns as ledger;
 use fieldmark_protocol::RecordId;
@@ -49,7 +50,13 @@ pub(super) fn complete(store: &dyn Read, board: &mut Board, inputs: &ResultInput
         name: (!inputs.missing.contains(&parent.release)).then(|| parent.name.clone()),
     };
     let mut scores = scores(&selection, terms, named, (inputs.task.id, board.trusted));
-    if let Some(loss) = scores
+    if let Some(info) = KindInfo::of(&view.campaign.round.statistics.extra) {
+        scores.metrics = Vec::from_iter(
+            selection
+                .headline
+                .map(|own| compared(info.metric.title, own, false)),
+        );
+    } else if let Some(loss) = scores
         .metrics
         .first_mut()
         .filter(|_| view.campaign.method.last_layer().is_some())
@@ -68,7 +75,7 @@ pub(super) fn complete(store: &dyn Read, board: &mut Board, inputs: &ResultInput
             weaknesses: Some(weaknesses(&selection, &scores, terms, &parent.name)),
             ..parent.clone()
         });
-    if let Some(headline) = scores.metrics.get(1) {
+    if let Some(headline) = scores.headline() {
         add_scores(board, headline, parent, version);
     }
     add_omissions(
@@ -332,10 +339,10 @@ fn weaknesses(
         }
     }
     let in_target_units = selection.error_cap.is_some();
-    let metric = if in_target_units {
-        "mean absolute error"
-    } else {
-        "accuracy"
+    let metric = match scores.headline() {
+        _ if in_target_units => "mean absolute error",
+        Some(headline) => &headline.name,
+        None => "accuracy",
     }
     .to_owned();
     let verdicts = (!conditions.is_empty()).then(|| Verdicts {

@@ -23,6 +23,8 @@ pub struct Inputs {
     pub columns: BTreeMap<String, String>,
     pub texts: bool,
     pub images: bool,
+    /// The name of a structured kind.
+    pub kind: Option<&'static str>,
 }
 
 /// The indexed [`Inputs`] of a release.
@@ -32,6 +34,7 @@ pub(super) struct Needs {
     columns: Box<[usize]>,
     texts: bool,
     images: bool,
+    kind: Option<&'static str>,
 }
 
 /// The columns of all releases.
@@ -66,6 +69,7 @@ impl Index {
             columns: inputs.columns.iter().map(intern).collect(),
             texts: inputs.texts,
             images: inputs.images,
+            kind: inputs.kind,
         });
         let task = interface
             .task
@@ -102,6 +106,7 @@ impl Offer<'_> {
 
     pub(super) fn fits(&self, needs: &Needs) -> bool {
         match needs.columns.is_empty() {
+            _ if needs.kind.is_some() && needs.kind == self.inputs.kind => true,
             true => needs.texts && self.inputs.texts || needs.images && self.inputs.images,
             false => self.missing(needs).next().is_none(),
         }

@@ -16,7 +16,7 @@ use crate::annotated::{Annotations, Item, Items, bounded, check_count, digest, d
 use crate::error::{DataError, shortened};
 use crate::{Mapping, ReadOptions};
 
-const POSITIVE: &[&str] = &["positive", "positives", "pos", "positive_passages"];
+pub(super) const POSITIVE: &[&str] = &["positive", "positives", "pos", "positive_passages"];
 const NEGATIVE: &[&str] = &["negative", "negatives", "neg", "negative_passages"];
 
 pub(super) struct Columns {

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use fieldmark_fl::registry::Kind;
 use fieldmark_node_data::{DataKind, Entities, Entity, View};
 use fieldmark_results::{Breakdown, Mark, MarkedText, RecordDisplay};
+use fieldmark_tensors::Tensor;
 use serde_json::json;
 
 use super::matches::{Matches, Types};
 use super::structured::require;
 use super::{Accumulator, Measured, RecordLimits, Settings, Structured, TrialRecord};
-use crate::{Signature, Unfit};
+use crate::outputs::found;
+use crate::{RecordError, Signature, Unfit};
 
 const TYPE_BYTES_MAX: usize = 128;
 
@@ -58,6 +60,19 @@ impl Structured for Tagger {
 
     fn data(&self) -> DataKind {
         DataKind::Texts
+    }
+
+    /// With its hidden layer exposed, the runtime returns each word's start, end and input of the last layer, as FP32 bytes.
+    fn features(&self, outputs: &[Tensor], numbers_max: usize) -> Result<Vec<Vec<f64>>, RecordError> {
+        let numbers = |text: &bytes::Bytes| {
+            let first = text.as_chunks().0.iter().take(numbers_max);
+            first.map(|bytes| f32::from_le_bytes(*bytes).into()).collect()
+        };
+        Ok(found(outputs, self.output())?
+            .text_elements()
+            .iter()
+            .map(numbers)
+            .collect())
     }
 
     fn score_name(&self) -> &'static str {

@@ -139,6 +139,24 @@ impl Structured for Retriever {
         ])
     }
 
+    /// The embedding of a query, and then those of its own passages.
+    fn features(&self, outputs: &[Tensor], numbers_max: usize) -> Result<Vec<Vec<f64>>, RecordError> {
+        let (Self::Corpus(embedder, _) | Self::Candidates(embedder)) = self else {
+            return Err(broken(self.output(), "a reranker has no embeddings"));
+        };
+        let vectors = embedder.vectors(outputs)?;
+        let size = if matches!(self, Self::Corpus(..)) {
+            vectors.ncols()
+        } else {
+            vectors.len()
+        };
+        if size > numbers_max {
+            return Err(broken(self.output(), "it has too many numbers"));
+        }
+        let numbers = Vec::from_iter(vectors.iter().copied().map(f64::from));
+        Ok(numbers.chunks(size).map(<[_]>::to_vec).collect())
+    }
+
     fn output(&self) -> &str {
         match self {
             Self::Corpus(embedder, _) | Self::Candidates(embedder) => &embedder.output,

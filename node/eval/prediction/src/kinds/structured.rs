@@ -15,7 +15,7 @@ use fieldmark_scorers::Target;
 use fieldmark_tensors::Tensor;
 use serde_json::Value;
 
-use super::{Index, ModelKind, are_close};
+use super::{Embedding, Index, ModelKind, are_close};
 use crate::outputs::{broken, found, listed};
 use crate::{Prediction, RecordError, Signature, Unfit};
 
@@ -54,6 +54,14 @@ pub trait Structured: Debug + Send + Sync {
             _ => Err(broken(name, "a prediction exceeds the limit of 1 MiB")),
         };
         found(outputs, name)?.text_elements().iter().map(text).collect()
+    }
+
+    /// What training reads in place of predictions: one list for each record, of at most `numbers_max`.
+    ///
+    /// # Errors
+    /// As [`Self::read`], or this kind cannot be trained.
+    fn features(&self, _outputs: &[Tensor], _numbers_max: usize) -> Result<Vec<Vec<f64>>, RecordError> {
+        Err(broken(self.output(), "this kind of model has no features"))
     }
 
     /// The only output that [`Self::read`] reads.
@@ -228,6 +236,42 @@ impl ModelKind for Arc<dyn Structured> {
         one.text()
             .zip(other.text())
             .is_some_and(|(one, other)| (**self).is_same(&one, &other))
+    }
+}
+
+/// A structured model that is read for training.
+#[derive(Debug, Clone)]
+pub struct Features {
+    pub(crate) model: Arc<dyn Structured>,
+    pub(crate) numbers_max: usize,
+}
+
+impl PartialEq for Features {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.model, &other.model)
+    }
+}
+
+impl ModelKind for Features {
+    fn kind(&self) -> Option<Kind> {
+        None
+    }
+
+    fn decode(&self, outputs: &[Tensor], _: usize) -> Result<Vec<Prediction>, RecordError> {
+        let features = self.model.features(outputs, self.numbers_max)?;
+        Ok(features.into_iter().map(Prediction::Vector).collect())
+    }
+
+    fn score_name(&self) -> &'static str {
+        self.model.score_name()
+    }
+
+    fn score(&self, _: Target<'_>, _: &Prediction) -> f64 {
+        f64::NAN
+    }
+
+    fn is_same(&self, one: &Prediction, other: &Prediction) -> bool {
+        Embedding(String::new()).is_same(one, other)
     }
 }
 

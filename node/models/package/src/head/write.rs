@@ -209,7 +209,9 @@ pub(crate) fn write_atomically(
     fill(&draft)?;
     for (name, bytes) in written {
         let path = draft.join(name);
-        fs::write(&path, bytes).map_err(PackageError::write(&path))?;
+        let made = fs::create_dir_all(path.parent().unwrap_or(&draft));
+        made.and_then(|()| fs::write(&path, bytes))
+            .map_err(PackageError::write(&path))?;
     }
     Package::read(&draft)?;
     fs::rename(&draft, &out).map_err(|error| match error.kind() {

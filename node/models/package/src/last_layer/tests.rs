@@ -33,11 +33,8 @@ fn patched(path: &str, tensors: &[Stored<'_>]) -> Result<Vec<u8>, String> {
     release.artifacts[0].path = path.to_owned();
     let stored = StoredLayer {
         linear: Linear::new(WEIGHTS.into(), BIAS.into()).unwrap(),
-        in_graph: Place {
-            weights: 0,
-            bias: 0,
-            is_transposed: false,
-        },
+        tags: Vec::new(),
+        in_graph: Some(Place::new([0, 0], Precision::Single, false, false)),
     };
     let places = stored.places(&release, &|_| Some(source.clone()));
     let layer = Linear::new(WEIGHTS.map(|weight| weight + 6.0).into(), vec![1.0, 2.0]).unwrap();

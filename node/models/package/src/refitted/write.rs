@@ -22,6 +22,8 @@ pub enum Parameters<'a> {
     Head(&'a Head),
     /// The last layer, in each of these files.
     Layer(&'a Linear, &'a [(String, Place)]),
+    /// These files, which may be new.
+    Files(&'a [(String, Vec<u8>)]),
 }
 
 /// Writes the package `parent` with other parameters into `out`, which must be new or empty. Its manifest and card mark it as not
@@ -51,6 +53,13 @@ pub fn write(
         )),
         Parameters::Head(own) => written.push((HEAD_FILE, head::encode(own))),
         Parameters::Layer(..) => {}
+        Parameters::Files(files) => written.extend(files.iter().map(|(name, content)| {
+            let is_graph = *name == package.manifest.model.artifact;
+            (
+                name.as_str(),
+                [content.as_slice(), if is_graph { GRAPH_MARK } else { &[] }].concat(),
+            )
+        })),
     }
     write_atomically(out, &written, |draft| {
         let mut replaced = Vec::from_iter(written.iter().map(|(name, _)| *name));

@@ -240,6 +240,10 @@ fn classes(draft: &mut Draft, start: &Start, config: &Value) -> (i64, Role) {
         .or_else(|| stated("num_labels"))
         .unwrap_or(2);
     let mut labels = beside.labels;
+    if count == 1 && start.labels.len() == 2 {
+        draft.labels = vec!["0".to_owned(), "1".to_owned()];
+        return (1, Role::Logits);
+    }
     if labels.is_empty() && timm_classes == Some(IMAGENET_CLASSES) {
         let installed = Installation::find(start.python.as_deref().unwrap_or(Path::new("python3")));
         labels = installed

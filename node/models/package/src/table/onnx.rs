@@ -4,6 +4,7 @@
 
 pub(super) mod average;
 pub(super) mod correction;
+pub(super) mod matrix;
 
 use fieldmark_fl::table::{Cells, Column};
 use prost::encoding::encode_varint;

@@ -205,7 +205,10 @@ impl JoinPlan {
         private_eval::find(handle, name)?;
         let is_due = match (self.join.target, joined) {
             (_, Joined::Dataset(next)) => !next.has_report(),
-            (Target::Campaign(_), _) => self.is_new && task.statistics.extra.contract.is_some(),
+            (Target::Campaign(_), _) => {
+                let extra = &task.statistics.extra;
+                self.is_new && (extra.contract.is_some() || extra.structure().is_some())
+            }
             _ => self.is_new,
         };
         if let Some(data) = self.registered(&handle.store)?.filter(|_| is_due) {

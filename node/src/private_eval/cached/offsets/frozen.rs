@@ -34,11 +34,17 @@ async fn rebuild((graph, labels, output): (Vec<u8>, &str, &str), frozen: &str) {
     let id = Box::pin(publish(&lone.node, package.path())).await;
     let release = lone.node.runners.release(id).unwrap();
     let campaign = campaign(id, &release.labels);
+    let base = Base::of(
+        &campaign,
+        &release,
+        &|_| None,
+        (&lone.node.store, &Default::default()),
+    );
     let company = Company {
         lone,
         folder: tempfile::tempdir().unwrap(),
         task: campaign.round.clone().with_window(now_ms(), now_ms() + 3_600_000),
-        base: Arc::new(Base::of(&campaign, &release, &|_| None).unwrap()),
+        base: Arc::new(base.unwrap()),
         setup: Setup::of(&campaign).unwrap(),
     };
     let (sums, expected): (Vec<_>, Vec<_>) = frozen.lines().partition(|line| line.starts_with("round"));

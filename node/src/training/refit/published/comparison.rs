@@ -54,7 +54,9 @@ impl Candidates<'_> {
         let fit = self.bound.fits.first().context("the model was not found")?;
         let classes = fit.decoder.classes().len();
         let setting = Setting {
-            kind: if classes == 0 { Kind::Value } else { Kind::Class },
+            kind: self
+                .kind()
+                .unwrap_or(if classes == 0 { Kind::Value } else { Kind::Class }),
             classes: u16::try_from(classes)?,
             positive: (classes == 2).then_some(1),
             ..Setting::default()
@@ -112,9 +114,16 @@ impl Candidates<'_> {
         Ok(())
     }
 
+    fn kind(&self) -> Option<Kind> {
+        self.bound.file.summary().target.kind()
+    }
+
     /// The metrics that all models allow. The first one decides.
     fn metrics(&self, classes: usize) -> Vec<(&'static Definition, Metric)> {
         let stated = |metric: &'static Definition| (metric, Metric::Stated(metric));
+        if let Some(info) = self.kind().and_then(Kind::structured) {
+            return vec![stated(info.metric)];
+        }
         if classes == 0 {
             return vec![(&MAE, Metric::MeanAbsoluteError), stated(&RMSE)];
         }
@@ -160,12 +169,18 @@ impl Candidates<'_> {
             Observed {
                 name: if self.has_parent { VERSION } else { PARENT },
                 description: fit.name.clone(),
-                observations: given.collect(),
+                observations: self
+                    .part
+                    .observe(records, None)
+                    .unwrap_or_else(|| given.collect()),
             },
             Observed {
                 name: REFITTED,
                 description: format!("new {}", self.part.name()),
-                observations: refitted.collect(),
+                observations: self
+                    .part
+                    .observe(records, Some(self.refitted))
+                    .unwrap_or_else(|| refitted.collect()),
             },
         ];
         for (at, other) in self.bound.fits.iter().enumerate().skip(1) {
@@ -198,10 +213,11 @@ impl Candidates<'_> {
                 let record = by_index
                     .get(&output.index)
                     .filter(|_| !output.prediction.is_invalid());
+                let annotation = self.kind().and(output.source.target.class()).map(Target::Text);
                 observations.extend(record.map(|record| {
                     fit.decoder.observe(
                         Some(output.prediction),
-                        target(record, &classes),
+                        annotation.unwrap_or_else(|| target(record, &classes)),
                         &classes,
                         positive,
                     )
@@ -223,6 +239,8 @@ impl Candidates<'_> {
 fn target<'a>(record: &Record, classes: &'a [String]) -> Target<'a> {
     match record.truth {
         Truth::Value(value) => Target::Value(value),
-        Truth::Classes(_) => Target::Text(classes.get(record.class).map_or("", String::as_str)),
+        Truth::Classes(_) | Truth::Tag(..) => {
+            Target::Text(classes.get(record.class).map_or("", String::as_str))
+        }
     }
 }

@@ -8,21 +8,28 @@ use anyhow::Context as _;
 use fieldmark_fl::head::anchored::layer::{self, Origin};
 use fieldmark_fl::head::anchored::table::{self, Boosted};
 use fieldmark_fl::head::anchored::{Refitted, Row};
+use fieldmark_fl::head::embedding::Matrix;
+use fieldmark_fl::head::tags::Tags;
 use fieldmark_fl::head::{Head, Linear};
+use fieldmark_fl::registry::Observation;
 use fieldmark_package::Package;
+use fieldmark_package::embedding::Extensible;
 use fieldmark_package::last_layer::{LayerError, Place, StoredLayer};
 use fieldmark_package::refitted::{self, Parameters};
 use fieldmark_package::table::{Correctable, InputCells};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{BoundModels, Context, Inputs, RecordOutput, Selection, Wanted};
 use fieldmark_prediction::conditions::inputs_of;
-use fieldmark_prediction::{Decoder, Prediction, Signature};
+use fieldmark_prediction::{Decoder, Embedder, Prediction, Signature};
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 
 use super::records::Record;
+use super::structured::{self, Annotation, Search};
+use crate::private_eval::kind_of;
 use crate::training::features::softmax;
+use crate::training::improve::untrainable;
 use crate::training::refused;
 
 /// Records on which a patched graph is compared with the fit.
@@ -48,8 +55,11 @@ enum Kind {
         /// The layer before a campaign trained it.
         parent: Option<Linear>,
         places: Vec<(String, Place)>,
+        /// Present for a token classifier.
+        tags: Option<Tags>,
     },
     Head(Head),
+    Search(Search),
 }
 
 /// The result of a fit.
@@ -57,6 +67,7 @@ enum Kind {
 pub(super) enum Fitted {
     Table(Boosted),
     Linear(Linear),
+    Matrix(Matrix),
 }
 
 impl Fitted {
@@ -65,6 +76,7 @@ impl Fitted {
         match self {
             Self::Table(model) => model.scores(features).unwrap_or_default(),
             Self::Linear(layer) => layer.apply(features),
+            Self::Matrix(_) => Vec::new(),
         }
     }
 }
@@ -79,14 +91,28 @@ impl Part {
             LayerError::Unsupported(reason) => cannot(&reason),
             other => other.into(),
         };
-        if !matches!(Decoder::of(signature), Decoder::Class(_) | Decoder::Value(_)) {
-            return Err(cannot(
-                "only table models, heads, and classifiers that score each of their classes can be",
-            ));
+        let (was_refitted, data) = (
+            package.refitted_notice().is_some(),
+            bound.file.summary().target.kind(),
+        );
+        let is_table = !package.table_facts().columns.is_empty() || inputs_of(signature).is_none();
+        let is_plain = matches!(Decoder::of(signature), Decoder::Class(_) | Decoder::Value(_));
+        let has_layer = !(is_plain && (release.has_head() || is_table));
+        if let Some(reason) = untrainable(signature).filter(|_| has_layer) {
+            return Err(cannot(reason));
+        }
+        if let Some(info) = kind_of(signature).filter(|info| has_layer && data != Some(info.kind)) {
+            return Err(cannot(&format!(
+                "{} needs {}; see docs/guides/model-kinds.md for their formats",
+                info.metric.title, info.needs
+            )));
         }
         let kind = if release.has_head() {
             Kind::Head(fieldmark_package::head::read(&directory.join(HEAD_FILE))?)
-        } else if package.table_facts().columns.is_empty() && inputs_of(signature).is_some() {
+        } else if has_layer && Embedder::new(signature).is_some() {
+            let model = Extensible::read(release, signature, &|path| Some(directory.join(path)));
+            Kind::Search(Search::new(model.map_err(unfit)?, directory, was_refitted))
+        } else if has_layer {
             let stored = stored_layer(directory, release).map_err(unfit)?;
             let places = stored
                 .places(release, &|path| Some(directory.join(path)))
@@ -96,6 +122,9 @@ impl Part {
             Kind::Layer {
                 places: Vec::from_iter(places.into_iter().map(|(path, place)| (path.to_owned(), place))),
                 parent: parent.map(|parent| parent.linear),
+                tags: data
+                    .map(|_| structured::tags(&stored.tags, (&bound.name, &bound.file)))
+                    .transpose()?,
                 layer: stored.linear,
             }
         } else if release.runtime == Runtime::Onnx {
@@ -114,10 +143,7 @@ impl Part {
                  .pt2 model that can be converted to one",
             ));
         };
-        Ok(Self {
-            kind,
-            was_refitted: package.refitted_notice().is_some(),
-        })
+        Ok(Self { kind, was_refitted })
     }
 
     pub(super) const fn name(&self) -> &'static str {
@@ -125,6 +151,7 @@ impl Part {
             Kind::Table { .. } => "correction and trees",
             Kind::Layer { .. } => "last layer",
             Kind::Head(_) => "head",
+            Kind::Search(_) => "matrix",
         }
     }
 
@@ -136,17 +163,40 @@ impl Part {
     pub(super) const fn columns(&self) -> Option<usize> {
         match self.kind {
             Kind::Table { columns, .. } => Some(columns),
-            Kind::Layer { .. } | Kind::Head(_) => None,
+            Kind::Layer { .. } | Kind::Head(_) | Kind::Search(_) => None,
+        }
+    }
+
+    /// Whether it changes the model's vectors.
+    pub(super) const fn is_matrix(&self) -> bool {
+        matches!(self.kind, Kind::Search(_))
+    }
+
+    /// Forgets what belongs to the dataset that was read before.
+    pub(super) fn begin_dataset(&mut self) {
+        if let Kind::Search(search) = &mut self.kind {
+            search.corpus = None;
         }
     }
 
     /// A record's features; `None` if the model's output is not finite. `inputs` makes the model's tensors.
-    pub(super) fn features(&mut self, inputs: &Inputs, output: RecordOutput<'_>) -> Option<Vec<f32>> {
+    pub(super) fn features(
+        &mut self,
+        inputs: &Inputs,
+        output: RecordOutput<'_>,
+    ) -> Option<(Vec<f32>, Option<Annotation>)> {
         let numbers = numbers(output.prediction);
         if numbers.is_empty() || numbers.iter().any(|number| !number.is_finite()) {
             return None;
         }
-        match &mut self.kind {
+        let annotated = |(features, annotation)| (features, Some(annotation));
+        let features = match &mut self.kind {
+            Kind::Search(search) => return search.read(&numbers, output).map(annotated),
+            Kind::Layer {
+                layer,
+                tags: Some(tags),
+                ..
+            } => return structured::read_words((layer, tags), numbers, output).map(annotated),
             Kind::Table { cells, .. } => {
                 let (request, _) = inputs.alone(output.source, &[output.slice])?.pop()?;
                 let mut features = cells.read(&request.inputs, 0)?;
@@ -160,7 +210,26 @@ impl Part {
             Kind::Head(head) => {
                 (numbers.len() == head.projection.inputs()).then(|| head.projection.features(&numbers))
             }
-        }
+        };
+        Some((features?, None))
+    }
+
+    /// For a structured kind: how the model scores on each record, as it is or as `fitted`.
+    pub(super) fn observe(&self, records: &[&Record], fitted: Option<&Fitted>) -> Option<Vec<Observation>> {
+        Some(match (&self.kind, fitted) {
+            (Kind::Search(search), Some(Fitted::Matrix(matrix))) => search.observe(records, Some(matrix)),
+            (Kind::Search(search), _) => search.observe(records, None),
+            (Kind::Layer { tags: Some(tags), .. }, Some(Fitted::Linear(layer)))
+            | (
+                Kind::Layer {
+                    layer,
+                    tags: Some(tags),
+                    ..
+                },
+                _,
+            ) => structured::observe_words((layer, tags), records),
+            _ => return None,
+        })
     }
 
     /// The [`Fitted::scores`] of the model as it is.
@@ -169,14 +238,27 @@ impl Part {
             Kind::Table { columns, .. } => features.get(*columns..).unwrap_or_default().to_vec(),
             Kind::Layer { layer, .. } => layer.apply(features),
             Kind::Head(head) => head.linear.apply(features),
+            Kind::Search(_) => Vec::new(),
         }
     }
 
     pub(super) fn fit(&self, records: &[&Record]) -> anyhow::Result<Refitted<Fitted>> {
-        let rows = Vec::from_iter(records.iter().map(|record| Row {
-            features: &record.features,
-            truth: &record.truth,
-            unit: record.unit,
+        let owned = match &self.kind {
+            Kind::Layer {
+                layer,
+                tags: Some(tags),
+                ..
+            } => structured::rows((layer, tags), records),
+            _ => Vec::from_iter(
+                records
+                    .iter()
+                    .map(|record| (record.features.as_slice(), record.truth.clone(), record.unit)),
+            ),
+        };
+        let rows = Vec::from_iter(owned.iter().map(|(features, truth, unit)| Row {
+            features,
+            truth,
+            unit: *unit,
         }));
         let linear = |own: &Linear, origin: Origin<'_>| {
             let Refitted { model, evidence } = layer::refit(own, origin, &rows)?;
@@ -190,6 +272,11 @@ impl Part {
                 linear(layer, parent.as_ref().map_or(Origin::Network, Origin::Campaign))
             }
             Kind::Head(head) => linear(&head.linear, Origin::Calibrated),
+            Kind::Search(search) => Some(
+                search
+                    .fit(records)
+                    .map(|Refitted { model, evidence }| (Fitted::Matrix(model), evidence))?,
+            ),
         };
         let (model, evidence) = fitted.context("the model's outputs are too large to be refitted")?;
         Ok(Refitted { model, evidence })
@@ -210,6 +297,9 @@ impl Part {
                 projection: head.projection.clone(),
                 linear: linear.clone(),
             }))?,
+            (Kind::Search(search), Fitted::Matrix(matrix)) => {
+                write(Parameters::Files(&search.model.with_matrix(matrix)?))?
+            }
             _ => anyhow::bail!("the fit is of another kind of model"),
         }
         Ok(())

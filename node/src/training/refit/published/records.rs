@@ -15,13 +15,18 @@ use fieldmark_scorers::Target;
 
 use super::Report;
 use super::part::Part;
+use super::structured::Annotation;
 use crate::datasets::held_out::{Key, Rule};
 use crate::datasets::split::PARTS;
+use crate::training::invalid;
 
 /// In a table with fewer distinct rows, which mostly repeat, equal rows are coincidences and not copies.
 const DISTINCT_ROWS_MIN: usize = 200;
 /// Equal rows are copies if fewer than so many would equal a given row by chance.
 const EQUALS_MIN: f64 = 0.5;
+
+/// Most features of all queries or words.
+const NUMBERS_MAX: usize = 1 << 30;
 
 /// A record with a usable label and output.
 #[derive(Debug)]
@@ -29,8 +34,9 @@ pub(super) struct Record {
     /// Its position in the file.
     pub(super) index: usize,
     pub(super) features: Vec<f32>,
-    /// In the model's own classes.
+    /// In the model's own classes. A structured record has none of them, but an `annotation`.
     pub(super) truth: Truth,
+    pub(super) annotation: Option<Annotation>,
     /// The index of its class or group of classes, as it is scored; 0 for regression.
     pub(super) class: usize,
     pub(super) person: Option<PersonId>,
@@ -52,16 +58,22 @@ pub(super) fn read(
     let is_untrained = rules.is_empty();
     rules.extend(is_untrained.then(|| default_rule(host, bound, fit, is_table)));
     let (mut records, mut unknown, mut failed) = (Vec::new(), 0_usize, 0_usize);
+    let mut numbers = 0;
+    part.begin_dataset();
     let mut take = |output: RecordOutput<'_>| {
         let source = output.source;
         let Some((truth, class)) = truth(bound, fit, source) else {
             unknown += 1;
             return;
         };
-        let Some(features) = part.features(&fit.inputs, output) else {
+        let Some((features, annotation)) = part.features(&fit.inputs, output) else {
             failed += 1;
             return;
         };
+        numbers += features.len() * usize::from(annotation.is_some());
+        if numbers > NUMBERS_MAX {
+            return;
+        }
         records.push(Record {
             index: output.index,
             unit: unit(source.person, &features),
@@ -69,6 +81,7 @@ pub(super) fn read(
             person: source.person,
             features,
             truth,
+            annotation,
             class,
         });
     };
@@ -78,6 +91,13 @@ pub(super) fn read(
         Wanted::Vector
     };
     report.notes.extend(bound.predict(wanted, selection, &mut take)?);
+    if numbers > NUMBERS_MAX {
+        let most = records.len();
+        return Err(invalid(format!(
+            "the features of '{}' exceed the limit of 4 GiB; pass a file with at most {most} of its records",
+            bound.name
+        )));
+    }
     for (count, what) in [
         (unknown, "their label is not a class of the model"),
         (failed, "the model's output is not finite"),
@@ -117,6 +137,9 @@ fn default_rule(host: &Context, bound: &BoundModels, fit: &Fit, is_table: bool) 
 
 /// A record's [`Record::truth`] and [`Record::class`]; `None` if the model cannot predict its label.
 fn truth(bound: &BoundModels, fit: &Fit, source: &Source) -> Option<(Truth, usize)> {
+    if fit.decoder.structured().is_some() {
+        return Some((Truth::Classes(Vec::new()), 0));
+    }
     let scored = match fit.target(source)? {
         Target::Value(value) => return value.is_finite().then_some((Truth::Value(value), 0)),
         Target::Text(class) => fit.decoder.classes().iter().position(|own| own == class)?,
@@ -194,6 +217,7 @@ mod tests {
             index,
             features: Vec::new(),
             truth: Truth::Value(0.0),
+            annotation: None,
             class: 0,
             person: None,
             unit: (index % distinct) as u64,

@@ -53,7 +53,7 @@ fn improves(source: &str, model: &str, case: &str, least: f64) -> Result<()> {
     );
     ensure!(text(&verdict, "/metrics/1/outcome")? == "better", "{verdict}");
     terminals.enter(OPERATOR, &format!("pull {model} --out better"))?;
-    terminals.check_counts()?;
+    terminals.check_counts(2)?;
     let accuracy: f64 = shifts(&network, &["score", case, "better"])?.trim().parse()?;
     let verdict = terminals.enter(OPERATOR, &format!("show {model}"))?;
     eprintln!("{verdict}\nThe accuracy on other rows is {accuracy}.");

@@ -7,7 +7,7 @@ use fieldmark_tests::{Consortium, OPERATOR, answer, python3, until};
 use serde_json::Value;
 
 use super::super::{LIMIT, number, text};
-use super::{COMPANIES, RESULT_MAX, participants, start, write_case};
+use super::{RESULT_MAX, participants, start, write_case};
 use crate::modes::at;
 
 const PLAIN_AUROC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/plain_auroc.py");
@@ -48,27 +48,30 @@ impl<'n> Terminals<'n> {
             .filter_map(|line| line.trim().strip_prefix("fieldmark "))
             .find(|line| line.contains(" join "))
             .with_context(|| format!("no join command in {printed}"))?;
-        for company in COMPANIES {
+        for &company in self.network.companies() {
             self.network
                 .people
                 .named(company)?
                 .ask_until_found(&show, LIMIT, || Ok(()))?;
-            // Images are in a directory.
-            let files = [format!("{company}.csv"), format!("{company}-images")];
+            // Images and queries are in a directory.
+            let files = [".csv", ".conll", "-images", "-faq"].map(|ending| format!("{company}{ending}"));
             let file = files.iter().find(|file| self.network.path(file).exists());
             let line = line
                 .replace("FILE", file.context("the company has no data")?)
-                .replace("NAME", file.map_or(company, |file| file.trim_end_matches(".csv")));
+                .replace(
+                    "NAME",
+                    file.map_or(company, |file| file.split('.').next().unwrap_or(file)),
+                );
             self.enter(company, &format!("{line} {options}"))?;
         }
         Ok(())
     }
 
-    /// Checks that the researcher has typed at most five commands, and each company two.
-    pub(super) fn check_counts(&self) -> Result<()> {
+    /// Checks that the researcher has typed at most five commands, and each company so many.
+    pub(super) fn check_counts(&self, company_max: usize) -> Result<()> {
         for (who, count) in &self.commands {
             ensure!(
-                *count <= if *who == OPERATOR { 5 } else { 2 },
+                *count <= if *who == OPERATOR { 5 } else { company_max },
                 "{who} typed {count} commands"
             );
         }
@@ -83,7 +86,8 @@ impl<'n> Terminals<'n> {
         let finished = network.ask("acme", &format!("campaign show {campaign} --wait"))?;
         ensure!(text(&finished, "/selection/decision")? == "kept", "{finished}");
         ensure!(
-            number(&finished, "/epsilon_total")? <= 4.001 && number(&finished, "/own_gain/records")? > 100.0,
+            number(&finished, "/epsilon_total")? <= 4.001
+                && number(&finished, "/own_gain/records")? * network.companies().len() as f64 > 120.0,
             "{finished}"
         );
         let verified = network.ask("acme", &format!("campaign verify {campaign}"))?;
@@ -146,7 +150,7 @@ fn a_churn_model_that_lacked_fibre_customers_is_improved_in_five_commands() -> R
             .any(|verdict| shown.contains(verdict)),
         "{shown}"
     );
-    terminals.check_counts()?;
+    terminals.check_counts(2)?;
 
     let (before, after) = (plain_auroc(&network, "1.0.0")?, plain_auroc(&network, "1.1.0")?);
     ensure!(

@@ -9,6 +9,9 @@ use super::{finite_numbers, texts};
 use crate::outputs::{broken, found};
 use crate::{RecordError, RequestRules, Signature};
 
+/// Smaller numbers count as zero. Their products could be subnormal, which would make the search for some queries slow.
+const TINY: f64 = 1e-15;
+
 /// Which prompt a text gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
@@ -108,7 +111,8 @@ impl Embedder {
                     .max(1e-12),
                 Similarity::Dot => 1.0,
             };
-            vectors.extend(vector.iter().map(|number| (number / norm) as f32));
+            let flushed = |number: f64| if number.abs() < TINY { 0.0 } else { number as f32 };
+            vectors.extend(vector.iter().map(|number| flushed(number / norm)));
         }
         Array2::from_shape_vec((rows, width), vectors).map_err(|_| misshapen())
     }

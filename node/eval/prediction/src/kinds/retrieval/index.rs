@@ -36,6 +36,14 @@ impl Index {
         Ok(())
     }
 
+    /// The id and the embedding of each passage.
+    pub fn passages(&self) -> impl Iterator<Item = (&str, &[f32])> {
+        self.blocks.iter().flat_map(|(ids, vectors)| {
+            let rows = vectors.as_slice().unwrap_or_default().chunks(vectors.ncols());
+            ids.iter().map(String::as_str).zip(rows)
+        })
+    }
+
     /// The best passages for each of the embedded queries.
     pub(super) fn search(
         &self,

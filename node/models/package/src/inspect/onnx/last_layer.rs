@@ -11,7 +11,7 @@ use super::hidden::{STEPS_MAX, is_set};
 use super::rewrite::{self, Change, Edit, Field, MessageSpan, Source, rewrite};
 use super::schema::{Graph, Node, Weights};
 use crate::inspect::InspectError;
-use crate::last_layer::Place;
+use crate::last_layer::{Place, Precision};
 
 /// Operators after the layer that keep its meaning as the logits of a softmax.
 const ENDINGS: [&str; 8] = [
@@ -44,7 +44,7 @@ pub(crate) fn last_layer(
     [classes, width]: [usize; 2],
 ) -> Result<Place, InspectError> {
     let graph = super::decode(&mut model)?.0.graph.unwrap_or_default();
-    let (product, bias) = layer(&graph, output)?;
+    let (product, bias) = layer(&graph, output, classes)?;
     let weights = product.inputs.get(1).map_or("", String::as_str);
     let mut values = Values::default();
     rewrite(&mut Source::new(model).map_err(rewrite::unread)?, &mut values)?;
@@ -56,15 +56,17 @@ pub(crate) fn last_layer(
             refused("its last layer is not stored as one array with a value for each class; export the model again")
         })
     };
-    Ok(Place {
-        weights: start(weights, classes * width)?,
-        bias: start(bias, classes)?,
-        is_transposed: !is_set(product, "transB"),
-    })
+    let starts = [start(weights, classes * width)?, start(bias, classes)?];
+    Ok(Place::new(
+        starts,
+        Precision::Single,
+        !is_set(product, "transB"),
+        classes == 1,
+    ))
 }
 
 /// The layer's `Gemm` or `MatMul`, and the name of its bias.
-fn layer<'g>(graph: &'g Graph, output: &str) -> Result<(&'g Node, &'g str), InspectError> {
+fn layer<'g>(graph: &'g Graph, output: &str, classes: usize) -> Result<(&'g Node, &'g str), InspectError> {
     let producers = producers(graph);
     let is_stored = |name: &str| graph.initializers.iter().any(|weights| weights.name == name);
     let (mut name, mut added) = (output, None);
@@ -88,9 +90,10 @@ fn layer<'g>(graph: &'g Graph, output: &str) -> Result<(&'g Node, &'g str), Insp
                 added = Some(bias.as_str());
                 input
             }
+            ("Sigmoid", [input], None) if classes == 1 => input,
             ("Sigmoid", ..) => {
                 return Err(refused(
-                    "it ends in a sigmoid, and only a softmax over classes is trained",
+                    "it ends in a sigmoid for each class; export it with a softmax, or with one logit for two classes",
                 ));
             }
             (operator, [input, ..], None) if ENDINGS.contains(&operator) => input,

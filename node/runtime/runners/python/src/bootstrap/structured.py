@@ -30,11 +30,24 @@ class TokenClassification(Task):
     def load(self) -> None:
         self.load_model(transformers.AutoModelForTokenClassification)
         self.load_tokenizer()
-        self.tokenizer.truncation_side = "right"
+        self.tokenizer.truncation_side, self.is_exposed = "right", False
         if not self.tokenizer.is_fast:
             self.pipeline = transformers.TokenClassificationPipeline(model=self.model, tokenizer=self.tokenizer, device=self.device)
 
+    def expose_hidden_layer(self) -> None:
+        if not self.tokenizer.is_fast:
+            raise Failure(ARTIFACT, "its tokenizer reports no offsets, which training needs; save it with a tokenizer.json")
+        super().expose_hidden_layer()
+        self.is_exposed = True
+
+    def hidden_words(self, text: str) -> bytes:
+        """Each word's start, end and hidden state at its first token, as FP32."""
+        words = (numpy.concatenate(([start, end], rows[0])) for start, end, rows in self.words(text, joins=True))
+        return b"".join(word.astype("<f4").tobytes() for word in words)
+
     def run(self, inputs: dict, aggregation_strategy: str | None = None) -> dict:
+        if self.is_exposed:
+            return {"entities": [self.hidden_words(text) for text in _strings(inputs["text"])]}
         if self.tokenizer.is_fast:
             find = lambda text: self.entities(text, aggregation_strategy or "first")
         elif aggregation_strategy in [None, "simple"]:
@@ -50,7 +63,8 @@ class TokenClassification(Task):
         names = [name for name in self.tokenizer.model_input_names if name in windows]
         for at, window in enumerate(windows.encodings):
             given = {name: torch.tensor([windows[name][at]], device=self.device) for name in names}
-            rows = self.model(**given, return_dict=True).logits[0].float().softmax(-1).cpu().numpy()
+            rows = self.model(**given, return_dict=True).logits[0].float()
+            rows = (rows if self.is_exposed else rows.softmax(-1)).cpu().numpy()
             tokens = [one for one in zip(window.tokens, window.word_ids, window.offsets, rows) if one[1] is not None]
             yield from tokens[margin if at else 0 : len(tokens) - (margin if at + 1 < len(windows.encodings) else 0)]
 

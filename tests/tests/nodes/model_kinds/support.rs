@@ -1,0 +1,243 @@
+//! Tries every cell of the manual's table of what each kind of model supports.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use fieldmark_tests::{
+    COMPANIES, Consortium, OPERATOR, Programs, Server, TINY, gguf_package, tiny_models, until,
+    with_transformers,
+};
+use serde_json::json;
+
+use super::{Duration, WORDS, write_datasets};
+
+const GUIDE: &str = include_str!("../../../../docs/guides/model-kinds.md");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
+const COLUMNS: [&str; 6] = ["search", "evaluate", "serve", "report", "improve", "refit"];
+const RECORDS: usize = 128;
+
+/// A row of the table, a model of that kind, the options of its import, and its dataset.
+const MODELS: [[&str; 4]; 11] = [
+    ["table classifier or regressor", "sign", "", "table.csv"],
+    ["text or image classifier", "text", "", "texts.csv"],
+    ["text or image classifier", "image", "", "photos"],
+    [
+        "text or image classifier",
+        "logit",
+        "--labels negative,positive",
+        "texts.csv",
+    ],
+    ["multi-label classifier", "topics", "--no-onnx", "topics.csv"],
+    ["embedding model", "encoder", "", "queries.jsonl"],
+    ["reranker", "reranker", "--no-onnx", "queries.jsonl"],
+    ["token classifier", "ner", "", "words.conll"],
+    ["speech recogniser", "speech", "", "calls"],
+    ["object detector", "detection", "", "coco/coco.json"],
+    ["language model", TINY, "", "questions.csv"],
+];
+
+/// The rows of the table: each kind, and whether it supports each of the [`COLUMNS`].
+fn table() -> Vec<(&'static str, Vec<bool>)> {
+    let header = format!("| kind of model | {} |", COLUMNS.join(" | "));
+    let lines = GUIDE
+        .lines()
+        .skip_while(|line| *line != header)
+        .skip(2)
+        .take_while(|line| line.starts_with('|'));
+    let row = |line: &'static str| {
+        let mut cells = line.trim_matches('|').split('|').map(str::trim);
+        (
+            cells.next().unwrap_or_default(),
+            cells.map(|cell| cell != "no").collect(),
+        )
+    };
+    lines.map(row).collect()
+}
+
+#[test]
+fn every_row_of_the_table_has_a_model_and_the_readme_links_to_it() {
+    let mut kinds = MODELS.map(|[kind, ..]| kind).to_vec();
+    kinds.dedup();
+    assert_eq!(Vec::from_iter(table().iter().map(|(kind, _)| *kind)), kinds);
+    assert!(
+        include_str!("../../../../README.md").contains("docs/guides/model-kinds.md#what-each-kind-supports")
+    );
+}
+
+fn write_further_datasets(network: &Consortium) -> Result<()> {
+    fs::create_dir(network.path("photos"))?;
+    let write = |name: &str, header: &str, line: &dyn Fn(usize, &str) -> String| {
+        let lines =
+            (0..RECORDS).map(|at| line(at, &format!("{} {} {at}", WORDS[at % 8], WORDS[at / 8 % 8])) + "\n");
+        fs::write(network.path(name), header.to_owned() + &String::from_iter(lines))
+    };
+    write("table.csv", "x0,x1,label\n", &|at, _| {
+        format!("{},{at},{}", at as f64 % 9.0 - 4.5, ["no", "yes"][at % 9 / 5])
+    })?;
+    write("texts.csv", "text,label\n", &|at, text| {
+        format!("{text},{}", ["negative", "positive"][at % 8 / 4])
+    })?;
+    write("topics.csv", "text,film,berlin\n", &|at, text| {
+        format!("{text},{},{}", at % 2, at / 2 % 2)
+    })?;
+    write("questions.csv", "question,answer\n", &|_, text| {
+        format!("{text},Paris {text}")
+    })?;
+    write("words.conll", "", &|_, text| {
+        String::from_iter(
+            text.split(' ')
+                .zip(["B-PER", "B-LOC", "O"])
+                .map(|(word, tag)| format!("{word} {tag}\n")),
+        )
+    })?;
+    write("queries.jsonl", "", &|_, text| {
+        json!({ "query": text, "positive": [format!("{text} is")], "negative": WORDS[..3] }).to_string()
+    })?;
+    write("photos/labels.csv", "file,label\n", &|at, _| {
+        format!("{at}.png,{}", ["cat", "dog", "bird"][at % 3])
+    })?;
+    for at in 0..u8::try_from(RECORDS)? {
+        image::RgbImage::from_pixel(32, 32, image::Rgb([at % 3 * 100, at, 9]))
+            .save(network.path(&format!("photos/{at}.png")))?;
+    }
+    Ok(())
+}
+
+fn publish(network: &Consortium, programs: &Programs, [_, model, options, _]: [&str; 4]) -> Result<()> {
+    let package = network.path(&format!("packages/{model}"));
+    fs::create_dir_all(network.path("packages"))?;
+    if model == TINY {
+        gguf_package(programs, TINY, &package)?.context("no language model")?;
+    } else if model == "sign" {
+        network.ask(
+            OPERATOR,
+            &format!("import packages/sign --from {FIXTURES}/binding/sign.onnx --license mit"),
+        )?;
+        let manifest = "[model]\nname = 'sign'\nversion = '1.0.0'\nruntime = 'onnx'\nartifact = 'sign.onnx'\nlabels = ['no', 'yes']\n\
+            [[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, 2]\ncolumns = ['x0', 'x1']\n\
+            [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\nrole = 'logits'\n";
+        fs::write(package.join("fieldmark.toml"), manifest)?;
+    } else {
+        network.ask(
+            OPERATOR,
+            &format!("import packages/{model} --from hub/{model} {options}"),
+        )?;
+    }
+    network.publish_package(model)
+}
+
+/// Whether a command succeeds. A refusal must name a command or an option.
+fn works(network: &Consortium, who: &str, line: &str) -> Result<bool> {
+    let output = network.run(who, line)?;
+    let (is_done, said) = (
+        output.code == Some(0),
+        format!("{}{}", output.stdout, output.stderr),
+    );
+    ensure!(
+        is_done || said.contains("cannot be") && (said.contains("`fieldmark ") || said.contains(" --")),
+        "{line}: {said}"
+    );
+    Ok(is_done)
+}
+
+/// Has a company report to a default series, and checks that the model did not fail.
+fn reports(network: &Consortium, [_, model, _, data]: [&str; 4]) -> Result<bool> {
+    let ((committee, eligible), series, [company, _]) =
+        (network.identities()?, format!("{model}-in-use"), COMPANIES);
+    let levels = if model == "sign" {
+        "--public-rows table.csv"
+    } else {
+        ""
+    };
+    let parties = format!(
+        "--committee {} --eligible {}",
+        committee.join(","),
+        eligible.join(",")
+    );
+    network.ask(
+        OPERATOR,
+        &format!("feedback create {model} {parties} --records-max 16 {levels}"),
+    )?;
+    network.people.named(company)?.ask_until_found(
+        &["challenge", "show", &series],
+        Duration::from_secs(60),
+        || Ok(()),
+    )?;
+    network.ask(
+        company,
+        &format!("feedback join {series} --dataset {data} --budget 20 --yes --force"),
+    )?;
+    let counts = until("a report", Duration::from_secs(600), || {
+        let shown = network.ask(company, &format!("challenge show {series}"))?;
+        ensure!(
+            shown.pointer("/contribution/state") != Some(&json!("failed")),
+            "{shown}"
+        );
+        Ok(shown
+            .pointer("/contribution/counts")
+            .filter(|counts| !counts.is_null())
+            .cloned())
+    })?;
+    Ok(counts["records"].as_u64() > Some(0) && counts["models"][0]["failed"] == 0)
+}
+
+#[test]
+#[ignore = "slow: downloads Python packages"]
+fn every_kind_supports_what_the_table_says() -> Result<()> {
+    let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
+        return Ok(());
+    };
+    let (network, [company, _]) = (Consortium::with_programs(&programs, &COMPANIES)?, COMPANIES);
+    tiny_models(&programs, &network.path("hub"), &[])?;
+    write_datasets(&network.path(""))?;
+    write_further_datasets(&network)?;
+    let mut differences = Vec::new();
+    for case @ [kind, model, _, data] in MODELS {
+        publish(&network, &programs, case).context(model)?;
+        let cells = [
+            network
+                .ask(company, &format!("search {model} --dataset {data} --yes"))
+                .map(|found| {
+                    found["evaluation"]["models"][0]["name"]
+                        .as_str()
+                        .is_some_and(|name| name.starts_with(model))
+                }),
+            works(
+                &network,
+                company,
+                &format!("evaluate {model} --dataset {data} --limit 16"),
+            ),
+            Server::start(
+                &programs,
+                &network.path(""),
+                &[network.path(&format!("packages/{model}"))],
+                &[],
+            )
+            .and_then(Server::stop)
+            .map(|()| true),
+            reports(&network, case),
+            works(&network, OPERATOR, &format!("campaign create --improve {model}")),
+            works(
+                &network,
+                company,
+                &format!("refit {model} --dataset {data} --out own-{model}"),
+            )
+            .and_then(|is_done| {
+                Ok(is_done
+                    && works(
+                        &network,
+                        company,
+                        &format!("evaluate ./own-{model} --dataset {data}"),
+                    )?)
+            }),
+        ];
+        let (_, expected) = table().into_iter().find(|(own, _)| *own == kind).context(kind)?;
+        for ((found, expected), column) in cells.into_iter().zip(expected).zip(COLUMNS) {
+            differences.extend(
+                (found.as_ref().ok() != Some(&expected)).then(|| format!("{column} {model}: {found:?}")),
+            );
+        }
+    }
+    ensure!(differences.is_empty(), "{}", differences.join("\n"));
+    Ok(())
+}
