@@ -159,7 +159,10 @@ fn with_dense(mut modules: Vec<Value>, matrix: &Matrix) -> Vec<(String, Vec<u8>)
     if is_bare {
         add("Transformer");
         let pooling = json!({ "word_embedding_dimension": size, "pooling_mode_mean_tokens": true });
-        files.push((add("Pooling") + "/config.json", pooling.to_string().into_bytes()));
+        files.push((
+            add("Pooling") + "/config.json",
+            sorted(pooling).to_string().into_bytes(),
+        ));
     }
     let dense = add("Dense");
     add("Normalize");
@@ -167,13 +170,25 @@ fn with_dense(mut modules: Vec<Value>, matrix: &Matrix) -> Vec<(String, Vec<u8>)
         "in_features": size, "out_features": size, "bias": false, "activation_function": "torch.nn.modules.linear.Identity",
     });
     let weights = bytes(&matrix.transposed());
-    let header = json!({ "linear.weight": { "dtype": "F32", "shape": [size, size], "data_offsets": [0, weights.len()] } }).to_string();
+    let header = sorted(json!({ "linear.weight": { "dtype": "F32", "shape": [size, size], "data_offsets": [0, weights.len()] } })).to_string();
     let header = format!("{header:0$}", header.len().next_multiple_of(8));
     let tensors = [&(header.len() as u64).to_le_bytes(), header.as_bytes(), &weights].concat();
     files.insert(0, (format!("{dense}/model.safetensors"), tensors));
-    files.push((format!("{dense}/config.json"), config.to_string().into_bytes()));
-    files.push((MODULES.to_owned(), format!("{:#}\n", json!(modules)).into_bytes()));
+    files.push((
+        format!("{dense}/config.json"),
+        sorted(config).to_string().into_bytes(),
+    ));
+    files.push((
+        MODULES.to_owned(),
+        format!("{:#}\n", sorted(json!(modules))).into_bytes(),
+    ));
     files
+}
+
+/// The order of keys must not depend on the features of `serde_json`.
+fn sorted(mut value: Value) -> Value {
+    value.sort_all_objects();
+    value
 }
 
 fn bytes(matrix: &Matrix) -> Vec<u8> {
@@ -200,4 +215,39 @@ pub fn read_matrix(package: &Path, width: usize) -> Option<Matrix> {
     let file = std::fs::read(package.join(MATRIX_FILE)).ok()?;
     let values = file.strip_prefix(npy_header(width).as_slice())?.as_chunks().0;
     Matrix::new(width, values.iter().copied().map(f32::from_le_bytes).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `campaign verify` recomputes published versions, so these bytes never change.
+    #[test]
+    fn a_bare_encoder_gets_its_modules_and_the_matrix_can_be_read_back() {
+        let model = Extensible {
+            width: 2,
+            graph: None,
+            modules: Some(Vec::new()),
+        };
+        let matrix = Matrix::new(2, vec![1.0, 2.0, 3.0, 4.0]).unwrap();
+        let (files, folder) = (model.with_matrix(&matrix).unwrap(), tempfile::tempdir().unwrap());
+        let names = [
+            "2_Dense/model.safetensors",
+            "1_Pooling/config.json",
+            "2_Dense/config.json",
+            MODULES,
+            MATRIX_FILE,
+        ];
+        assert_eq!(Vec::from_iter(files.iter().map(|(name, _)| name)), names);
+        assert!(files[0].1.ends_with(&bytes(&matrix.transposed())));
+        assert_eq!(
+            files[1].1,
+            br#"{"pooling_mode_mean_tokens":true,"word_embedding_dimension":2}"#
+        );
+        std::fs::write(folder.path().join(MATRIX_FILE), &files[4].1).unwrap();
+        assert_eq!(
+            [2, 3].map(|width| read_matrix(folder.path(), width)),
+            [Some(matrix), None]
+        );
+    }
 }

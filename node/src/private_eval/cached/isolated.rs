@@ -89,9 +89,17 @@ pub(super) async fn records(
 }
 
 /// Keeps a record within the campaign's limits. Returns whether a text was cut, and the time that the record is allowed.
-fn bound((backbone, timed): (&Alone, &Timed), source: &mut Source, (statistics, columns): (&Statistics, &[String])) -> (bool, Duration) {
+fn bound(
+    (backbone, timed): (&Alone, &Timed),
+    source: &mut Source,
+    (statistics, columns): (&Statistics, &[String]),
+) -> (bool, Duration) {
     // A structured record is never cut. If it is too large, the model does not get it.
-    if backbone.limits.as_ref().is_some_and(|limits| !limits.bounds.admits(source)) {
+    if backbone
+        .limits
+        .as_ref()
+        .is_some_and(|limits| !limits.bounds.admits(source))
+    {
         source.views = std::iter::empty().collect();
         return (false, timed.allowance.largest);
     }

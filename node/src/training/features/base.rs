@@ -318,7 +318,7 @@ fn structured(
         return Ok(Structured::Search(Search::new(
             setup,
             passages,
-            available_ms(&campaign.round, 0),
+            campaign.selection().map_or(0, |task| available_ms(&task, 0)),
         )));
     }
     let stored =

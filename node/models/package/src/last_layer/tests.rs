@@ -79,3 +79,19 @@ fn weights_that_would_stay_as_they_are_refuse_the_campaign() {
             .contains("without that file")
     );
 }
+
+#[test]
+fn one_logit_is_two_classes_and_every_file_gets_the_values_of_the_lowest_precision() {
+    let folder = tempfile::tempdir().unwrap();
+    let [source, target] = ["source", "target"].map(|name| folder.path().join(name));
+    fs::write(&source, [0; 12]).unwrap();
+    let trained = Linear::new(vec![-1.0, 0.0, 1.001, 3.0], vec![0.25, 1.25]).unwrap();
+    let expected = Linear::new(vec![-1.0, -1.5, 1.0, 1.5], vec![-0.5, 0.5]).unwrap();
+    for precision in [Precision::Single, Precision::Half, Precision::Brain] {
+        let mut place = Place::new([0, 2 * precision.bytes() as u64], precision, true, true);
+        place.round_for(&[precision, Precision::Brain]);
+        place.write(&source, &target, &trained).unwrap();
+        assert_eq!(place.read(&target, [1, 2]).unwrap().as_ref(), Some(&expected));
+        fs::remove_file(&target).unwrap();
+    }
+}

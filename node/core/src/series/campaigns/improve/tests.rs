@@ -171,6 +171,41 @@ fn a_last_layer_has_a_round_of_statistics_and_names_its_basis() {
 }
 
 #[test]
+fn an_embedding_has_a_round_for_each_slice_and_a_tagger_signs_its_types() {
+    let (field, model) = measured(&["a", "b", "c"]);
+    let tags = ["O", "B-PER", "I-PER"].map(str::to_owned).to_vec();
+    for (part, rounds, parts, types) in [
+        (ImprovedPart::Embedding(LastLayer::new(384, 0)), 10, false, 0),
+        (ImprovedPart::Embedding(LastLayer::new(768, 0)), 16, true, 0),
+        (ImprovedPart::Tagger(LastLayer::new(768, 3), tags), 16, true, 1),
+    ] {
+        let model = Improvable {
+            columns: Vec::new(),
+            part,
+            ..table_model(&field, model)
+        };
+        let (campaign, _) = drafted(&field, &model);
+        assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
+        assert_ne!(
+            embedding::Setup::of(&campaign).is_some(),
+            last_layer::Setup::of(&campaign).is_some()
+        );
+        let (layer, structure) = (
+            campaign.method.last_layer().unwrap(),
+            campaign.round.statistics.extra.structure().unwrap(),
+        );
+        assert_eq!(
+            (
+                campaign.rounds(),
+                layer.blobs().count() > 0,
+                structure.types.len()
+            ),
+            (rounds, parts, types)
+        );
+    }
+}
+
+#[test]
 fn a_round_needs_three_companies_unless_two_are_listed_or_stated() {
     let (field, model) = measured(&["no", "yes"]);
     let list = |count: u8| Eligibility::List((0..count).map(|at| Signer::identity(50 + at).author).collect());
