@@ -165,5 +165,5 @@ fn the_inverse_gives_the_parents_embeddings() {
 fn the_matrix_has_the_same_bits_on_every_cpu() {
     let matrix = campaign(&generated(200).1, None);
     let bytes = Vec::from_iter(matrix.values().iter().flat_map(|value| value.to_le_bytes()));
-    assert_eq!(&blake3::hash(&bytes).to_hex()[..16], "FROZEN");
+    assert_eq!(&blake3::hash(&bytes).to_hex()[..16], "3053e6d5f235ec0a");
 }

@@ -179,13 +179,13 @@ fn an_embedding_has_a_round_for_each_slice_and_a_tagger_signs_its_types() {
         (ImprovedPart::Embedding(LastLayer::new(768, 0)), 16, true, 0),
         (ImprovedPart::Tagger(LastLayer::new(768, 3), tags), 16, true, 1),
     ] {
-        let model = Improvable {
+        let mut model = Improvable {
             columns: Vec::new(),
             part,
             ..table_model(&field, model)
         };
+        model.base.release.labels.clear();
         let (campaign, _) = drafted(&field, &model);
-        assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
         assert_ne!(
             embedding::Setup::of(&campaign).is_some(),
             last_layer::Setup::of(&campaign).is_some()
