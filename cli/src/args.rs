@@ -174,7 +174,7 @@ pub(crate) enum Command {
         after_help = "Examples:\n  fieldmark evaluate qwen3:8b gemma3:12b --dataset tickets.csv\n  fieldmark evaluate ./risk.onnx ./risk-forest --dataset loans.csv\n  fieldmark evaluate digits-cnn digits-mlp --dataset ward-7"
     )]
     Evaluate(Box<Evaluate>),
-    /// Adapt a table model or a classifier to your own data
+    /// Adapt a table model, a classifier or an embedding model to your own data
     ///
     /// A table model gets an additive correction and small boosted trees, and a network a new last layer. The result is compared with
     /// the original on held-out records, and written as a package. Refitting needs no node and spends no privacy budget.

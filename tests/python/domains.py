@@ -52,7 +52,9 @@ def companies(case: str, names: list[str]) -> None:
         shutil.copyfile(DATA / SEARCH[case] / "corpus.jsonl", folder / "corpus.jsonl")
         lines = (json.dumps({"_id": query, "text": queries[query]}) + "\n" for query, *_ in judged)
         (folder / "queries.jsonl").write_text("".join(lines))
-        (folder / "qrels/test.tsv").write_text("".join("\t".join(row) + "\n" for row in [["query-id", "corpus-id", "score"], *judged]))
+        (folder / "qrels/test.tsv").write_text(
+            "".join("\t".join(row) + "\n" for row in [["query-id", "corpus-id", "score"], *judged])
+        )
 
 
 def first_pieces(model: Any, tokenizer: Any, inputs: list[Any], is_split: bool) -> list[list[tuple[int, int, np.ndarray]]]:
@@ -65,7 +67,9 @@ def first_pieces(model: Any, tokenizer: Any, inputs: list[Any], is_split: bool) 
             outputs = model(**tokens).logits.numpy()
         for row, at in enumerate(batch):
             words = dict.fromkeys(word for word in tokens.word_ids(row) if word is not None)
-            found[at] = [(*tokens.word_to_chars(row, word), outputs[row, tokens.word_to_tokens(row, word).start]) for word in words]
+            found[at] = [
+                (*tokens.word_to_chars(row, word), outputs[row, tokens.word_to_tokens(row, word).start]) for word in words
+            ]
     return [found[at] for at in range(len(inputs))]
 
 
@@ -73,12 +77,18 @@ def score(case: str, folder: str) -> float:
     used = SIZES[case][0] * SIZES[case][1]
     if case in ENTITIES:
         # It has no wheel, so it is not among the pinned packages.
-        subprocess.run([sys.executable, "-m", "pip", "install", "--no-deps", "--upgrade", "--target=packages-seqeval", "seqeval==1.2.2"], check=True, capture_output=True)
+        subprocess.run(
+            [sys.executable, "-m", "pip", "install", "--no-deps", "--upgrade", "--target=packages-seqeval", "seqeval==1.2.2"],
+            check=True,
+            capture_output=True,
+        )
         sys.path.append("packages-seqeval")
         from seqeval.metrics import f1_score
 
         model, others = AutoModelForTokenClassification.from_pretrained(folder).eval(), sentences(case)[used:]
-        outputs = first_pieces(model, AutoTokenizer.from_pretrained(folder), [[word for word, _ in one] for one in others], True)
+        outputs = first_pieces(
+            model, AutoTokenizer.from_pretrained(folder), [[word for word, _ in one] for one in others], True
+        )
         predicted = [[model.config.id2label[int(logits.argmax())] for *_, logits in one] for one in outputs]
         return f1_score([[tag for _, tag in one] for one in others], predicted)
     from sentence_transformers import SentenceTransformer
@@ -117,7 +127,10 @@ def features(out: Path) -> None:
         getattr(model.classifier, name).detach().numpy().astype("<f4").tofile(out / f"tagger.{name}")
     model.classifier = torch.nn.Identity()
     # These are like the probes that `campaign create --improve` generates.
-    random, words = np.random.default_rng(0), sorted(filter(str.isalnum, (token.lstrip("#") for token in tokenizer.get_vocab())))
+    random, words = (
+        np.random.default_rng(0),
+        sorted(filter(str.isalnum, (token.lstrip("#") for token in tokenizer.get_vocab()))),
+    )
     probes = [[[words[at], "O"] for at in random.integers(len(words), size=random.integers(3, 12))] for _ in range(500)]
     for case, all_sentences in {"probes": probes, **{case: sentences(case) for case in ENTITIES}}.items():
         outputs = first_pieces(model, tokenizer, [" ".join(word for word, _ in one) for one in all_sentences], False)

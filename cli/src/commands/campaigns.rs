@@ -74,7 +74,7 @@ fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> 
     out.result(&verified, || {
         format!(
             "verified: {} of release {} {} the result of campaign '{}'\n\n{}",
-            text::plain(&files.join(" and ")),
+            text::plain(&files.join(if files.len() > 2 { ", " } else { " and " })),
             verified.release.short(),
             if files.len() > 1 { "match" } else { "matches" },
             text::plain(&verified.name),

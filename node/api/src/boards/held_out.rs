@@ -21,7 +21,9 @@ pub(crate) fn statements(scores: &HeldOutScores, candidate: &str) -> Vec<String>
     let leading = headline.filter(is_better).or(balanced.filter(is_better));
     let leading = leading.filter(|_| scores.kept.is_some());
     let mut lines = vec![verdict(scores, candidate, leading)];
-    let others = headline.filter(|metric| Some(*metric) != leading);
+    // Without a loss, the verdict on a new version has the headline's figures.
+    let is_stated = scores.kept.is_some() && scores.metrics.len() == 1;
+    let others = headline.filter(|metric| Some(*metric) != leading && !is_stated);
     lines.extend(others.map(|metric| line(None, &metric.name, metric)));
     let unnamed = recalls(scores, &mut lines);
     if let Some(balanced) = balanced
@@ -94,7 +96,11 @@ fn verdict(scores: &HeldOutScores, candidate: &str, leading: Option<&MetricChang
             return match (leading, scores.metrics.first()) {
                 (Some(metric), _) => format!("{start}: {} {}.", metric.name, figures(metric)),
                 (None, Some(metric)) if !has_loss => {
-                    format!("{start} in a paired test of its {}.", metric.name)
+                    format!(
+                        "{start} record by record, but the size of the gain is uncertain: {} {}.",
+                        metric.name,
+                        figures(metric)
+                    )
                 }
                 (None, Some(loss)) if loss.name.contains("log-loss") => {
                     format!(

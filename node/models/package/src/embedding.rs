@@ -80,7 +80,7 @@ impl Extensible {
         if signature.requests.retrieval.similarity != Similarity::Cosine {
             return Err(unsupported(
                 "it ranks by the dot product, and the matrix is made for the cosine; if that suits it too, set similarity = \"cosine\" \
-                 in [retrieval] of its fieldmark.toml, and publish that version",
+                 in [retrieval] of its fieldmark.toml",
             ));
         }
         if json(SETTINGS)?
@@ -88,7 +88,7 @@ impl Extensible {
             .is_some_and(|kept| !kept.is_null())
         {
             return Err(unsupported(format!(
-                "it truncates its embeddings; remove `truncate_dim` from {SETTINGS}, and publish that version"
+                "it truncates its embeddings; remove `truncate_dim` from {SETTINGS}"
             )));
         }
         paths

@@ -95,8 +95,8 @@ impl StoredLayer {
         }
         if release.runtime != Runtime::Onnx {
             return Err(unsupported(format!(
-                "it runs with {}, and only the last layer of an ONNX graph can be trained. `import` exports a model to ONNX if it \
-                 can, and otherwise prints why; choose a model that it exports",
+                "it runs with {}, and only the last layer of an ONNX graph can be trained. Import it again without \
+                 --no-onnx: `import` exports a model to ONNX if it can, and otherwise prints why",
                 release.runtime
             )));
         }

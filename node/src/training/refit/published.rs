@@ -191,7 +191,12 @@ impl Prepared<'_> {
             self.part
                 .check_written(host, &self.bound, &written.model, &records)?;
             self.part.write(&self.bound, &written.model, directory)?;
-            let notice = embedding::notice(&report.model, &directory.join(MATRIX_FILE).to_string_lossy());
+            // An earlier refit has its parent's name, but other vectors.
+            let named = self.refit.data.models.first().filter(|_| self.part.was_refitted);
+            let notice = embedding::notice(
+                named.unwrap_or(&report.model),
+                &directory.join(MATRIX_FILE).to_string_lossy(),
+            );
             report.notes.extend(
                 self.part
                     .is_matrix()

@@ -108,19 +108,37 @@ impl Place {
             let values = bytes
                 .chunks_exact(self.precision.bytes())
                 .map(|own| self.precision.decode(own));
-            Ok::<Vec<f32>, PackageError>(match self.has_one_logit {
-                true => [-0.5, 0.5]
-                    .into_iter()
-                    .flat_map(|half| values.clone().map(move |value| half * value))
-                    .collect(),
-                false => values.collect(),
-            })
+            Ok::<_, PackageError>(self.of_classes(values))
         };
         let mut weights = read(self.weights, outputs * width)?;
         if self.is_transposed && !self.has_one_logit {
             weights = transposed(&weights, outputs);
         }
         Ok(Linear::new(weights, read(self.bias, outputs)?).ok())
+    }
+
+    /// The values that a file stores for a layer's weights or bias.
+    fn stored(self, values: &[f32]) -> impl Iterator<Item = f32> + Clone {
+        let (first, second) = values.split_at(if self.has_one_logit { values.len() / 2 } else { 0 });
+        let pairs = second.iter().zip(first.iter().chain(std::iter::repeat(&0.0)));
+        pairs.map(move |(own, other)| self.rounding.decode(&self.rounding.encode(own - other)))
+    }
+
+    /// The reverse.
+    fn of_classes(self, stored: impl Iterator<Item = f32> + Clone) -> Vec<f32> {
+        let factors: &[f32] = if self.has_one_logit { &[-0.5, 0.5] } else { &[1.0] };
+        factors
+            .iter()
+            .flat_map(|factor| stored.clone().map(move |value| factor * value))
+            .collect()
+    }
+
+    /// A layer as it is read after it has been written; `None` unless that is finite.
+    #[must_use]
+    pub fn rounded(self, layer: &Linear) -> Option<Linear> {
+        let [weights, bias] =
+            [layer.weights(), layer.bias()].map(|values| self.of_classes(self.stored(values)));
+        Linear::new(weights, bias).ok()
     }
 
     /// Copies a file, and writes a layer of the same size into the copy.
@@ -131,10 +149,7 @@ impl Place {
         crate::place::copy(source, target)?;
         let file = OpenOptions::new().write(true).open(target)?;
         let bytes = |values: &[f32]| {
-            let (first, second) = values.split_at(if self.has_one_logit { values.len() / 2 } else { 0 });
-            let stored = second.iter().zip(first.iter().chain(std::iter::repeat(&0.0)));
-            let rounded = stored.map(|(own, other)| self.rounding.decode(&self.rounding.encode(own - other)));
-            Vec::from_iter(rounded.flat_map(|value| self.precision.encode(value)))
+            Vec::from_iter(self.stored(values).flat_map(|value| self.precision.encode(value)))
         };
         let weights = match self.is_transposed && !self.has_one_logit {
             true => bytes(&transposed(layer.weights(), layer.dimension())),

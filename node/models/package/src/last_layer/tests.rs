@@ -92,6 +92,7 @@ fn one_logit_is_two_classes_and_every_file_gets_the_values_of_the_lowest_precisi
         place.round_for(&[precision, Precision::Brain]);
         place.write(&source, &target, &trained).unwrap();
         assert_eq!(place.read(&target, [1, 2]).unwrap().as_ref(), Some(&expected));
+        assert_eq!(place.rounded(&trained).as_ref(), Some(&expected));
         fs::remove_file(&target).unwrap();
     }
 }

@@ -262,6 +262,11 @@ impl Part {
         }));
         let linear = |own: &Linear, origin: Origin<'_>| {
             let Refitted { model, evidence } = layer::refit(own, origin, &rows)?;
+            // The scores are those of the weights that are written.
+            let model = match &self.kind {
+                Kind::Layer { places, .. } => places.first()?.1.rounded(&model)?,
+                _ => model,
+            };
             Some((Fitted::Linear(model), evidence))
         };
         let fitted = match &self.kind {
