@@ -62,7 +62,7 @@ class Refitting(Connection):
         columns: Mapping[str, str] | None = None,
         isolation: Isolation | None = None,
     ) -> Refit:
-        """Refits a table model, a classifier or an embedding model on labelled rows, and writes it as a package. No privacy budget is spent.
+        """Refits a model on labelled rows, and writes it as a package. No privacy budget is spent.
 
         `data` is a DataFrame, a file, a registered dataset or "feedback:MODEL". `model` is a release, a path or an `hf:` name.
         `against` is a model that you already have, and `score_on` is data to score on instead of a held-out fifth of `data`.

@@ -165,11 +165,14 @@ impl Run {
 fn summarise(case: &str, runs: &[Run]) -> usize {
     let mean = |score: fn(&Run) -> Option<f64>| {
         let scores = Vec::from_iter(runs.iter().filter_map(score));
-        scores.iter().sum::<f64>() / scores.len() as f64
+        match scores.len() {
+            0 => "not run".to_owned(),
+            count => format!("{:.1}", scores.iter().sum::<f64>() / count as f64),
+        }
     };
     let versions = runs.iter().filter(|run| run.has_version).count();
     println!(
-        "{case}: parent {:.1}, joint {:.1}, refitted {:.1}, one company alone {:.1}; {versions} versions in {} campaigns",
+        "{case}: parent {}, joint {}, refitted {}, one company alone {}; {versions} versions in {} campaigns",
         mean(|run| Some(run.parent)),
         mean(|run| Some(run.joint)),
         mean(|run| run.refitted),

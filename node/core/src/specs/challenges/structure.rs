@@ -221,7 +221,7 @@ pub fn protection(extra: &Extra) -> Option<&'static str> {
         ),
         structure if structure.public_corpus => Some(
             "A query is protected together with its relevance judgements and its own passages. A passage that k queries share is \
-             protected only as their group, like k records. A corpus that is registered with --public-corpus is not protected at \
+             protected only as their group, like k records. A corpus that its owner has declared public is not protected at \
              all, and the model's vendor may learn it.",
         ),
         structure => (structure.passages_max > 0).then_some(
