@@ -5,6 +5,14 @@ use fieldmark_node_data::DataKind;
 use fieldmark_prediction::{Decoder, Settings, Signature, Structured};
 use fieldmark_results::traffic::ServedModel;
 
+/// The structured kind that a model is scored as by default.
+#[must_use]
+pub fn kind_of(signature: &Signature) -> Option<&'static KindInfo> {
+    let fits = |info: &&KindInfo| Decoder::of_kind(info.kind, signature, Settings::default()).is_ok();
+    let is_classifier = signature.structured_kind().is_none() && Decoder::of(signature).classes().len() > 1;
+    STRUCTURED.iter().find(fits).filter(|_| !is_classifier)
+}
+
 /// Scores the stored predictions of any model of a kind.
 pub(crate) fn scorer(info: &KindInfo, settings: Settings) -> Result<Decoder, String> {
     Decoder::of_kind(info.kind, &Signature::stand_in(info), settings).map_err(|error| error.to_string())

@@ -366,6 +366,9 @@ async fn base_of(
     if let Some((_, base)) = tried.filter(|(own, _)| *own == key) {
         return Ok(base);
     }
+    if campaign.round.statistics.extra.structure().is_some() {
+        super::check_corpus(&campaign.round, &data)?;
+    }
     let id = campaign
         .base()
         .ok_or_else(|| invalid("the campaign has no base release"))?;

@@ -275,7 +275,7 @@ impl Findings {
                 .iter()
                 .any(|name| own.to_uppercase() == name.to_uppercase())
         });
-        let unscored = Vec::from_iter(unscored.filter(|_| task.training.is_some()));
+        let unscored = Vec::from_iter(unscored.filter(|_| task.campaign_id().is_some()));
         self.warnings.extend((!unscored.is_empty()).then(|| {
             format!(
                 "the campaign neither trains nor scores the entities of {}; map each to one of {} with --label-map VALUE=TYPE",

@@ -2,19 +2,20 @@
 
 use fieldmark_api::challenges::{ChallengeSpec, InputsSpec, Mistake};
 use fieldmark_api::contract::ColumnSpec;
-use fieldmark_fl::registry::{Kind, KindInfo, STRUCTURED};
+use fieldmark_fl::registry::Kind;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
-use fieldmark_prediction::{Decoder, Embedder, LabelRules, Settings, Signature, Unfit, conditions};
+use fieldmark_prediction::{Decoder, Embedder, LabelRules, Signature, Unfit, conditions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{ScoreKind, Statistic, Task};
 
 use super::judge::Question;
 use super::{invalid, levels, storage};
+use crate::inference::structured::kind_of;
 use crate::services::handle::NodeHandle;
 
 const REFITTED: &str = "it was refitted on private records, so no private task scores it; use the release that it was refitted from";
@@ -72,14 +73,6 @@ pub(crate) fn runnable(
         mistakes.extend(reasons.next().map(|why| Mistake::new("models", why)));
     }
     Ok((spec, mistakes))
-}
-
-/// The structured kind that a model is scored as by default.
-#[must_use]
-pub fn kind_of(signature: &Signature) -> Option<&'static KindInfo> {
-    let fits = |info: &&KindInfo| Decoder::of_kind(info.kind, signature, Settings::default()).is_ok();
-    let is_classifier = signature.structured_kind().is_none() && Decoder::of(signature).classes().len() > 1;
-    STRUCTURED.iter().find(fits).filter(|_| !is_classifier)
 }
 
 /// Adds the defaults that follow from the models. Only a manifest says whether labels are independent, or how many unnamed classes

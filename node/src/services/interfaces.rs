@@ -53,7 +53,7 @@ pub(crate) fn interface(signature: &Signature) -> Interface {
     let inputs = Inputs {
         texts: task == Some("text-classification"),
         images: task == Some("image-classification"),
-        kind: crate::private_eval::kind_of(signature).map(|info| info.name),
+        kind: crate::inference::structured::kind_of(signature).map(|info| info.name),
         columns: match takes {
             Takes::Columns(columns) if columns.len() <= COLUMNS_MAX => needed(&columns),
             _ => BTreeMap::new(),

@@ -24,7 +24,7 @@ use super::record::{Record, Vectors};
 use super::structured::{Search, Structured, Tagger};
 use crate::datasets::reading;
 use crate::datasets::split::has_side;
-use crate::private_eval::{Bounds, check_corpus};
+use crate::inference::bounds::Bounds;
 use crate::support::{invalid, storage};
 
 /// Reads the head of a release from `path`, which is `None` if the file is not on this node.
@@ -301,14 +301,13 @@ impl Base {
     }
 }
 
-/// What a campaign of a structured kind trains. It refuses a dataset with a private corpus.
+/// What a campaign of a structured kind trains.
 fn structured(
     (campaign, structure): (&Campaign, &Structure),
     release: &Release,
     file: &dyn Fn(&str) -> Option<PathBuf>,
     (store, data): (&dyn Read, &Dataset),
 ) -> Result<Structured, CommandError> {
-    check_corpus(&campaign.round, data)?;
     if let Some(setup) = embedding::Setup::of(campaign) {
         let passages = if reading(data).shared_corpus {
             0

@@ -20,7 +20,7 @@ use fieldmark_protocol::task::ColumnLevels;
 use fieldmark_protocol::{RecordId, Runtime};
 
 use super::{held, probes};
-use crate::private_eval::kind_of;
+use crate::inference::structured::kind_of;
 use crate::services::handle::NodeHandle;
 use crate::support::{invalid, storage};
 use crate::training::features::read_head;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::PublicRows;
 use super::correction::refused;
 use crate::inference::runners::load;
-use crate::private_eval::kind_of;
+use crate::inference::structured::kind_of;
 use crate::services::handle::NodeHandle;
 use crate::support::blocking;
 use crate::training::features::structured::word_inputs;

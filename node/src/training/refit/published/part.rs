@@ -27,7 +27,7 @@ use fieldmark_protocol::release::Release;
 
 use super::records::Record;
 use super::structured::{self, Annotation, Search};
-use crate::private_eval::kind_of;
+use crate::inference::structured::kind_of;
 use crate::training::features::softmax;
 use crate::training::improve::untrainable;
 use crate::training::refused;
