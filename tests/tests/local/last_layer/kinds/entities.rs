@@ -183,7 +183,7 @@ impl Domain {
 
 #[test]
 #[ignore = "slow: downloads two models, and runs them on 20,000 texts"]
-fn a_last_layer_learns_the_entities_of_other_domains_and_rarely_gives_a_needless_version() -> Result<()> {
+fn a_last_layer_learns_the_entities_of_other_domains_and_gives_no_version_without_a_shift() -> Result<()> {
     let Some(folder) = features()? else { return Ok(()) };
     let (filings, mut misses) = (
         Domain::read(&folder, "sec")?.campaigns((5, 200), RUNS)?,
@@ -195,21 +195,17 @@ fn a_last_layer_learns_the_entities_of_other_domains_and_rarely_gives_a_needless
     let runs = posts.campaigns((3, 1_000), RUNS)?;
     summarise("WNUT, 3 × 1000", &runs);
     misses.extend(missed("joint − parent", &runs, |run| run.joint - run.parent, 2.0));
-    // The model's own domain has no open licence. In its place, the parent is refitted on half of WNUT, and the companies have the rest.
+    // The model's own training data is not public. Instead, the parent is refitted on half of WNUT, and the companies have the rest.
     let half = posts.texts.len() / 2;
     posts.parent = posts.refit(&Vec::from_iter(0..half))?;
     posts.texts.drain(..half);
-    let runs = posts.campaigns((3, 500), NULL_RUNS)?;
-    summarise("WNUT after a refit, 3 × 500", &runs);
-    // That parent can still gain about a point, so only a version without a gain is an error.
-    let needless = runs
-        .iter()
-        .filter(|run| run.has_version && run.joint <= run.parent)
-        .count();
-    println!("  {needless} of those are no better on other records");
+    let versions = summarise(
+        "WNUT after a refit, 3 × 500",
+        &posts.campaigns((3, 500), NULL_RUNS)?,
+    );
     ensure!(
-        misses.is_empty() && 100 * needless <= 6 * NULL_RUNS,
-        "{misses:?}, {needless} versions"
+        misses.is_empty() && 100 * versions <= 6 * NULL_RUNS,
+        "{misses:?}, {versions} versions"
     );
     Ok(())
 }
