@@ -2,10 +2,13 @@
 
 domains.py DATA companies CASE NAME…    writes each company's block of records to the working directory
 domains.py DATA score CASE FOLDER       prints the score of the model in FOLDER on the other records, by sentence-transformers or seqeval
-domains.py DATA features OUT            writes each case's features as FP32, and its annotations as JSON
+domains.py DATA search OUT              writes the embeddings of each retrieval case as FP32, and its judgements as JSON
+domains.py DATA entities OUT            writes the word features of each entity case as FP32, and its annotations as JSON
+domains.py DATA conll OUT               the same for the file of CoNLL-2003 in the variable FIELDMARK_CONLL
 """
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -36,8 +39,9 @@ def judgements(case: str) -> list[list[str]]:
 
 def sentences(case: str) -> list[list[list[str]]]:
     """Each word with its tag."""
-    blocks = (DATA / ENTITIES[case]).read_text().strip().split("\n\n")
-    return [[line.split() for line in block.splitlines()] for block in blocks]
+    path = Path(os.environ["FIELDMARK_CONLL"]) if case == "conll" else DATA / ENTITIES[case]
+    blocks = (block for block in path.read_text().strip().split("\n\n") if not block.startswith("-DOCSTART-"))
+    return [[[cells[0], cells[-1]] for cells in map(str.split, block.splitlines())] for block in blocks]
 
 
 def companies(case: str, names: list[str]) -> None:
@@ -100,19 +104,20 @@ def score(case: str, folder: str) -> float:
 
 
 def annotated(sentence: list[list[str]]) -> dict[str, list[Any]]:
-    """The spans of a sentence's tokens and entities, if its tokens are joined by spaces."""
-    tokens, entities, start = [], [], 0
+    """The spans of a sentence's tokens and entities, if its tokens are joined by spaces. Its tags are IOB1 or IOB2."""
+    tokens, entities, start, before = [], [], 0, "O"
     for word, tag in sentence:
         tokens.append([start, start + len(word)])
-        if tag.startswith("B-"):
+        if tag.startswith("B-") or (tag != "O" and tag[2:] != before[2:]):
             entities.append({"start": start, "end": start + len(word), "label": tag[2:]})
         elif tag != "O":
             entities[-1]["end"] = start + len(word)
         start += len(word) + 1
+        before = tag
     return {"tokens": tokens, "entities": entities}
 
 
-def features(out: Path) -> None:
+def search_features(out: Path) -> None:
     from sentence_transformers import SentenceTransformer
 
     embedder = SentenceTransformer(EMBEDDER)
@@ -122,6 +127,9 @@ def features(out: Path) -> None:
         embedder.encode(list(corpus.values())).astype("<f4").tofile(out / f"{case}.corpus")
         embedder.encode([queries[query] for query, *_ in judged]).astype("<f4").tofile(out / f"{case}.queries")
         (out / f"{case}.json").write_text(json.dumps([positions[passage] for _, passage, _ in judged]))
+
+
+def entity_features(out: Path, cases: list[str]) -> None:
     model, tokenizer = AutoModelForTokenClassification.from_pretrained(TAGGER).eval(), AutoTokenizer.from_pretrained(TAGGER)
     for name in ["weight", "bias"]:
         getattr(model.classifier, name).detach().numpy().astype("<f4").tofile(out / f"tagger.{name}")
@@ -132,7 +140,7 @@ def features(out: Path) -> None:
         sorted(filter(str.isalnum, (token.lstrip("#") for token in tokenizer.get_vocab()))),
     )
     probes = [[[words[at], "O"] for at in random.integers(len(words), size=random.integers(3, 12))] for _ in range(500)]
-    for case, all_sentences in {"probes": probes, **{case: sentences(case) for case in ENTITIES}}.items():
+    for case, all_sentences in {"probes": probes, **{case: sentences(case) for case in cases}}.items():
         outputs = first_pieces(model, tokenizer, [" ".join(word for word, _ in one) for one in all_sentences], False)
         np.array([hidden for one in outputs for *_, hidden in one], "<f4").tofile(out / f"{case}.words")
         described = (annotated(one) | {"words": [word[:2] for word in own]} for one, own in zip(all_sentences, outputs))
@@ -145,7 +153,11 @@ match sys.argv[2:]:
         companies(name, company_names)
     case ["score", name, model_folder]:
         print(score(name, model_folder))
-    case ["features", out_folder]:
-        features(Path(out_folder))
+    case ["search", out_folder]:
+        search_features(Path(out_folder))
+    case ["entities", out_folder]:
+        entity_features(Path(out_folder), list(ENTITIES))
+    case ["conll", out_folder]:
+        entity_features(Path(out_folder), ["conll"])
     case _:
         sys.exit(__doc__)

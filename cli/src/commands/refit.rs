@@ -248,11 +248,13 @@ pub(super) fn next_step(directory: &Path, is_recommended: bool) -> String {
     )
 }
 
-/// The command that refits a model on the data of an evaluation; `None` unless that was of a kind that can be refitted.
+/// The command that refits the best model of an evaluation on its data; `None` unless it is of a kind that can be refitted.
 pub(super) fn hint(found: &Evaluated, model: &str, dataset: &str, reading: &Reading) -> Option<String> {
-    let mut metrics = found.models.iter().flat_map(|model| model.metrics.keys());
-    let applies = found.task.is_none()
-        && metrics.any(|name| ["log-loss", "rmse", "ndcg-10", "entity-f1"].contains(&name.as_str()));
+    let scores = fieldmark_eval::conclusion::ranked(found).into_iter().next()?;
+    let has = |metric: &str| scores.metrics.contains_key(metric);
+    let is_trainable =
+        ["log-loss", "rmse", "entity-f1"].into_iter().any(has) || has("ndcg-10") && scores.is_embedding_model;
+    let applies = found.task.is_none() && is_trainable;
     if !applies || model.contains("-refitted") {
         return None;
     }

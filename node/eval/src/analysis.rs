@@ -148,6 +148,7 @@ pub struct ModelInfo {
     pub release: Option<RecordId>,
     pub answering: Option<Answering>,
     pub breakdown: Option<Breakdown>,
+    pub is_embedding_model: bool,
 }
 
 /// A finished analysis.

@@ -177,6 +177,9 @@ pub struct LocalScores {
     pub release: Option<RecordId>,
     /// The release, as `name@version`.
     pub name: String,
+    /// Whether it gives a vector for each text. A reranker does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_embedding_model: bool,
     /// Result over all unmodified records; absent if there are none, or if the regression target is constant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overall: Option<Overall>,

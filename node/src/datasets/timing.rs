@@ -120,12 +120,7 @@ pub(crate) fn is_read_again(data: &Declaration) -> bool {
 
 /// The [`check`] before a step, with that reading.
 pub(crate) fn verifying(data: &Declaration) -> Duration {
-    match DataKind::named(&data.kind) {
-        Some(DataKind::Texts | DataKind::Queries) if is_read_again(data) => {
-            check(data) + joining(data, false)
-        }
-        _ => check(data),
-    }
+    check(data) + joining(data, false) * u32::from(is_read_again(data))
 }
 
 /// All that a join reads between the last event that others can see and its consent. Images and recordings are decoded before the first.
@@ -292,6 +287,19 @@ mod tests {
         assert!(filtering(&filtered) >= Duration::from_micros(130) * 196_608 * JOIN_SLOWDOWN);
         let reading = |data| joining(data, true).saturating_sub(filtering(data));
         assert!(reading(&filtered) >= reading(&data("a.csv", 100)));
+    }
+
+    #[test]
+    fn annotated_files_that_are_read_before_a_step_are_planned_for() {
+        for (kind, target) in [(DataKind::Audio, "speech"), (DataKind::Pictures, "detection")] {
+            let data = Declaration {
+                kind: kind.name().to_owned(),
+                target: target.to_owned(),
+                rows_max: 1_000,
+                ..Declaration::default()
+            };
+            assert!(verifying(&data) >= Duration::from_secs(2), "{target}");
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use fieldmark_fl::interval::{Agreement, view_correlation};
 use fieldmark_fl::registry::{Kind, Observation};
 use fieldmark_fl::selection::probability_bin;
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Summary, TargetKind, View};
-use fieldmark_prediction::{Prediction, Record};
+use fieldmark_prediction::{Embedder, Prediction, Record};
 use fieldmark_results::{CommandError, Evaluated};
 
 use crate::details::Details;
@@ -238,6 +238,7 @@ impl<'s> Scoring<'s> {
             Ok(ModelInfo {
                 release: entrant.release,
                 answering: None,
+                is_embedding_model: Embedder::new(&entrant.signature).is_some(),
                 breakdown: breakdown
                     .transpose()
                     .map_err(|refusal| refusal.of(dataset))?

@@ -239,6 +239,7 @@ impl Analysis {
             balanced: mean(classes.values().copied().map(Some)),
             metrics: parts.metrics.measured.iter().filter_map(value).collect(),
             breakdown: info.breakdown,
+            is_embedding_model: info.is_embedding_model,
             curves: parts.metrics.curves.get(at).cloned().flatten(),
             ranks: ranks(at as u64, self.scope.models.len() as u64, &leading.comparisons),
             slices,

@@ -13,7 +13,7 @@ use fieldmark_fl::registry::Kind;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{Corpus, Entities, Relevance};
 use fieldmark_pipeline::Entrant;
-use fieldmark_prediction::{Decoder, Embedder, Index, Settings, Signature, Unfit};
+use fieldmark_prediction::{Decoder, Index, Settings, Signature, Unfit};
 
 use super::cache::BYTES_MAX;
 use crate::support::invalid;
@@ -147,18 +147,6 @@ impl Search {
         corpus: &Corpus,
         cache: &std::path::Path,
     ) -> Result<(), CommandError> {
-        let output = Embedder::new(&entrant.signature).and_then(|own| {
-            entrant
-                .signature
-                .outputs
-                .iter()
-                .find(|output| output.name == own.output())
-        });
-        if output.and_then(|output| usize::try_from(*output.shape.last()?).ok()) != Some(self.setup.width) {
-            return Err(invalid(
-                "the base release has no embeddings of the campaign's size; the author must create a new campaign",
-            ));
-        }
         let most = BYTES_MAX / (self.setup.width * size_of::<f32>()) as u64;
         if corpus.count > most {
             return Err(invalid(format!(

@@ -191,12 +191,8 @@ impl Prepared<'_> {
             self.part
                 .check_written(host, &self.bound, &written.model, &records)?;
             self.part.write(&self.bound, &written.model, directory)?;
-            // An earlier refit has its parent's name, but other vectors.
-            let named = self.refit.data.models.first().filter(|_| self.part.was_refitted);
-            let notice = embedding::notice(
-                named.unwrap_or(&report.model),
-                &directory.join(MATRIX_FILE).to_string_lossy(),
-            );
+            let matrix = directory.join(MATRIX_FILE);
+            let notice = embedding::notice(self.title(), &matrix.to_string_lossy());
             report.notes.extend(
                 self.part
                     .is_matrix()
@@ -204,6 +200,14 @@ impl Prepared<'_> {
             );
         }
         Ok(report)
+    }
+
+    /// What messages call the model. An earlier refit has its parent's name, so it is called as the user named it.
+    fn title(&self) -> &str {
+        let named = self.refit.data.models.first().filter(|_| self.part.was_refitted);
+        named
+            .or(self.bound.fits.first().map(|fit| &fit.name))
+            .map_or("", String::as_str)
     }
 
     /// The records of `score_on`, without those that are also among the `fitted` ones.
@@ -277,7 +281,7 @@ impl Prepared<'_> {
         let has_own = self.bound.fits.len() > 1 + usize::from(self.refit.has_parent);
         let seen = [
             (has_own, "your own model"),
-            (self.part.was_refitted, report.model.as_str()),
+            (self.part.was_refitted, self.title()),
         ];
         for (_, model) in seen.into_iter().filter(|(applies, _)| *applies) {
             report.warnings.push(format!(

@@ -25,8 +25,8 @@ const RUNS_MIN: usize = 18;
 /// Campaigns without a shift, of which at most 6% may publish a version.
 const NULL_RUNS: usize = 50;
 
-/// The directory of the features, which are computed once; `None` skips the test.
-fn features() -> Result<Option<PathBuf>> {
+/// The directory of the features that a command of `domains.py` writes. They are computed once; `None` skips the test.
+fn features(command: &str) -> Result<Option<PathBuf>> {
     if !Path::new(DATA).exists() {
         skip("../shared/data not found");
         return Ok(None);
@@ -34,14 +34,15 @@ fn features() -> Result<Option<PathBuf>> {
     let Some(packages) = prepared("FIELDMARK_TRANSFORMERS") else {
         return Ok(None);
     };
-    let folder = user_cache()?.join("domain-features-1");
+    let folder = user_cache()?.join("domain-features-2").join(command);
     fs::create_dir_all(&folder)?;
     let lock = fs::File::create(folder.join("lock"))?;
     lock.lock()?;
-    if !folder.join("tags.json").exists() {
+    if !folder.join("done").exists() {
         let mut python = python3(&Programs::beside_this_test()?.with_env("PYTHONPATH", packages))?;
-        let output = python.args([DOMAINS, DATA, "features"]).arg(&folder).output()?;
+        let output = python.args([DOMAINS, DATA, command]).arg(&folder).output()?;
         ensure!(output.status.success(), "{output:?}");
+        fs::write(folder.join("done"), "")?;
     }
     Ok(Some(folder))
 }

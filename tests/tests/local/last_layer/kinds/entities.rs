@@ -182,9 +182,11 @@ impl Domain {
 }
 
 #[test]
-#[ignore = "slow: downloads two models, and runs them on 20,000 texts"]
+#[ignore = "slow: downloads BERT, and runs it on 6,000 texts"]
 fn a_last_layer_learns_the_entities_of_other_domains_and_gives_no_version_without_a_shift() -> Result<()> {
-    let Some(folder) = features()? else { return Ok(()) };
+    let Some(folder) = features("entities")? else {
+        return Ok(());
+    };
     let (filings, mut misses) = (
         Domain::read(&folder, "sec")?.campaigns((5, 200), RUNS)?,
         Vec::new(),
@@ -195,17 +197,20 @@ fn a_last_layer_learns_the_entities_of_other_domains_and_gives_no_version_withou
     let runs = posts.campaigns((3, 1_000), RUNS)?;
     summarise("WNUT, 3 × 1000", &runs);
     misses.extend(missed("joint − parent", &runs, |run| run.joint - run.parent, 2.0));
-    // The model's own training data is not public. Instead, the parent is refitted on half of WNUT, and the companies have the rest.
-    let half = posts.texts.len() / 2;
-    posts.parent = posts.refit(&Vec::from_iter(0..half))?;
-    posts.texts.drain(..half);
-    let versions = summarise(
-        "WNUT after a refit, 3 × 500",
-        &posts.campaigns((3, 500), NULL_RUNS)?,
-    );
-    ensure!(
-        misses.is_empty() && 100 * versions <= 6 * NULL_RUNS,
-        "{misses:?}, {versions} versions"
-    );
+    // The companies draw from the very records that the parent was fitted on. A parent that has seen fewer could really be improved.
+    posts.parent = posts.refit(&Vec::from_iter(0..posts.texts.len()))?;
+    let mut unshifted = vec![("WNUT after a refit", posts)];
+    // The test split of the model's own domain may not be redistributed.
+    if std::env::var_os("FIELDMARK_CONLL").is_some()
+        && let Some(folder) = features("conll")?
+    {
+        unshifted.push(("CoNLL-2003", Domain::read(&folder, "conll")?));
+    }
+    for (case, domain) in unshifted {
+        let runs = domain.campaigns((3, 1_000), NULL_RUNS)?;
+        let versions = summarise(&format!("{case}, 3 × 1000"), &runs);
+        misses.extend((100 * versions > 6 * NULL_RUNS).then(|| format!("{case}: {versions} versions")));
+    }
+    ensure!(misses.is_empty(), "{misses:?}");
     Ok(())
 }

@@ -136,7 +136,9 @@ impl Domain {
 #[test]
 #[ignore = "slow: downloads two models, and runs them on 20,000 texts"]
 fn a_matrix_improves_search_in_other_domains_and_gives_no_version_without_a_shift() -> Result<()> {
-    let Some(folder) = features()? else { return Ok(()) };
+    let Some(folder) = features("search")? else {
+        return Ok(());
+    };
     let campaigns = |case: &str, records, count| {
         let (domain, mut random) = (Domain::read(&folder, case)?, Random(0));
         let runs =
