@@ -4,10 +4,10 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
-    COMPANIES, Consortium, OPERATOR, Programs, Server, TINY, gguf_package, tiny_models, until,
+    COMPANIES, Consortium, OPERATOR, Programs, Server, TINY, gguf_package, tiny_models, together, until,
     with_transformers,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Duration, WORDS, write_datasets};
 
@@ -181,63 +181,125 @@ fn reports(network: &Consortium, [_, model, _, data]: [&str; 4]) -> Result<bool>
     Ok(counts["records"].as_u64() > Some(0) && counts["models"][0]["failed"] == 0)
 }
 
+/// Tries the [`COLUMNS`] on one model, and describes each result that differs from the table.
+fn differences(network: &Consortium, programs: &Programs, case: [&str; 4]) -> Result<Vec<String>> {
+    let ([kind, model, _, data], [company, _]) = (case, COMPANIES);
+    publish(network, programs, case).context(model.to_owned())?;
+    let is_first = |found: Value| {
+        let first = found["evaluation"]["models"][0]["name"].as_str();
+        first.is_some_and(|name| name.starts_with(model))
+    };
+    let package = network.path(&format!("packages/{model}"));
+    let refit = format!("refit {model} --dataset {data} --out own-{model}");
+    let evaluate = |model: &str| {
+        works(
+            network,
+            company,
+            &format!("evaluate {model} --dataset {data} --limit 16"),
+        )
+    };
+    let cells = [
+        network
+            .ask(company, &format!("search {model} --dataset {data} --yes"))
+            .map(is_first),
+        evaluate(model),
+        Server::start(programs, &network.path(""), &[package], &[])
+            .and_then(Server::stop)
+            .map(|()| true),
+        reports(network, case),
+        works(network, OPERATOR, &format!("campaign create --improve {model}")),
+        works(network, company, &refit)
+            .and_then(|is_done| Ok(is_done && evaluate(&format!("./own-{model}"))?)),
+    ];
+    let (_, expected) = table()
+        .into_iter()
+        .find(|(own, _)| *own == kind)
+        .context("no row")?;
+    let compared = cells.into_iter().zip(expected).zip(COLUMNS);
+    Ok(compared
+        .filter(|((found, expected), _)| found.as_ref().ok() != Some(expected))
+        .map(|((found, _), column)| format!("{column} {model}: {found:?}"))
+        .collect())
+}
+
 #[test]
 #[ignore = "slow: downloads Python packages"]
 fn every_kind_supports_what_the_table_says() -> Result<()> {
     let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
         return Ok(());
     };
-    let (network, [company, _]) = (Consortium::with_programs(&programs, &COMPANIES)?, COMPANIES);
+    let network = Consortium::with_programs(&programs, &COMPANIES)?;
     tiny_models(&programs, &network.path("hub"), &[])?;
     write_datasets(&network.path(""))?;
     write_further_datasets(&network)?;
-    let mut differences = Vec::new();
-    for case @ [kind, model, _, data] in MODELS {
-        publish(&network, &programs, case).context(model)?;
-        let cells = [
-            network
-                .ask(company, &format!("search {model} --dataset {data} --yes"))
-                .map(|found| {
-                    found["evaluation"]["models"][0]["name"]
-                        .as_str()
-                        .is_some_and(|name| name.starts_with(model))
-                }),
-            works(
-                &network,
-                company,
-                &format!("evaluate {model} --dataset {data} --limit 16"),
-            ),
-            Server::start(
-                &programs,
-                &network.path(""),
-                &[network.path(&format!("packages/{model}"))],
-                &[],
+    // Most of a model's time is spent waiting for its report.
+    let found = together(&Vec::from_iter(MODELS.chunks(4)), |cases| {
+        let of_case = |case: &[&str; 4]| {
+            differences(&network, &programs, *case).unwrap_or_else(|error| vec![format!("{error:?}")])
+        };
+        Ok(Vec::from_iter(cases.iter().flat_map(of_case)))
+    })?
+    .concat();
+    ensure!(found.is_empty(), "{}", found.join("\n"));
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: downloads Python packages"]
+fn a_campaign_improves_one_logit_in_bf16() -> Result<()> {
+    let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
+        return Ok(());
+    };
+    let network = Consortium::with_programs(&programs, &COMPANIES)?;
+    tiny_models(&programs, &network.path("hub"), &["logit"])?;
+    publish(
+        &network,
+        &programs,
+        ["", "logit", "--labels negative,positive", ""],
+    )?;
+    let (committee, eligible) = network.identities()?;
+    let parties = format!(
+        "--committee {} --eligible {}",
+        committee.join(","),
+        eligible.join(",")
+    );
+    network.ask(
+        OPERATOR,
+        &format!("campaign create --improve logit {parties} --companies 2 --records 600"),
+    )?;
+    together(&COMPANIES, |company| {
+        // A random model is undecided, and nine of ten texts are negative.
+        let line = |at: usize| {
+            format!(
+                "{} {company} {at},{}\n",
+                WORDS[at % 8],
+                ["negative", "positive"][at % 10 / 9]
             )
-            .and_then(Server::stop)
-            .map(|()| true),
-            reports(&network, case),
-            works(&network, OPERATOR, &format!("campaign create --improve {model}")),
-            works(
-                &network,
-                company,
-                &format!("refit {model} --dataset {data} --out own-{model}"),
-            )
-            .and_then(|is_done| {
-                Ok(is_done
-                    && works(
-                        &network,
-                        company,
-                        &format!("evaluate ./own-{model} --dataset {data}"),
-                    )?)
-            }),
-        ];
-        let (_, expected) = table().into_iter().find(|(own, _)| *own == kind).context(kind)?;
-        for ((found, expected), column) in cells.into_iter().zip(expected).zip(COLUMNS) {
-            differences.extend(
-                (found.as_ref().ok() != Some(&expected)).then(|| format!("{column} {model}: {found:?}")),
-            );
-        }
-    }
-    ensure!(differences.is_empty(), "{}", differences.join("\n"));
+        };
+        let file = format!("{company}.csv");
+        fs::write(
+            network.path(&file),
+            "text,label\n".to_owned() + &String::from_iter((0..600).map(line)),
+        )?;
+        let show = ["campaign", "show", "logit-improved"];
+        network
+            .people
+            .named(company)?
+            .ask_until_found(&show, Duration::from_secs(60), || Ok(()))?;
+        network.ask(
+            company,
+            &format!("campaign join logit-improved --dataset {file} --budget 20 --yes"),
+        )
+    })?;
+    let finished = network.ask("acme", "campaign show logit-improved --wait")?;
+    ensure!(finished["selection"]["decision"] == "kept", "{finished}");
+    let verified = network.ask("acme", "campaign verify logit-improved")?;
+    ensure!(
+        !verified["computed"].is_null() && verified["computed"] == verified["published"],
+        "{verified}"
+    );
+    let compared = network.ask("acme", "evaluate logit@1.0.0 logit@1.1.0 --dataset acme.csv")?;
+    let loss = |at: usize| compared["models"][at]["metrics"]["log-loss"]["value"].as_f64();
+    ensure!(loss(1).is_some() && loss(1) < loss(0), "{compared}");
     Ok(())
 }
