@@ -16,7 +16,7 @@ use fieldmark_prediction::{LabelRules, binary_names};
 use fieldmark_protocol::campaign::{Campaign, Improvement};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::HEAD_FILE;
-use fieldmark_protocol::release::{Release, TensorSpec};
+use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Statistics, Structure};
 
 use super::cache;
@@ -309,13 +309,6 @@ fn structured(
     (store, data): (&dyn Read, &Dataset),
 ) -> Result<Structured, CommandError> {
     if let Some(setup) = embedding::Setup::of(campaign) {
-        let is_embedding = |output: &TensorSpec| matches!(output.shape[..], [_, width] if usize::try_from(width) == Ok(setup.width));
-        if !release.outputs.iter().any(is_embedding) {
-            return Err(untrainable(
-                release,
-                "it has no embeddings of the campaign's size",
-            ));
-        }
         let passages = if reading(data).shared_corpus {
             0
         } else {

@@ -13,7 +13,7 @@ use fieldmark_fl::registry::Kind;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{Corpus, Entities, Relevance};
 use fieldmark_pipeline::Entrant;
-use fieldmark_prediction::{Decoder, Index, Settings, Signature, Unfit};
+use fieldmark_prediction::{Decoder, Embedder, Index, Settings, Signature, Unfit};
 
 use super::cache::BYTES_MAX;
 use crate::support::invalid;
@@ -188,6 +188,14 @@ impl Structured {
 
     /// Reads no more of the model's outputs than a record's features are made of.
     pub(crate) fn decoder(&self, signature: &Signature) -> Result<Decoder, Unfit> {
+        if let Self::Search(search) = self
+            && embedding_width(signature) != Some(search.setup.width)
+        {
+            return Err(Unfit::Answer(
+                "it has no embeddings of the campaign's size; the author must create a new campaign"
+                    .to_owned(),
+            ));
+        }
         let (kind, has_corpus, numbers_max) = match self {
             Self::Tagger(tagger) => (
                 Kind::Entities,
@@ -222,5 +230,41 @@ impl Structured {
         };
         features.resize(self.dimension(), 0.0);
         Some(features)
+    }
+}
+
+/// The dimension of the output that is read as the embedding.
+fn embedding_width(signature: &Signature) -> Option<usize> {
+    let embedder = Embedder::new(signature)?;
+    let output = signature
+        .outputs
+        .iter()
+        .find(|output| output.name == embedder.output())?;
+    usize::try_from(*output.shape.last()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_protocol::manifest::Manifest;
+
+    use super::*;
+
+    #[test]
+    fn a_campaign_of_another_width_than_the_embedding_is_refused() {
+        let manifest = "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = 'onnx'\nartifact = 'm.onnx'\n\
+            [[input]]\nname = 'text'\ndatatype = 'BYTES'\nshape = [-1]\n\
+            [[output]]\nname = 'vector'\ndatatype = 'FP32'\nshape = [-1, 8]\nrole = 'embedding'\n\
+            [[output]]\nname = 'other'\ndatatype = 'FP32'\nshape = [-1, 4]\n";
+        let signature = Signature::of(&toml::from_str::<Manifest>(manifest).unwrap());
+        for (width, passages) in [(8, 0), (8, 3), (4, 0), (4, 3)] {
+            let setup = embedding::Setup {
+                width,
+                directions: width,
+                steps: 1,
+                noise: 0.0,
+            };
+            let trained = Structured::Search(Search::new(setup, passages, 0));
+            assert_eq!(trained.decoder(&signature).is_ok(), width == 8);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The last layer of a token classifier.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use fieldmark_fl::head::last_layer::words::{self, Projector, WORDS_MAX};
 use fieldmark_fl::head::last_layer::{Basis, LayerTraining, Setup};
 use fieldmark_fl::head::tags::{Annotated, Span, Tags};
 use fieldmark_fl::head::{Linear, plan};
-use fieldmark_fl::holdout::metric::Paired;
+use fieldmark_fl::holdout::metric::{EntityCounts, Paired};
 use fieldmark_fl::training::Recipe;
 use fieldmark_node_data::Entities;
 use serde_json::Value;
@@ -23,6 +24,8 @@ use super::{
 };
 
 const WIDTH: usize = 768;
+/// The selections among exchanged models that follow each campaign.
+const EXCHANGES: usize = 10;
 
 struct Domain {
     tags: Tags,
@@ -87,15 +90,50 @@ impl Domain {
             .collect()
     }
 
+    fn counts(&self, layer: &Linear, at: usize) -> EntityCounts {
+        let (annotated, inputs) = &self.texts[at];
+        self.tags
+            .counts(annotated, inputs.chunks(WIDTH).map(|input| layer.apply(input)))
+    }
+
     fn score(&self, layer: &Linear, records: &[usize]) -> f64 {
-        let counts = |at: &usize| {
-            let (annotated, inputs) = &self.texts[*at];
-            let counts = self
-                .tags
-                .counts(annotated, inputs.chunks(WIDTH).map(|input| layer.apply(input)));
-            Paired::of_entities(counts, counts, 0.0)
+        let counts = records.iter().map(|at| self.counts(layer, *at));
+        let paired = counts.map(|counts| Paired::of_entities(counts, counts, 0.0));
+        100.0 * Paired::metrics(&Vec::from_iter(paired))[0]
+    }
+
+    /// How many selections keep the candidate if each held-out text exchanges it with the parent at random. Neither is then better,
+    /// and they differ as much as after a real campaign.
+    fn kept_when_exchanged(
+        &self,
+        candidate: &Linear,
+        division: &Division,
+        steps: u32,
+        random: &mut Random,
+    ) -> Result<usize> {
+        let held_out = division.held_out.concat();
+        let f1 = self.score(&self.parent, &held_out) / 100.0;
+        let both = |at: &usize| {
+            (
+                *at,
+                [&self.parent, candidate].map(|layer| self.counts(layer, *at)),
+            )
         };
-        100.0 * Paired::metrics(&Vec::from_iter(records.iter().map(counts)))[0]
+        let mut counts = BTreeMap::from_iter(held_out.iter().map(both));
+        let mut kept = 0;
+        for _ in 0..EXCHANGES {
+            counts
+                .values_mut()
+                .filter(|_| random.uniform() < 0.5)
+                .for_each(|pair| pair.reverse());
+            let paired = |at| {
+                counts
+                    .get(&at)
+                    .map(|[one, other]| Paired::of_entities(*one, *other, f1))
+            };
+            kept += usize::from(division.selects(steps, paired, random)?);
+        }
+        Ok(kept)
     }
 
     /// The parent, refitted on these records.
@@ -122,13 +160,14 @@ impl Domain {
             .model)
     }
 
+    /// The run, and the result of [`Self::kept_when_exchanged`].
     fn campaign(
         &self,
         projected: &[Vec<f32>],
         sizes: (usize, u32),
         trains_alone: bool,
         random: &mut Random,
-    ) -> Result<Run> {
+    ) -> Result<(Run, usize)> {
         let (division, classes) = (
             Division::new(self.texts.len(), sizes, random),
             self.parent.outputs(),
@@ -164,16 +203,20 @@ impl Domain {
         let alone = trains_alone
             .then(|| self.refit(&division.training[0]))
             .transpose()?;
-        Ok(Run {
+        let joint = training.result(1.0);
+        // With its own seed, it leaves the draws of later campaigns as they are.
+        let kept = self.kept_when_exchanged(&joint, &division, steps, &mut Random(random.0 << 24))?;
+        let run = Run {
             parent: self.score(&self.parent, &division.unseen),
-            joint: self.score(&training.result(1.0), &division.unseen),
+            joint: self.score(&joint, &division.unseen),
             has_version: division.selects(steps, |at| training.paired(&self.tags, &projected[at]), random)?,
             refitted: None,
             alone: alone.map(|layer| self.score(&layer, &division.unseen)),
-        })
+        };
+        Ok((run, kept))
     }
 
-    fn campaigns(&self, sizes: (usize, u32), count: usize) -> Result<Vec<Run>> {
+    fn campaigns(&self, sizes: (usize, u32), count: usize) -> Result<(Vec<Run>, Vec<usize>)> {
         let (projected, mut random) = (self.projected()?, Random(0));
         (0..count)
             .map(|run| self.campaign(&projected, sizes, run < 2, &mut random))
@@ -187,29 +230,37 @@ fn a_last_layer_learns_the_entities_of_other_domains_and_gives_no_version_withou
     let Some(folder) = features("entities")? else {
         return Ok(());
     };
-    let (filings, mut misses) = (
-        Domain::read(&folder, "sec")?.campaigns((5, 200), RUNS)?,
-        Vec::new(),
-    );
+    let (filings, of_filings) = Domain::read(&folder, "sec")?.campaigns((5, 200), RUNS)?;
     summarise("SEC filings, 5 × 200", &filings);
-    misses.extend(missed("version − parent", &filings, Run::gain, 40.0));
-    let mut posts = Domain::read(&folder, "wnut")?;
-    let runs = posts.campaigns((3, 1_000), RUNS)?;
-    summarise("WNUT, 3 × 1000", &runs);
-    misses.extend(missed("joint − parent", &runs, |run| run.joint - run.parent, 2.0));
-    // The companies draw from the very records that the parent was fitted on. A parent that has seen fewer could really be improved.
-    posts.parent = posts.refit(&Vec::from_iter(0..posts.texts.len()))?;
-    let mut unshifted = vec![("WNUT after a refit", posts)];
-    // The test split of the model's own domain may not be redistributed.
-    if std::env::var_os("FIELDMARK_CONLL").is_some()
-        && let Some(folder) = features("conll")?
-    {
-        unshifted.push(("CoNLL-2003", Domain::read(&folder, "conll")?));
+    let mut misses = Vec::from_iter(missed("version − parent", &filings, Run::gain, 40.0));
+    let (posts, of_posts) = Domain::read(&folder, "wnut")?.campaigns((3, 1_000), RUNS)?;
+    summarise("WNUT, 3 × 1000", &posts);
+    misses.extend(missed(
+        "joint − parent",
+        &posts,
+        |run| run.joint - run.parent,
+        2.0,
+    ));
+    let mut nulls = vec![
+        (
+            "SEC filings, exchanged",
+            of_filings.iter().sum(),
+            RUNS * EXCHANGES,
+        ),
+        ("WNUT, exchanged", of_posts.iter().sum(), RUNS * EXCHANGES),
+    ];
+    // The test split of the model's own domain, `eng.testb`, may not be redistributed.
+    match std::env::var_os("FIELDMARK_CONLL") {
+        Some(_) => {
+            let folder = features("conll")?.context("no features")?;
+            let (runs, _) = Domain::read(&folder, "conll")?.campaigns((3, 1_000), NULL_RUNS)?;
+            nulls.push(("CoNLL-2003", summarise("CoNLL-2003, 3 × 1000", &runs), NULL_RUNS));
+        }
+        None => println!("CoNLL-2003: not run, because FIELDMARK_CONLL does not name its test split"),
     }
-    for (case, domain) in unshifted {
-        let runs = domain.campaigns((3, 1_000), NULL_RUNS)?;
-        let versions = summarise(&format!("{case}, 3 × 1000"), &runs);
-        misses.extend((100 * versions > 6 * NULL_RUNS).then(|| format!("{case}: {versions} versions")));
+    for (case, versions, all) in nulls {
+        println!("{case}: {versions} versions in {all}");
+        misses.extend((100 * versions > 6 * all).then(|| format!("{case}: {versions} versions")));
     }
     ensure!(misses.is_empty(), "{misses:?}");
     Ok(())

@@ -134,7 +134,7 @@ impl Domain {
 }
 
 #[test]
-#[ignore = "slow: downloads two models, and runs them on 20,000 texts"]
+#[ignore = "slow: downloads MiniLM, and runs it on 15,000 texts"]
 fn a_matrix_improves_search_in_other_domains_and_gives_no_version_without_a_shift() -> Result<()> {
     let Some(folder) = features("search")? else {
         return Ok(());
