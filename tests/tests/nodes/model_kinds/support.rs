@@ -281,6 +281,8 @@ fn a_campaign_improves_one_logit_in_bf16() -> Result<()> {
             network.path(&file),
             "text,label\n".to_owned() + &String::from_iter((0..600).map(line)),
         )?;
+        // It may also be worse than chance, which a join takes for inverted labels.
+        let map = "--label-map negative=negative,positive=positive";
         let show = ["campaign", "show", "logit-improved"];
         network
             .people
@@ -288,7 +290,7 @@ fn a_campaign_improves_one_logit_in_bf16() -> Result<()> {
             .ask_until_found(&show, Duration::from_secs(60), || Ok(()))?;
         network.ask(
             company,
-            &format!("campaign join logit-improved --dataset {file} --budget 20 --yes"),
+            &format!("campaign join logit-improved --dataset {file} --budget 20 --yes {map}"),
         )
     })?;
     let finished = network.ask("acme", "campaign show logit-improved --wait")?;

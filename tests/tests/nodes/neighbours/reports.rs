@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_fl::seal;
@@ -26,6 +26,8 @@ use super::{COMMITTEE, Harness, LIMIT, stranger};
 
 /// The company that has the further unit.
 const LARGER: &str = COMPANIES[0];
+/// A report of persons waits for eight records of each, and PyTorch takes a fork for every one.
+const REPORT_MAX: Duration = Duration::from_mins(25);
 const CENSUS: &str = "kind = 'statistics'\nepsilon = 1.0\ndelta = 1e-6\ncompanies = 2\nrecords = 3000";
 const CONTRACT: &str = "class = [{ name = 'no' }, { name = 'yes' }]\n\
     column = [{ name = 'x0', type = 'number', min = -2, max = 2 }, { name = 'x1', type = 'number', min = -2, max = 2 }]";
@@ -93,7 +95,7 @@ fn uploaded(
     wanted: impl Fn(&Contribution, &Task) -> bool,
 ) -> Result<(Contribution, tasks::TaskView, Report)> {
     let ledger = harness.person(company)?.data.join("ledger");
-    let (own, view, store) = until("a report", LIMIT, || {
+    let (own, view, store) = until("a report", REPORT_MAX, || {
         // A running node may replace a file while its store is being opened.
         let Ok(store) = RocksStore::read_only(&ledger) else {
             return Ok(None);
@@ -517,8 +519,8 @@ fn one_person_changes_only_bounded_sums_of_entity_types() -> Result<()> {
     Ok(())
 }
 
-/// Compares the first round, a later one and the selection of a campaign on a model of `tiny_hub.py`, for each kind of data.
-fn improve_hostile(model: &str, kinds: &[(Kind, &str)]) -> Result<()> {
+/// Compares the first round, a later one and the selection of a campaign on a model of `tiny_hub.py`.
+fn improve_hostile(model: &str, kind: Kind) -> Result<()> {
     let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
         return Ok(());
     };
@@ -529,41 +531,38 @@ fn improve_hostile(model: &str, kinds: &[(Kind, &str)]) -> Result<()> {
         &format!("import packages/hostile --from hub/{model} --no-onnx"),
     )?;
     harness.ask(OPERATOR, "publish packages/hostile")?;
-    for &(kind, name) in kinds {
-        let options = format!("{} --companies 2 --records 110 --name {name}", harness.parties);
-        let created = harness.ask(OPERATOR, &format!("campaign create --improve hostile {options}"))?;
-        let is_own = |task: &Task| {
-            task.campaign_id()
-                .is_some_and(|id| created["id"] == id.to_string())
-        };
-        let data = Data {
-            kind,
-            unit: Unit::Person,
-            name,
-            has_more: false,
-        };
-        join(&harness, "campaign", name, data)?;
-        compare_round(&harness, |task| {
-            is_own(task) && task.round().is_some_and(|round| round.number == 1)
-        })?;
-        compare_round(&harness, |task| is_own(task) && task.is_selection())?;
-    }
+    let options = format!("{} --companies 2 --records 110 --name better", harness.parties);
+    harness.ask(OPERATOR, &format!("campaign create --improve hostile {options}"))?;
+    let data = Data {
+        kind,
+        unit: Unit::Person,
+        name: "training",
+        has_more: false,
+    };
+    join(&harness, "campaign", "better", data)?;
+    compare_round(&harness, |task| {
+        task.round().is_some_and(|round| round.number == 1)
+    })?;
+    compare_round(&harness, Task::is_selection)?;
     stranger::search(&harness)
 }
 
 #[test]
 #[ignore = "slow: waits for reports"]
 fn one_person_changes_only_bounded_sums_of_a_hostile_token_classifier() -> Result<()> {
-    improve_hostile("hostile_ner", &[(Kind::Entities, "tags")])
+    improve_hostile("hostile_ner", Kind::Entities)
 }
 
 #[test]
 #[ignore = "slow: waits for reports"]
-fn one_person_changes_only_bounded_sums_of_a_hostile_embedding_model() -> Result<()> {
-    improve_hostile(
-        "hostile_encoder",
-        &[(Kind::Corpus, "corpus"), (Kind::Queries, "queries")],
-    )
+fn one_person_changes_only_bounded_sums_of_a_hostile_embedding_model_on_a_corpus() -> Result<()> {
+    improve_hostile("hostile_encoder", Kind::Corpus)
+}
+
+#[test]
+#[ignore = "slow: waits for reports"]
+fn one_person_changes_only_bounded_sums_of_a_hostile_embedding_model_on_own_passages() -> Result<()> {
+    improve_hostile("hostile_encoder", Kind::Queries)
 }
 
 #[test]
