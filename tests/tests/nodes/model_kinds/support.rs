@@ -27,13 +27,18 @@ const MODELS: [[&str; 4]; 11] = [
         "--labels negative,positive",
         "texts.csv",
     ],
-    ["multi-label classifier", "topics", "--no-onnx", "topics.csv"],
+    [
+        "multi-label classifier",
+        "topics",
+        "--no-onnx",
+        "topics.csv --label film,berlin",
+    ],
     ["embedding model", "encoder", "", "queries.jsonl"],
     ["reranker", "reranker", "--no-onnx", "queries.jsonl"],
     ["token classifier", "ner", "", "words.conll"],
     ["speech recogniser", "speech", "", "calls"],
     ["object detector", "detection", "", "coco/coco.json"],
-    ["language model", TINY, "", "questions.csv"],
+    ["language model", TINY, "", "texts.csv"],
 ];
 
 /// The rows of the table: each kind, and whether it supports each of the [`COLUMNS`].
@@ -80,9 +85,6 @@ fn write_further_datasets(network: &Consortium) -> Result<()> {
     write("topics.csv", "text,film,berlin\n", &|at, text| {
         format!("{text},{},{}", at % 2, at / 2 % 2)
     })?;
-    write("questions.csv", "question,answer\n", &|_, text| {
-        format!("{text},Paris {text}")
-    })?;
     write("words.conll", "", &|_, text| {
         String::from_iter(
             text.split(' ')
@@ -108,6 +110,19 @@ fn publish(network: &Consortium, programs: &Programs, [_, model, options, _]: [&
     fs::create_dir_all(network.path("packages"))?;
     if model == TINY {
         gguf_package(programs, TINY, &package)?.context("no language model")?;
+        // A random model never ends its response.
+        let manifest = package.join("fieldmark.toml");
+        let limited =
+            fs::read_to_string(&manifest)?.replace("\n[language]\n", "\n[language]\nanswer_tokens_max = 4\n");
+        fs::write(manifest, limited)?;
+        network
+            .run(OPERATOR, "evaluate --dataset texts.csv --save-task task.toml")?
+            .success()?;
+        let task = network.path("task.toml");
+        fs::write(
+            &task,
+            fs::read_to_string(&task)?.replace("max_tokens = 8192", "max_tokens = 4"),
+        )?;
     } else if model == "sign" {
         network.ask(
             OPERATOR,
@@ -141,11 +156,12 @@ fn works(network: &Consortium, who: &str, line: &str) -> Result<bool> {
 }
 
 /// Has a company report to a default series, and checks that the model did not fail.
-fn reports(network: &Consortium, [_, model, _, data]: [&str; 4]) -> Result<bool> {
-    let ((committee, eligible), series, [company, _]) =
-        (network.identities()?, format!("{model}-in-use"), COMPANIES);
-    let levels = if model == "sign" {
-        "--public-rows table.csv"
+fn reports(network: &Consortium, company: &str, [_, model, _, data]: [&str; 4]) -> Result<bool> {
+    let (committee, eligible) = network.identities()?;
+    let series = format!("{model}-in-use");
+    // The tiny tokenizer has a token for each letter, so long pairs of texts take it minutes.
+    let limit = if [TINY, "reranker"].contains(&model) {
+        "--text-bytes-max 128"
     } else {
         ""
     };
@@ -156,7 +172,7 @@ fn reports(network: &Consortium, [_, model, _, data]: [&str; 4]) -> Result<bool>
     );
     network.ask(
         OPERATOR,
-        &format!("feedback create {model} {parties} --records-max 16 {levels}"),
+        &format!("feedback create {model} {parties} --records-max 16 {limit}"),
     )?;
     network.people.named(company)?.ask_until_found(
         &["challenge", "show", &series],
@@ -182,8 +198,13 @@ fn reports(network: &Consortium, [_, model, _, data]: [&str; 4]) -> Result<bool>
 }
 
 /// Tries the [`COLUMNS`] on one model, and describes each result that differs from the table.
-fn differences(network: &Consortium, programs: &Programs, case: [&str; 4]) -> Result<Vec<String>> {
-    let ([kind, model, _, data], [company, _]) = (case, COMPANIES);
+fn differences(
+    network: &Consortium,
+    programs: &Programs,
+    company: &str,
+    case: [&str; 4],
+) -> Result<Vec<String>> {
+    let [kind, model, _, data] = case;
     publish(network, programs, case).context(model.to_owned())?;
     let is_first = |found: Value| {
         let first = found["evaluation"]["models"][0]["name"].as_str();
@@ -191,11 +212,12 @@ fn differences(network: &Consortium, programs: &Programs, case: [&str; 4]) -> Re
     };
     let package = network.path(&format!("packages/{model}"));
     let refit = format!("refit {model} --dataset {data} --out own-{model}");
+    let task = if model == TINY { "--task task.toml" } else { "" };
     let evaluate = |model: &str| {
         works(
             network,
             company,
-            &format!("evaluate {model} --dataset {data} --limit 16"),
+            &format!("evaluate {model} --dataset {data} --limit 16 {task}"),
         )
     };
     let cells = [
@@ -203,10 +225,10 @@ fn differences(network: &Consortium, programs: &Programs, case: [&str; 4]) -> Re
             .ask(company, &format!("search {model} --dataset {data} --yes"))
             .map(is_first),
         evaluate(model),
-        Server::start(programs, &network.path(""), &[package], &[])
+        Server::start(programs, &network.path(company), &[package], &[])
             .and_then(Server::stop)
             .map(|()| true),
-        reports(network, case),
+        reports(network, company, case),
         works(network, OPERATOR, &format!("campaign create --improve {model}")),
         works(network, company, &refit)
             .and_then(|is_done| Ok(is_done && evaluate(&format!("./own-{model}"))?)),
@@ -232,12 +254,14 @@ fn every_kind_supports_what_the_table_says() -> Result<()> {
     tiny_models(&programs, &network.path("hub"), &[])?;
     write_datasets(&network.path(""))?;
     write_further_datasets(&network)?;
-    // Most of a model's time is spent waiting for its report.
-    let found = together(&Vec::from_iter(MODELS.chunks(4)), |cases| {
-        let of_case = |case: &[&str; 4]| {
-            differences(&network, &programs, *case).unwrap_or_else(|error| vec![format!("{error:?}")])
-        };
-        Ok(Vec::from_iter(cases.iter().flat_map(of_case)))
+    // A node works on one report at a time, so the companies share the models.
+    let found = together(&[0, 1], |at| {
+        fs::create_dir(network.path(COMPANIES[*at]))?;
+        let of_case = |case| differences(&network, &programs, COMPANIES[*at], case);
+        let cases = MODELS.into_iter().skip(*at).step_by(2);
+        Ok(Vec::from_iter(cases.flat_map(|case| {
+            of_case(case).unwrap_or_else(|error| vec![format!("{error:?}")])
+        })))
     })?
     .concat();
     ensure!(found.is_empty(), "{}", found.join("\n"));
@@ -268,12 +292,11 @@ fn a_campaign_improves_one_logit_in_bf16() -> Result<()> {
         &format!("campaign create --improve logit {parties} --companies 2 --records 600"),
     )?;
     together(&COMPANIES, |company| {
-        // A random model is undecided, and nine of ten texts are negative.
         let line = |at: usize| {
             format!(
-                "{} {company} {at},{}\n",
-                WORDS[at % 8],
-                ["negative", "positive"][at % 10 / 9]
+                "{0} {0} {0} {company} {at},{1}\n",
+                WORDS[at % 2],
+                ["negative", "positive"][at % 2]
             )
         };
         let file = format!("{company}.csv");
@@ -281,7 +304,7 @@ fn a_campaign_improves_one_logit_in_bf16() -> Result<()> {
             network.path(&file),
             "text,label\n".to_owned() + &String::from_iter((0..600).map(line)),
         )?;
-        // It may also be worse than chance, which a join takes for inverted labels.
+        // A random model may be worse than chance, which a join takes for inverted labels.
         let map = "--label-map negative=negative,positive=positive";
         let show = ["campaign", "show", "logit-improved"];
         network
