@@ -45,7 +45,13 @@ pub(crate) fn correctable(
             Vec::new(),
         ));
     }
-    let facts = node.runners.table_facts(&release).unwrap_or_default();
+    let signature = node.runners.signature(base)?;
+    // The samples and the rate of a recording have the shapes of columns.
+    let facts = node
+        .runners
+        .table_facts(&release)
+        .filter(|_| signature.structured_kind().is_none());
+    let facts = facts.unwrap_or_default();
     let reason = if !facts.positional.is_empty() {
         "it does not name its columns; list them as `columns` in [[input]] of its fieldmark.toml, and publish that version"
     } else if facts.columns.is_empty() {
@@ -55,7 +61,6 @@ pub(crate) fn correctable(
          LightGBM or .pt2 model"
     } else {
         let file = fs::read(path).map_err(storage)?;
-        let signature = node.runners.signature(base)?;
         let model = Correctable::new(&file, &signature).map_err(|reason| refused(&release, &reason))?;
         let readable = Vec::from_iter(columns.iter().filter(|column| model.reads(column)).cloned());
         if !readable.is_empty() {
