@@ -121,7 +121,7 @@ pub(crate) struct Create {
 
 #[derive(Debug, Args)]
 pub(crate) struct Improve {
-    /// Improve your published table model, text or image classifier, or model with a head, on the companies' data
+    /// Improve your published table model, classifier, embedding model, token classifier or head, on the companies' data
     #[arg(long, value_name = "MODEL", conflicts_with = "file")]
     pub(crate) improve: Option<String>,
     /// Print what to expect of --improve, and create nothing

@@ -1,5 +1,7 @@
 //! Compares a dataset with a task's data contract and models, for its owner. Nothing that is found here reaches a report.
 
+mod unusable;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -242,9 +244,9 @@ impl Findings {
         }
     }
 
-    /// Warns of the types that the data never has, and of the records that are too large.
+    /// Warns of the types that the data never has, and of the records that add nothing.
     fn check_structured(&mut self, task: &Task, bounds: Bounds, file: DatasetFile) -> Result<(), DataError> {
-        let (annotated, records) = (file.annotated_types(), file.summary().records);
+        let annotated = file.annotated_types();
         let signed = task
             .statistics
             .extra
@@ -283,13 +285,7 @@ impl Findings {
                 listed(signed)
             )
         }));
-        let mut oversized = 0_u64;
-        for source in file.records_with(&[0; 32])? {
-            oversized += u64::from(!bounds.admits(&source?));
-        }
-        self.warnings.extend((oversized > 0).then(|| {
-            format!("{oversized} of {records} records exceed the task's largest record, and are not scored")
-        }));
+        self.warnings.extend(unusable::warnings(bounds, file)?);
         Ok(())
     }
 

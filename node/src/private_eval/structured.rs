@@ -80,9 +80,10 @@ impl Passages {
             (_, None) => "has a shared corpus, but the task needs queries with their own passages; register a table of queries, each with its \
                 positive and negative passages".to_owned(),
             (Self::Own, _) => "has no shared corpus, but the challenge searches one; register a directory with corpus, queries and qrels".to_owned(),
-            (Self::Private, _) => "has a shared corpus, which ε cannot protect: one document can change every query's score. If the \
-                model's vendor may learn its documents, and none is there because of a query, add the dataset with `fieldmark data \
-                add DIR --name NAME --public-corpus`. Otherwise give each query its own positive and negative passages".to_owned(),
+            (Self::Private, _) => "has a shared corpus, which ε cannot protect: one document can change every query's score. If it is a \
+                file of its own, the model's vendor may learn its documents, and none is there because of a query, state that with \
+                --public-corpus when you join with the directory or add it. Otherwise, as for pairs of a query and a passage, give each \
+                query its own positive and negative passages".to_owned(),
             (_, Some(0)) => "has BM25 candidates, but the task searches the whole corpus; add it again without --candidates".to_owned(),
             (_, Some(count)) => format!("lacks the challenge's BM25 candidates; add it again with --candidates {count}"),
         };

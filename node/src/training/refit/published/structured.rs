@@ -74,7 +74,7 @@ impl Search {
         let queries = Vec::from_iter(queries);
         if !queries.iter().any(|(query, _)| query.has_passage()) {
             return Err(invalid(
-                "no query has a relevant passage among those that it searches; check the ids of the judgements",
+                "no query has a relevant passage among those that it searches; check the grades and the ids of the judgements",
             ));
         }
         Ok(embedding::refit(
