@@ -1,9 +1,7 @@
 //! The records of a structured kind that add nothing to a task. They only cause warnings, because no record may decide whether a node joins.
 
-use std::collections::BTreeSet;
-
 use fieldmark_fl::registry::Kind;
-use fieldmark_node_data::{DataError, DatasetFile, Passages, Relevance, Source, View};
+use fieldmark_node_data::{DataError, DatasetFile, Relevance, Source, View};
 
 use crate::private_eval::structured::Bounds;
 
@@ -11,22 +9,19 @@ use crate::private_eval::structured::Bounds;
 pub(super) fn warnings(bounds: Bounds, file: DatasetFile) -> Result<Vec<String>, DataError> {
     let (records, kind) = (file.summary().records, file.summary().target.kind());
     let lacks_entities = kind == Some(Kind::Entities) && file.annotated_types().is_empty();
-    let ids = |passages: Passages| passages.map(|passage| Ok(passage?.id)).collect();
-    let corpus: Option<BTreeSet<String>> = file
-        .corpus()
-        .map(|corpus| corpus.passages().and_then(ids))
-        .transpose()?;
+    let has_corpus = file.corpus().is_some();
     let (mut oversized, mut unanswered) = (0_u64, 0_u64);
     for source in file.records_with(&[0; 32])? {
         let source = source?;
         oversized += u64::from(!bounds.admits(&source));
-        unanswered += u64::from(lacks_relevant_passage(&source, corpus.as_ref()));
+        unanswered += u64::from(lacks_relevant_passage(&source));
     }
     let fix = match kind {
         Some(Kind::Entities) => format!(
             "; split texts of more than {} bytes into sentences",
             bounds.text_bytes
         ),
+        Some(Kind::Retrieval) if has_corpus => format!("; keep each text within {} bytes", bounds.text_bytes),
         Some(Kind::Retrieval) => format!(
             "; keep each text within {} bytes, and each query within {} passages",
             bounds.text_bytes, bounds.passages
@@ -40,7 +35,7 @@ pub(super) fn warnings(bounds: Bounds, file: DatasetFile) -> Result<Vec<String>,
         (unanswered > 0).then(|| {
             format!(
                 "{unanswered} of {records} queries have no relevant passage to find, so they score 0 and train nothing; check that \
-                 their judgements have a grade above 0, and the ids of existing passages"
+                 their judgements give one of their passages a grade above 0"
             )
         }),
         lacks_entities.then(|| "no record has an entity, so a model can only learn to find none; check the file's tags".to_owned()),
@@ -48,18 +43,15 @@ pub(super) fn warnings(bounds: Bounds, file: DatasetFile) -> Result<Vec<String>,
     Ok(warnings.into_iter().flatten().collect())
 }
 
-/// False unless the record is a query.
-fn lacks_relevant_passage(source: &Source, corpus: Option<&BTreeSet<String>>) -> bool {
+/// False unless the record is a query. A join plans no time for reading a corpus, so its passages are taken to exist.
+fn lacks_relevant_passage(source: &Source) -> bool {
     let is_query = source.views.values().any(|view| matches!(view, View::Query(_)));
     let target = source.target.class().filter(|_| is_query);
     let Some(Relevance { grades, candidates }) = target.and_then(|target| serde_json::from_str(target).ok())
     else {
         return false;
     };
-    let exists = |id: &String| match corpus {
-        Some(corpus) => corpus.contains(id),
-        None => candidates.is_empty() || candidates.contains(id),
-    };
+    let exists = |id: &String| candidates.is_empty() || candidates.contains(id);
     !grades.iter().any(|(id, grade)| *grade > 0 && exists(id))
 }
 
@@ -94,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_with_only_zero_grades_or_missing_passages_are_counted() {
+    fn queries_with_only_zero_grades_are_counted() {
         let queries =
             String::from_iter((1..=3).map(|at| format!("{{\"_id\": \"q{at}\", \"text\": \"q {at}\"}}\n")));
         let files = [
@@ -102,7 +94,7 @@ mod tests {
             ("queries.jsonl", &queries),
             (
                 "qrels.tsv",
-                "query-id\tcorpus-id\tscore\nq1\tp\t1\nq2\tp\t0\nq3\tlost\t1\n",
+                "query-id\tcorpus-id\tscore\nq1\tp\t1\nq2\tp\t0\nq3\tp\t0\n",
             ),
         ];
         let found = of_files(Kind::Retrieval, "", &files);

@@ -18,7 +18,8 @@ mod improving;
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/data");
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/real_cases.py");
 const COMPANIES: [&str; 3] = ["acme", "globex", "initech"];
-const RESULT_MAX: Duration = Duration::from_secs(1200);
+/// The reports of bert-base-NER wait up to half an hour for their send times, if five companies share two slow cores.
+const RESULT_MAX: Duration = Duration::from_mins(45);
 
 /// `None` skips the test.
 fn start() -> Result<Option<Consortium>> {

@@ -226,7 +226,7 @@ impl Domain {
 
 #[test]
 #[ignore = "slow: downloads BERT, and runs it on 6,000 texts"]
-fn a_last_layer_learns_the_entities_of_other_domains_and_gives_no_version_without_a_shift() -> Result<()> {
+fn a_last_layer_learns_the_entities_of_other_domains_and_is_rarely_kept_without_a_gain() -> Result<()> {
     let Some(folder) = features("entities")? else {
         return Ok(());
     };
@@ -241,26 +241,24 @@ fn a_last_layer_learns_the_entities_of_other_domains_and_gives_no_version_withou
         |run| run.joint - run.parent,
         2.0,
     ));
-    let mut nulls = vec![
-        (
-            "SEC filings, exchanged",
-            of_filings.iter().sum(),
-            RUNS * EXCHANGES,
-        ),
-        ("WNUT, exchanged", of_posts.iter().sum(), RUNS * EXCHANGES),
-    ];
+    // The selection's level is 1.25%, so a correct one exceeds 3% of these in one of 500 seeds.
+    let (kept, all) = (
+        of_filings.iter().chain(&of_posts).sum::<usize>(),
+        2 * RUNS * EXCHANGES,
+    );
+    println!("exchanged models: {kept} kept in {all} selections");
+    misses.extend((100 * kept > 3 * all).then(|| format!("{kept} exchanged models were kept")));
     // The test split of the model's own domain, `eng.testb`, may not be redistributed.
     match std::env::var_os("FIELDMARK_CONLL") {
         Some(_) => {
             let folder = features("conll")?.context("no features")?;
             let (runs, _) = Domain::read(&folder, "conll")?.campaigns((3, 1_000), NULL_RUNS)?;
-            nulls.push(("CoNLL-2003", summarise("CoNLL-2003, 3 × 1000", &runs), NULL_RUNS));
+            let versions = summarise("CoNLL-2003, 3 × 1000", &runs);
+            misses.extend(
+                (100 * versions > 6 * NULL_RUNS).then(|| format!("{versions} versions on CoNLL-2003")),
+            );
         }
         None => println!("CoNLL-2003: not run, because FIELDMARK_CONLL does not name its test split"),
-    }
-    for (case, versions, all) in nulls {
-        println!("{case}: {versions} versions in {all}");
-        misses.extend((100 * versions > 6 * all).then(|| format!("{case}: {versions} versions")));
     }
     ensure!(misses.is_empty(), "{misses:?}");
     Ok(())
