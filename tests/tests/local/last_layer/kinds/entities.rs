@@ -248,7 +248,7 @@ fn a_last_layer_learns_the_entities_of_other_domains_and_is_rarely_kept_without_
     );
     println!("exchanged models: {kept} kept in {all} selections");
     misses.extend((100 * kept > 3 * all).then(|| format!("{kept} exchanged models were kept")));
-    // The test split of the model's own domain, `eng.testb`, may not be redistributed.
+    // The model's own domain, such as the split `eng.testa`, may not be redistributed.
     match std::env::var_os("FIELDMARK_CONLL") {
         Some(_) => {
             let folder = features("conll")?.context("no features")?;
@@ -258,7 +258,7 @@ fn a_last_layer_learns_the_entities_of_other_domains_and_is_rarely_kept_without_
                 (100 * versions > 6 * NULL_RUNS).then(|| format!("{versions} versions on CoNLL-2003")),
             );
         }
-        None => println!("CoNLL-2003: not run, because FIELDMARK_CONLL does not name its test split"),
+        None => println!("CoNLL-2003: not run, because FIELDMARK_CONLL does not name one of its splits"),
     }
     ensure!(misses.is_empty(), "{misses:?}");
     Ok(())
