@@ -22,6 +22,9 @@ pub const LENGTH: u32 = 8;
 const SHARES: [f64; LENGTH as usize] = [0.05, 0.45, 0.45, 0.42, 0.42, 0.42, 0.42, 0.08];
 /// The norm beyond which the counts of a text's entities are scaled down.
 const COUNTS_NORM: f64 = 6.0;
+/// The gain in F1 that a version must exceed. A last layer gains about this much without any shift, and a version loses more than
+/// this on the original domain.
+const LEAST_F1_GAIN: f64 = 0.01;
 
 /// What a record adds to the numerator of a metric, and to the rest of its denominator.
 pub(crate) type Terms = [f64; 2];
@@ -76,14 +79,16 @@ impl Paired {
         }
     }
 
-    /// Unclipped, the gains add up to a positive number exactly if the candidate's F1 exceeds the parent's `f1`.
+    /// Unclipped, the gains add up to a positive number exactly if the candidate's F1 exceeds the parent's `f1` by more than one point.
     #[must_use]
     pub fn of_entities(parent: EntityCounts, candidate: EntityCounts, f1: f64) -> Self {
         let change = |from: u32, to: u32| f64::from(to) - f64::from(from);
+        let entities = f64::from(candidate.predicted) + f64::from(candidate.annotated);
         Self {
             terms: [parent.terms(), candidate.terms()],
             gain: change(parent.correct, candidate.correct)
-                - f1 / 2.0 * change(parent.predicted, candidate.predicted),
+                - f1 / 2.0 * change(parent.predicted, candidate.predicted)
+                - LEAST_F1_GAIN / 2.0 * entities,
             norm: COUNTS_NORM,
         }
     }
@@ -267,6 +272,22 @@ mod tests {
                 .is_some_and(|own| (own.change.low..own.change.high).contains(&0.2))
         };
         assert!(kept(&better) >= 190 && better.iter().filter(covers).count() >= 190);
+    }
+
+    #[test]
+    fn a_certain_gain_is_kept_only_above_one_point_of_f1() {
+        let decision = |gained_in_1000: u32| {
+            let text = |at: u32| {
+                let [parent, candidate] = [500, 500 + gained_in_1000].map(|found| EntityCounts {
+                    correct: u32::from(at % 1_000 < found),
+                    predicted: 1,
+                    annotated: 1,
+                });
+                Paired::of_entities(parent, candidate, 0.5)
+            };
+            selection((0..9_000).map(text), 0.0, &mut Draws::seeded(3)).decision
+        };
+        assert_eq!([9, 15].map(decision), [Decision::NoSignificantGain, Decision::Kept]);
     }
 
     #[test]

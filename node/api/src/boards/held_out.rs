@@ -114,7 +114,7 @@ fn verdict(scores: &HeldOutScores, candidate: &str, leading: Option<&MetricChang
         }
         SelectionDecision::TooFewRecords => "there are too few held-out records",
         SelectionDecision::NoSignificantGain if !has_loss => {
-            "the candidate does not score significantly higher"
+            "the candidate's gain is too small or too uncertain"
         }
         SelectionDecision::NoSignificantGain => "no candidate has a significantly lower loss",
         SelectionDecision::LowersRecall => "the correction may lower the recall of a rare class",
