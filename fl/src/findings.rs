@@ -23,12 +23,14 @@ use crate::schema::ConditionShape;
 
 pub mod outputs;
 mod paired;
+mod shortfall;
 mod table;
 mod tally;
 #[cfg(test)]
 mod tests;
 
 pub use paired::{Gain, Paired};
+pub use shortfall::{Remainder, Shortfall};
 
 /// The chance of any finding for a model whose score depends on no condition: one tail of a 95% interval.
 pub const FALSE_FINDING_RATE: f64 = 0.025;

@@ -5,16 +5,15 @@
 
 use std::ops::RangeInclusive;
 
+use fieldmark_protocol::task::LossEncoding;
 use libm::sqrt;
 
+use super::Shortfall;
 use super::table::Table;
 use crate::interval::{Estimate, Release, showable};
 use crate::normal::Z95;
 use crate::registry::ACCURACY;
 use crate::schema::ScoreKind;
-
-/// The gap of a larger condition to the few other records is mostly noise.
-const SHARE_MAX: f64 = 0.9;
 
 /// A version's mean score under a condition, less its parent's.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -22,18 +21,8 @@ pub struct Gain {
     pub value: f64,
     /// An upper estimate of its standard error.
     pub deviation: f64,
-    /// The version's overall score, less that under the condition.
-    pub shortfall: f64,
-    /// The condition's fraction of the records.
-    pub share: f64,
-}
-
-impl Gain {
-    /// Whether it is at least the gap that remains between the condition and the other records.
-    #[must_use]
-    pub fn closes_gap(&self) -> bool {
-        self.value >= self.shortfall / (1.0 - self.share.min(SHARE_MAX))
-    }
+    /// What the version still lacks under the condition.
+    pub shortfall: Shortfall,
 }
 
 /// The tables of a version and of its parent in one released vector.
@@ -96,14 +85,22 @@ impl<'r> Paired<'r> {
         let margin = Z95 * sqrt(squares.max(gained.abs()) + 1.0 + noise * (1.0 + value * value)) / records;
         let score = (both.mean().value + value / 2.0).clamp(0.0, 1.0);
         let widening = self.release.widening(&ACCURACY);
-        let margin = widening.map_or(margin, |own| {
+        let widened = widening.map_or(margin, |own| {
             own.difference(score, 0.0, (-margin, margin)).1.max(margin)
         });
+        let is_error = matches!(
+            self.release.schema().params().statistics.extra.conditions.loss,
+            LossEncoding::Residual { .. }
+        );
         Some(Gain {
             value,
-            deviation: margin / Z95,
-            shortfall: self.overall - score,
-            share: records / self.release.records().value.min(self.views()),
+            deviation: widened / Z95,
+            shortfall: Shortfall {
+                value: self.overall - score,
+                deviation: sqrt(now.mean().variance) * widened / margin,
+                share: records / self.release.records().value.min(self.views()),
+                overall_error: is_error.then_some(1.0 - self.overall),
+            },
         })
     }
 

@@ -287,7 +287,10 @@ mod tests {
             };
             selection((0..9_000).map(text), 0.0, &mut Draws::seeded(3)).decision
         };
-        assert_eq!([9, 15].map(decision), [Decision::NoSignificantGain, Decision::Kept]);
+        assert_eq!(
+            [9, 15].map(decision),
+            [Decision::NoSignificantGain, Decision::Kept]
+        );
     }
 
     #[test]

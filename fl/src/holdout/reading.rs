@@ -1,7 +1,7 @@
 //! Reads a selection's released sum, with the same bits on every CPU. The decision depends on no clip or class weight.
 
 use super::{BLOCK, CURRENT_CLASSES_MAX, FRACTIONS, Selector};
-use crate::findings::Gain;
+use crate::findings::{Remainder, Shortfall};
 use crate::interval::Estimate;
 use crate::normal::{Z95, upper_quantile};
 use crate::omissions::Share;
@@ -121,19 +121,25 @@ impl Selection {
         (self.decision == Decision::Kept).then_some(self.fraction)
     }
 
-    /// Whether the gain on some of the records, those of a class or a finding, is at least their remaining gap to the others.
+    /// What is left of the gap between some of the records, those of a class or a finding, and the others.
     #[must_use]
-    pub fn closes_gap(&self, part: &Compared) -> bool {
-        let sign = self.error_cap.map_or(1.0, |_| -1.0);
-        let gain = self.headline.map(|all| Gain {
-            value: sign * part.change.value,
-            deviation: 0.0,
-            shortfall: sign * (all.corrected.value - part.corrected.value),
+    pub fn remainder(&self, part: &Compared) -> Remainder {
+        let Some(all) = self.headline else {
+            return Remainder::Uncertain;
+        };
+        let Bounded { value, low, high } = part.corrected;
+        let shortfall = Shortfall {
+            value: self.error_cap.map_or(1.0, |_| -1.0) * (all.corrected.value - value),
+            deviation: (value - low).max(high - value) / threshold(),
             share: part.records / all.records,
-        });
+            overall_error: self.error_cap.map(|_| all.corrected.value),
+        };
         // Under a cap that is too low, a large gap that remains looks small.
         let is_understated = self.error_cap.is_some_and(|cap| 2.0 * part.parent.value > cap);
-        !is_understated && gain.is_some_and(|gain| gain.closes_gap())
+        match shortfall.remainder() {
+            Remainder::Gone if is_understated => Remainder::Uncertain,
+            remainder => remainder,
+        }
     }
 }
 

@@ -26,7 +26,7 @@ mod tests;
 mod verdicts;
 
 pub use named::{conditions_tested, error_cap, named_findings, named_score};
-pub use verdicts::{PairedCondition, verdicts};
+pub use verdicts::{PairedCondition, verdict_after_gain, verdicts};
 
 /// The conditions that an analysis tests.
 #[derive(Debug, Default)]

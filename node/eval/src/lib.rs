@@ -23,7 +23,7 @@ pub use analysis::{
 };
 pub use findings::{
     ColumnSource, ConditionPlan, PairedCondition, TestedColumn, conditions_tested, error_cap, named_findings,
-    named_score, verdicts,
+    named_score, verdict_after_gain, verdicts,
 };
 pub use label_margins::LabelMargins;
 pub use plan::{Capability, MetricPlan, Targets, ranking_metric};

@@ -32,13 +32,15 @@ pub struct ConditionChange {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ConditionVerdict {
-    /// A finding of the parent alone, with a significant gain that is at least the remaining gap to the other records.
+    /// A finding of the parent alone, with a significant gain, whose gap to the other records is shown to be gone.
     Fixed,
+    /// The same, but the records show neither a gap nor its absence.
+    Improved,
     /// A finding of the version alone, with a significant loss.
     New,
     /// Any other condition with a significant loss.
     Worse,
-    /// A finding of the parent that was not shown to be fixed.
+    /// A finding of the parent without a significant gain, or with a gap that is still significant.
     Remaining,
     /// A finding of the version alone, without a significant loss.
     Undecided,
@@ -58,6 +60,7 @@ impl Verdicts {
         let mut sentences = Vec::new();
         for (verdict, title) in [
             (ConditionVerdict::Fixed, "Fixed"),
+            (ConditionVerdict::Improved, "Improved"),
             (ConditionVerdict::New, "New"),
             (ConditionVerdict::Worse, "Worse"),
             (ConditionVerdict::Remaining, "Remaining"),

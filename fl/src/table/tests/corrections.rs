@@ -3,6 +3,7 @@
 use fieldmark_protocol::task::ColumnLevels;
 
 use super::*;
+use crate::findings::Remainder;
 use crate::holdout::{self, Selection, Selector};
 use crate::improvement::ROUNDS;
 
@@ -188,8 +189,8 @@ fn an_unbounded_correction_learns_labels_beyond_the_range() {
 }
 
 /// A campaign of three companies with 1,000 customers each, of whom a third have a service that the parent has never seen, as in the
-/// README. Returns whether that finding is fixed, and one under which the parent is already as good as any model.
-fn fixes_findings(draws: &mut Draws) -> [bool; 2] {
+/// README. Returns whether that finding is improved without a significant gap, and one under which the parent is already as good as any model.
+fn improves_findings(draws: &mut Draws) -> [bool; 2] {
     let flag = |count: usize| ColumnLevels {
         categories: (0..count).map(|code| code.to_string()).collect(),
         ..ColumnLevels::default()
@@ -244,14 +245,15 @@ fn fixes_findings(draws: &mut Draws) -> [bool; 2] {
     let last = Shape::new(holdout::current_length(2, 3), gradient::NORM_MAX, setup.steps).unwrap();
     let sum = release(training.selection_report(last, &sides[1]), 1.75);
     let selection = training.selector().unwrap().read(&sum, setup.steps, 1.75);
-    let is_fixed = |own: holdout::Compared| own.change.low > 0.0 && selection.closes_gap(&own);
-    [0, 1].map(|at| selection.kept().is_some() && selection.findings[at].is_some_and(is_fixed))
+    let is_improved =
+        |own: holdout::Compared| own.change.low > 0.0 && selection.remainder(&own) != Remainder::Significant;
+    [0, 1].map(|at| selection.kept().is_some() && selection.findings[at].is_some_and(is_improved))
 }
 
 #[test]
-fn a_corrected_finding_is_usually_fixed_and_an_unchanged_one_is_not() {
+fn a_corrected_finding_is_usually_improved_and_an_unchanged_one_is_not() {
     let mut draws = Draws::seeded(114);
-    let runs = Vec::from_iter((0..200).map(|_| fixes_findings(&mut draws)));
+    let runs = Vec::from_iter((0..200).map(|_| improves_findings(&mut draws)));
     let [corrected, unchanged] = [0, 1].map(|at| runs.iter().filter(|run| run[at]).count());
     assert!(
         corrected >= 180 && unchanged <= 10,

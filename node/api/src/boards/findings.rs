@@ -46,7 +46,7 @@ pub struct WeaknessChanges {
     pub name: String,
     /// Whether both were measured on the same records.
     pub same_records: bool,
-    /// Findings of the parent alone, where the score rose and its gap to the other records narrowed significantly.
+    /// Findings of the parent that are shown to be gone, on the same records.
     pub fixed: Vec<String>,
     /// Findings of the release alone, where the score fell and the gap widened significantly.
     pub new: Vec<String>,
@@ -57,7 +57,7 @@ pub struct WeaknessChanges {
     /// Conditions with the verdict `worse`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub worse: Vec<String>,
-    /// From task version 12, what would be `fixed` but was measured on other records.
+    /// Findings of the parent alone with a significant gain, but without evidence that they are gone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub improved: Vec<String>,
 }

@@ -169,6 +169,7 @@ fn label(finding: Option<&FindingChange>, change: &MetricChange) -> &'static str
     match (change.outcome, finding.map(|one| one.verdict)) {
         (Outcome::Worse, _) => "Worse",
         (Outcome::Better, Some(ConditionVerdict::Fixed)) => "Fixed",
+        (Outcome::Better, Some(ConditionVerdict::Improved)) => "Improved",
         (Outcome::Better, Some(_)) => "Better, but remaining",
         (Outcome::Better, None) => "Better",
         (Outcome::NoSignificantDifference, Some(_)) => "Remaining, no significant change",

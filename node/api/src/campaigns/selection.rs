@@ -252,7 +252,7 @@ impl HeldOutScores {
         self.findings.retain(|one| {
             !decided.contains(&&one.condition)
                 && match one.verdict {
-                    ConditionVerdict::Fixed => !named.contains(&&one.condition),
+                    ConditionVerdict::Fixed | ConditionVerdict::Improved => !named.contains(&&one.condition),
                     verdict => verdict == ConditionVerdict::Worse,
                 }
         });

@@ -6,7 +6,7 @@
 //! errors up to it, and their excess over it. The first part finds a general rise, and the second rare large errors. Whatever is
 //! stated or ranked comes from the whole errors.
 
-use fieldmark_fl::findings::Gain;
+use fieldmark_fl::findings::{Gain, Shortfall};
 use fieldmark_fl::interval::CELL_RECORDS_MIN;
 use fieldmark_fl::normal::upper_quantile;
 use fieldmark_protocol::task::ConditionFamily;
@@ -278,11 +278,17 @@ impl<'s> Search<'s> {
                 sign * (self.outcomes.get(at)?.score - parent.get(at)?.score),
             ))
         });
+        let own = self.errors(rows);
+        let size = if self.is_regression { overall } else { 1.0 };
         self.population.can_score(&gains).then(|| Gain {
             value: gains.sum.mean(),
-            deviation: gains.paired_deviation(if self.is_regression { overall } else { 1.0 }),
-            shortfall: sign * (overall - self.errors(rows).sum.mean()),
-            share: gains.sum.weight / self.population.all.sum.weight,
+            deviation: gains.deviation(0.0, size),
+            shortfall: Shortfall {
+                value: sign * (overall - own.sum.mean()),
+                deviation: own.deviation(own.sum.mean(), size),
+                share: gains.sum.weight / self.population.all.sum.weight,
+                overall_error: self.is_regression.then_some(overall),
+            },
         })
     }
 

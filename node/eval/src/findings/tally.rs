@@ -138,11 +138,11 @@ impl Tally {
         }
     }
 
-    /// The standard error of a mean of differences, as in McNemar's test for clusters. One further difference of this `size` keeps
-    /// the test's level where there are few, and keeps rounding errors from being significant.
-    pub(super) fn paired_deviation(&self, size: f64) -> f64 {
+    /// The standard error of this `mean`, for clusters. With differences and 0, it is that of McNemar's test. One further value of
+    /// this `size` keeps a test's level where there are few, and keeps rounding errors from being significant.
+    pub(super) fn deviation(&self, mean: f64, size: f64) -> f64 {
         let units = self.units();
-        (units.loss + size * size * units.weight / units.count as f64).sqrt() / self.sum.weight
+        (units.around(mean) + size * size * units.weight / units.count as f64).sqrt() / self.sum.weight
     }
 
     /// Kish's effective number of persons and other rows, divided by their weight; 0 without rows.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_fl::findings::Gain;
+use fieldmark_fl::findings::{Gain, Remainder, Shortfall};
 use fieldmark_fl::interval::Micro;
 use fieldmark_fl::normal::Z95;
 use fieldmark_fl::registry::MAE;
@@ -35,16 +35,24 @@ impl PairedCondition {
     fn verdict(&self, z: f64) -> Option<ConditionVerdict> {
         let is_worse = self.gain.is_some_and(|gain| gain.value < -z * gain.deviation);
         let is_better = self.gain.is_some_and(|gain| gain.value > z * gain.deviation);
-        // Few records can hide a finding, so its absence is not enough.
-        let has_caught_up = is_better && self.gain.is_some_and(|gain| gain.closes_gap());
         match (self.was_finding, self.is_finding) {
             (false, true) if is_worse => Some(ConditionVerdict::New),
             _ if is_worse => Some(ConditionVerdict::Worse),
-            (true, false) if has_caught_up => Some(ConditionVerdict::Fixed),
+            (true, false) if is_better => Some(verdict_after_gain(self.gain?.shortfall.remainder())),
             (true, _) => Some(ConditionVerdict::Remaining),
             (false, true) if !is_better => Some(ConditionVerdict::Undecided),
             (false, _) => None,
         }
+    }
+}
+
+/// The verdict on a parent's finding under which its version is significantly better.
+#[must_use]
+pub fn verdict_after_gain(remainder: Remainder) -> ConditionVerdict {
+    match remainder {
+        Remainder::Gone => ConditionVerdict::Fixed,
+        Remainder::Uncertain => ConditionVerdict::Improved,
+        Remainder::Significant => ConditionVerdict::Remaining,
     }
 }
 
@@ -124,8 +132,13 @@ impl ByCondition {
         let widened = |gain: Gain| {
             let margin = Z95 * gain.deviation;
             let (_, widened) = margins.difference(metric, tested.overall, 0.0, (-margin, margin));
+            let factor = (widened / margin).max(1.0);
             Gain {
-                deviation: widened.max(margin) / Z95,
+                deviation: factor * gain.deviation,
+                shortfall: Shortfall {
+                    deviation: factor * gain.shortfall.deviation,
+                    ..gain.shortfall
+                },
                 ..gain
             }
         };

@@ -279,13 +279,15 @@ fn findings(
         let (figures, is_regression) = (figures.copied().flatten(), selection.error_cap.is_some());
         let change =
             figures.map(|own| compared(if is_regression { "MAE" } else { "accuracy" }, own, is_regression));
-        let is_fixed = selection.kept().is_some() && figures.is_some_and(|own| selection.closes_gap(&own));
+        let remainder = selection.kept().and(figures).map(|own| selection.remainder(&own));
         let found = FindingChange {
             condition: terms.condition(finding).unwrap_or_default(),
             class: class.cloned(),
             verdict: match change.as_ref().map(|own| own.outcome) {
                 Some(Outcome::Worse) => ConditionVerdict::Worse,
-                Some(Outcome::Better) if is_fixed => ConditionVerdict::Fixed,
+                Some(Outcome::Better) if let Some(remainder) = remainder => {
+                    fieldmark_eval::verdict_after_gain(remainder)
+                }
                 _ => ConditionVerdict::Remaining,
             },
             change,

@@ -145,7 +145,7 @@ fn a_churn_model_that_lacked_fibre_customers_is_improved_in_five_commands() -> R
         "{shown}"
     );
     ensure!(
-        ["Fixed:", "Remaining", "Better, but remaining:"]
+        ["Fixed:", "Improved:", "Remaining", "Better, but remaining:"]
             .iter()
             .any(|verdict| shown.contains(verdict)),
         "{shown}"

@@ -84,7 +84,7 @@ impl Pool {
                 .conditions
                 .iter_mut()
                 .filter(|one| one.verdict == ConditionVerdict::Fixed);
-            fixed.for_each(|one| one.verdict = ConditionVerdict::Remaining);
+            fixed.for_each(|one| one.verdict = ConditionVerdict::Improved);
         }
         Some(found)
     }
@@ -114,6 +114,6 @@ pub(in crate::views::board) fn by_name(verdicts: &Verdicts, parent: RecordId) ->
         remaining: names(ConditionVerdict::Remaining),
         undecided: names(ConditionVerdict::Undecided),
         worse: names(ConditionVerdict::Worse),
-        improved: Vec::new(),
+        improved: names(ConditionVerdict::Improved),
     }
 }

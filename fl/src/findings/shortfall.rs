@@ -1,0 +1,84 @@
+//! Whether a version still fails under a condition of its parent. Campaigns, series and local evaluations share this rule.
+//!
+//! A gap that is not significant can still be large, so a weakness is gone only if an equivalence test shows it.
+
+/// The gap of a larger condition to the few other records is mostly noise.
+const SHARE_MAX: f64 = 0.9;
+/// The normal quantile of a one-sided test at 5%.
+const Z: f64 = 1.645;
+/// The largest gap in a score between 0 and 1 that counts as gone.
+const SCORE_TOLERANCE: f64 = 0.05;
+/// The same for a regressor, as a fraction of its overall error.
+const ERROR_TOLERANCE: f64 = 0.15;
+
+/// How much worse a model is under a condition than on all records.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Shortfall {
+    /// Positive if the condition is worse.
+    pub value: f64,
+    /// The standard error of the score under the condition.
+    pub deviation: f64,
+    /// The condition's fraction of the records.
+    pub share: f64,
+    /// A regressor's overall error, in the unit of `value`.
+    pub overall_error: Option<f64>,
+}
+
+/// What is left of the gap between a condition and the other records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remainder {
+    /// It is significantly below the tolerance, and within one standard error of zero or negative.
+    Gone,
+    /// The records show neither a gap nor its absence.
+    Uncertain,
+    /// It is significantly positive.
+    Significant,
+}
+
+impl Shortfall {
+    #[must_use]
+    pub fn remainder(&self) -> Remainder {
+        let others = 1.0 - self.share.min(SHARE_MAX);
+        let [gap, deviation] = [self.value, self.deviation].map(|own| own / others);
+        let tolerance = self
+            .overall_error
+            .map_or(SCORE_TOLERANCE, |error| ERROR_TOLERANCE * error);
+        if gap > Z * deviation {
+            Remainder::Significant
+        } else if gap <= deviation && gap + Z * deviation <= tolerance {
+            Remainder::Gone
+        } else {
+            Remainder::Uncertain
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Remainder::{Gone, Significant, Uncertain};
+    use super::*;
+
+    #[test]
+    fn a_gap_is_gone_only_if_it_is_shown_to_be_small() {
+        for (value, deviation, overall_error, expected) in [
+            (0.0, 0.01, None, Gone),
+            (-0.1, 0.04, None, Gone),
+            (0.0, 0.03, None, Uncertain),
+            // Accuracy 82.2% against 85.7% overall, on 240 records.
+            (0.035, 0.025, None, Uncertain),
+            (0.105, 0.01, None, Significant),
+            // Many records show even a gap below the tolerance.
+            (0.01, 0.002, None, Significant),
+            (0.0, 0.5, Some(10.0), Gone),
+            (0.0, 0.5, Some(2.0), Uncertain),
+        ] {
+            let shortfall = Shortfall {
+                value,
+                deviation,
+                share: 0.4,
+                overall_error,
+            };
+            assert_eq!(shortfall.remainder(), expected, "{shortfall:?}");
+        }
+    }
+}
