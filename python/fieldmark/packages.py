@@ -76,7 +76,7 @@ def _module(torch: Any, model: Any, sample: Any, folder: Path) -> Path:
         # An example of one row would fix the batch size.
         program = torch.export.export(module, (rows[[0, -1]].contiguous(),), dynamic_shapes=({0: torch.export.Dim.AUTO},))
     except Exception as error:
-        fix = "check sample=, or use the Python runtime (see docs/guides/python-models.md)"
+        fix = "check sample=, or use the Python runtime (see docs/reference/models.md)"
         raise FieldmarkError(f"torch.export cannot export this {type(model).__name__}; {fix}: {error}") from error
     torch.export.save(program, folder.parent / "model.pt2")
     return _started(folder.parent / "model.pt2", sample, folder)
@@ -161,7 +161,7 @@ def _estimator(model: Any, sample: Any, name: str, scratch: Path) -> Path:
         rows = _as_fitted(sample, column_names(model))
         (scratch / "model.onnx").write_bytes(convert(model, _run, rows))
     except ConversionError as error:
-        fix = "to run it without converting it, use the Python runtime (see docs/guides/python-models.md)"
+        fix = "to run it without converting it, use the Python runtime (see docs/reference/models.md)"
         fix = "pass a DataFrame like the training data as sample=" if isinstance(error, MissingSchemaError) else fix
         raise FieldmarkError(f"this {type(model).__name__} cannot be converted to ONNX: {error}; {fix}") from error
     folder = _started(scratch / "model.onnx", rows, scratch / name)

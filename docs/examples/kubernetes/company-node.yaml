@@ -1,4 +1,4 @@
-# A company's node, which accepts no peers and receives feedback from serving.yaml. See docs/guides/kubernetes.md.
+# A company's node, which accepts no peers and receives feedback from serving.yaml. See docs/guides/operations.md.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,4 +1,4 @@
-# An operator's node, which peers reach through an ingress. See docs/guides/kubernetes.md.
+# An operator's node, which peers reach through an ingress. See docs/guides/operations.md.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,4 +1,4 @@
-# Serving replicas for company-node.yaml. See docs/guides/kubernetes.md.
+# Serving replicas for company-node.yaml. See docs/guides/operations.md.
 # A StatefulSet gives each replica a volume, so feedback that it has not forwarded yet survives a restart.
 apiVersion: v1
 kind: Service

@@ -147,7 +147,7 @@ fn converted(path: &Path) -> String {
         "pkl" | "pickle" => "pickle",
         "dta" => "stata",
         "feather" | "arrow" | "ipc" | "orc" | "h5" | "hdf5" | "sav" | "sas7bdat" | "xpt" => {
-            return "convert it to Parquet with pandas (see docs/guides/converting.md)".to_owned();
+            return "convert it to Parquet with pandas (see docs/reference/conversion.md)".to_owned();
         }
         "gz" | "tgz" | "bz2" | "xz" | "zst" | "zip" | "7z" | "tar" | "rar" => {
             return "extract it first".to_owned();
@@ -167,7 +167,7 @@ fn converted(path: &Path) -> String {
         _ => "",
     };
     format!(
-        "{other}convert it with pandas (for columns of lists, see docs/guides/converting.md):\n  \
+        "{other}convert it with pandas (for columns of lists, see docs/reference/conversion.md):\n  \
          python3 -c \"import pandas; pandas.read_{reader}('{from}').to_csv('{}', index=False)\"",
         to.display()
     )

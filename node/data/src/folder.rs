@@ -257,7 +257,7 @@ fn unlabelled(file: &str) -> String {
         || file == "dataset_info.json"
     {
         return "this directory is in the internal format of Hugging Face datasets; load it with that library and save it as \
-                Parquet (see docs/guides/converting.md)"
+                Parquet (see docs/reference/conversion.md)"
             .to_owned();
     }
     format!(

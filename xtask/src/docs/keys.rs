@@ -44,8 +44,8 @@ pub(super) const CONFIGURATION: Page = Page {
 
 /// The files that commands take as arguments.
 pub(super) const FILES: Page = Page {
-    head: "# Files\n\nThe keys of the TOML files that define [challenges](../guides/boards.md), [campaigns](../guides/training.md),\n\
-           [language-model tasks](../guides/language-models.md) and [model packages](models.md).\n",
+    head: "# Files\n\nThe keys of the TOML files that define [challenges](../guides/challenges.md), [campaigns](../guides/improve.md),\n\
+           [language-model tasks](../guides/evaluate.md) and [model packages](models.md).\n",
     files: &[
         (
             "Challenge file",

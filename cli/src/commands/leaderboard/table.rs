@@ -13,7 +13,7 @@ use super::speed;
 use crate::{forest, text};
 
 /// Stands for the caveats, which every leaderboard has.
-const IN_GENERAL: &str = "Scores assume honest aggregators. More: --verbose, docs/guides/boards.md";
+const IN_GENERAL: &str = "Scores assume honest aggregators. More: --verbose, docs/guides/challenges.md";
 
 /// The leaderboard with its author's fingerprint before each model whose name another author's model on it has too.
 pub(in crate::commands) fn distinguished(found: &BoardWithSpeed) -> BoardWithSpeed {

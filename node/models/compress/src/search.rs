@@ -160,7 +160,7 @@ fn methods(args: &Compress, package: &Package) -> Result<Vec<Method>, CommandErr
     if known.is_empty() {
         let message = format!(
             "{title} uses the {runtime} runtime, whose weights only the model's own code can read. Export the model to \
-             ONNX (with skl2onnx or torch.onnx.export; see docs/guides/converting.md), run \
+             ONNX (with skl2onnx or torch.onnx.export; see docs/reference/conversion.md), run \
              `fieldmark import --from model.onnx`, and compress that package"
         );
         return Err(CommandError::new("unsupported", message));

@@ -42,7 +42,7 @@ pub enum ExportError {
     /// npm did not bring a package.
     #[error(
         "cannot download {package}: {cause}. Download its npm archive on a machine with network access, then pass the \
-         directory containing that file to --npm-packages (see docs/guides/compress-explain-export.md)"
+         directory containing that file to --npm-packages (see docs/reference/conversion.md)"
     )]
     Npm { package: String, cause: String },
     /// A tarball that is not the pinned one.

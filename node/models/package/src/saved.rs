@@ -309,7 +309,7 @@ impl SavedModel {
             self.refused(&format!(
                 "cannot install its libraries ({versions}) for Python {}: {error}. The converter needs its own environment, because \
                  {reason}. If a version has no wheel for this Python, select another with --python. If pip cannot reach an index, \
-                 download these requirements elsewhere (see docs/guides/converting.md): {}",
+                 download these requirements elsewhere (see docs/reference/conversion.md): {}",
                 interpreter.version,
                 versions.quoted_requirements()
             ))
@@ -321,7 +321,7 @@ impl SavedModel {
     fn not_converted(&self, error: JobError) -> PackageError {
         match error {
             JobError::Tool { ref cause, .. } if !names_option(&error) => self.refused(&format!(
-                "{cause}; to run the model without converting it, use the Python runtime (see docs/guides/python-models.md)"
+                "{cause}; to run the model without converting it, use the Python runtime (see docs/reference/models.md)"
             )),
             error => self.failed(error),
         }

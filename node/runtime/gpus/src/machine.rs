@@ -56,7 +56,7 @@ impl Machine {
     pub fn unmatched_warning(&self) -> Option<String> {
         let entry = self.unmatched.as_ref()?;
         Some(format!(
-            "CUDA_VISIBLE_DEVICES contains {entry:?}, which matches no GPU or MIG slice; use the index or UUID of one (see docs/guides/gpus.md)"
+            "CUDA_VISIBLE_DEVICES contains {entry:?}, which matches no GPU or MIG slice; use the index or UUID of one (see docs/reference/gpus.md)"
         ))
     }
 

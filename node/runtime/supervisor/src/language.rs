@@ -104,7 +104,7 @@ pub enum NoLlamaServer {
     /// Nowhere.
     #[error(
         "GGUF models need {PROGRAM}, which is not on the PATH; install llama.cpp from conda-forge or your system's \
-         packages (see docs/guides/gguf.md), or set {VARIABLE} to the path of the binary"
+         packages (see docs/guides/serving.md), or set {VARIABLE} to the path of the binary"
     )]
     NotInstalled,
     /// Not where the user says.

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from __main__ import DEVICE, Failure  # The runner's bootstrap.
 
-FIX = "check that CUDA starts outside Fieldmark (see docs/guides/gpus.md)"
+FIX = "check that CUDA starts outside Fieldmark (see docs/reference/gpus.md)"
 
 
 def load(folder: Path) -> None:

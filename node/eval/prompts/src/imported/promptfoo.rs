@@ -342,7 +342,7 @@ impl Names {
 /// Refuses a feature that only promptfoo has, and names the way out.
 fn unsupported(node: &Node, feature: impl std::fmt::Display) -> TaskError {
     node.wrong(format!(
-        "{feature} is not supported; run the evaluation in promptfoo with JSON output (see docs/guides/other-tools.md), then \
+        "{feature} is not supported; run the evaluation in promptfoo with JSON output (see docs/guides/evaluate.md), then \
          run `fieldmark evaluate --scores results.json`"
     ))
 }

@@ -206,19 +206,19 @@ impl Format {
             | Self::LightGbm
             | Self::PickledLightGbm => {
                 "convert it by passing the file itself to `fieldmark import`, without --no-run, and keep it outside the package \
-                 directory (see docs/guides/converting.md)"
+                 directory (see docs/reference/conversion.md)"
             }
-            Self::CatBoost => "save it in ONNX format with CatBoost (see docs/guides/converting.md)",
+            Self::CatBoost => "save it in ONNX format with CatBoost (see docs/reference/conversion.md)",
             Self::Keras | Self::SavedModel | Self::TfLite => {
-                "convert it to ONNX with tf2onnx (see docs/guides/converting.md)"
+                "convert it to ONNX with tf2onnx (see docs/reference/conversion.md)"
             }
             Self::Network | Self::Training => {
                 "Hugging Face models are imported from a directory with config.json and safetensors weights; pass that \
-                 directory, after saving weights of another format with save_pretrained (see docs/guides/converting.md)"
+                 directory, after saving weights of another format with save_pretrained (see docs/reference/conversion.md)"
             }
             Self::Weights => {
                 "load the weights in the code that defines the model, and save both in one file with torch.export.save \
-                 (.pt2) or torch.onnx.export (see docs/guides/converting.md)"
+                 (.pt2) or torch.onnx.export (see docs/reference/conversion.md)"
             }
         }
     }

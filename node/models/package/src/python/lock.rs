@@ -16,7 +16,7 @@ const HASHES_MAX: usize = 1000;
 const TEXT_BYTES_MAX: usize = 512;
 /// Hash algorithms that pip takes, with the length of their digests in hexadecimal.
 const ALGORITHMS: [(&str, usize); 3] = [("sha256", 64), ("sha384", 96), ("sha512", 128)];
-const FIX: &str = "generate the file with uv or pip-tools and their --generate-hashes option (see docs/guides/python-models.md)";
+const FIX: &str = "generate the file with uv or pip-tools and their --generate-hashes option (see docs/reference/models.md)";
 
 /// A line that does not lock a package.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -86,7 +86,7 @@ def main() -> str | None:
     try:
         Path("model.onnx").write_bytes(converted(json.loads((FOLDER / "order.json").read_text())))
     except MissingSchemaError as error:
-        return f"{error}; import it with --columns-of (see docs/guides/converting.md)"
+        return f"{error}; import it with --columns-of (see docs/reference/conversion.md)"
     except ConversionError as error:
         return str(error)
     except MemoryError:

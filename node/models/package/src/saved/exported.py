@@ -135,7 +135,7 @@ def convert(path: Path, run: Runner) -> bytes:
     except (ConversionError, MemoryError):
         raise
     except Exception as error:  # The exporter and ONNX Runtime have many types of their own.
-        advice = "to run the model without converting it, use the Python runtime (see docs/guides/python-models.md)"
+        advice = "to run the model without converting it, use the Python runtime (see docs/reference/models.md)"
         raise ConversionError(f"{_cause(error)}; {advice}") from error
 
 

@@ -164,7 +164,7 @@ fn unlisted(device: Device, program: &Path) -> String {
         _ => "for Vulkan with Mesa's drivers (mesa-vulkan-drivers)",
     };
     format!(
-        "{} does not list it among its devices; install a llama.cpp build {builds} (see docs/guides/gpus.md)",
+        "{} does not list it among its devices; install a llama.cpp build {builds} (see docs/reference/gpus.md)",
         program.display()
     )
 }

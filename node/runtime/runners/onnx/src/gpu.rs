@@ -76,13 +76,13 @@ pub(crate) fn open(options: &Options, library: &Path) -> Result<Reach, Failure> 
 pub(crate) fn failed(device: Device, cause: &str) -> Failure {
     let fix = match device {
         Device::Amd(_) => {
-            "ROCm with MIGraphX in /opt/rocm, and the Python package onnxruntime-migraphx (see docs/guides/gpus.md)"
+            "ROCm with MIGraphX in /opt/rocm, and the Python package onnxruntime-migraphx (see docs/reference/gpus.md)"
         }
         Device::Intel(_) => {
-            "the Intel OpenCL driver (intel-opencl-icd), and the Python package onnxruntime-openvino (see docs/guides/gpus.md)"
+            "the Intel OpenCL driver (intel-opencl-icd), and the Python package onnxruntime-openvino (see docs/reference/gpus.md)"
         }
         _ => {
-            "NVIDIA driver 580 or later, Python 3.11 or later, and the package onnxruntime-gpu[cuda,cudnn] (see docs/guides/gpus.md)"
+            "NVIDIA driver 580 or later, Python 3.11 or later, and the package onnxruntime-gpu[cuda,cudnn] (see docs/reference/gpus.md)"
         }
     };
     // ONNX Runtime surrounds CUDA's error with source locations and signatures.

@@ -104,7 +104,7 @@ fn may_open(node: &Path) -> Result<(), String> {
     access(node, Access::READ_OK | Access::WRITE_OK).map_err(|cause| {
         let node = node.display();
         format!(
-            "cannot open {node}: {cause}; add your user to the group that owns it, and log in again (see docs/guides/gpus.md)"
+            "cannot open {node}: {cause}; add your user to the group that owns it, and log in again (see docs/reference/gpus.md)"
         )
     })
 }

@@ -124,7 +124,7 @@ def _device(settings):
         torch.zeros(1, device=device)
     except (AssertionError, RuntimeError) as error:
         cause = f"PyTorch {torch.__version__} cannot start it: " + str(error).strip().partition("\n")[0][:400]
-        fix = "install a PyTorch build that supports this GPU and its driver (see docs/guides/gpus.md)"
+        fix = "install a PyTorch build that supports this GPU and its driver (see docs/reference/gpus.md)"
         raise Failure(DEVICE, f"{settings['device']} is unavailable: {cause}; {fix}") from None
     if settings["gpu_memory_bytes_max"]:
         backend = getattr(torch, device.type)

@@ -81,7 +81,7 @@ fn cuda(root: &Path) -> Result<Needs, String> {
     // CUDA does not start without it, and the kernel does not make it by itself.
     if !nodes.contains(&root.join("dev/nvidia-uvm")) {
         return Err(
-            "/dev/nvidia-uvm is missing; load the nvidia-uvm kernel module (see docs/guides/gpus.md)"
+            "/dev/nvidia-uvm is missing; load the nvidia-uvm kernel module (see docs/reference/gpus.md)"
                 .to_owned(),
         );
     }
