@@ -5,7 +5,6 @@
 
 use std::ops::RangeInclusive;
 
-use fieldmark_protocol::task::LossEncoding;
 use libm::sqrt;
 
 use super::Shortfall;
@@ -88,10 +87,7 @@ impl<'r> Paired<'r> {
         let widened = widening.map_or(margin, |own| {
             own.difference(score, 0.0, (-margin, margin)).1.max(margin)
         });
-        let is_error = matches!(
-            self.release.schema().params().statistics.extra.conditions.loss,
-            LossEncoding::Residual { .. }
-        );
+        let conditions = &self.release.schema().params().statistics.extra.conditions;
         Some(Gain {
             value,
             deviation: widened / Z95,
@@ -99,7 +95,7 @@ impl<'r> Paired<'r> {
                 value: self.overall - score,
                 deviation: sqrt(now.mean().variance) * widened / margin,
                 share: records / self.release.records().value.min(self.views()),
-                overall_error: is_error.then_some(1.0 - self.overall),
+                overall_error: conditions.residual_scale().map(|_| 1.0 - self.overall),
             },
         })
     }
