@@ -1,4 +1,4 @@
-"""Writes a saved churn model and three companies' labelled synthetic customers for docs/tutorials/researcher.md.
+"""Writes a saved churn model and three companies' labelled synthetic customers for network.py.
 
 The model has never seen a fibre customer, and those are the most likely to leave. For the README, the company acme also gets
 100 other customers, and the same pipeline fitted on those alone.

@@ -1,6 +1,6 @@
 """Runs a public network on loopback for the README: two aggregators, and three companies with customers and reviews.
 
-The user plays the researcher. docs/tutorials/researcher.md explains the commands of the other parties.
+The user plays the researcher. docs/guides/network.md and docs/guides/joining.md explain the commands of the other parties.
 
 Usage: python3 network.py start DIRECTORY [--port PORT]   starts the nodes, and admits the companies
        DIRECTORY/report [--model polarity]                has the companies report on a model, and waits for the result

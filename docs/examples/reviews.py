@@ -1,4 +1,4 @@
-"""Writes a saved scikit-learn model and three companies' labelled synthetic reviews for docs/tutorials/researcher.md.
+"""Writes a saved scikit-learn model and three companies' labelled synthetic reviews for network.py.
 
 The model is trained on English reviews, but a fifth of the companies' reviews are in German. A retrained model knows both.
 
