@@ -1,5 +1,5 @@
 # A tag publishes a release. A manual run builds and tries everything, and publishes nothing.
-# docs/guides/contributing.md lists the settings that publishing needs.
+# docs/reference/releases.md lists the settings that publishing needs.
 name: Release
 
 on:

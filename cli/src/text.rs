@@ -1,6 +1,7 @@
 //! Text for people: sizes, times, and fields of what other servers answer. What comes from others is stripped
 //! of characters that a terminal would obey.
 
+use fieldmark_api::notices::{Level, Notice};
 use fieldmark_node::home::now_ms;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::text::is_obeyed;
@@ -32,6 +33,12 @@ pub(crate) fn fields(rows: &[(&str, String)]) -> String {
 /// Sentences, one on each line.
 pub(crate) fn paragraph(sentences: &[String]) -> String {
     Vec::from_iter(sentences.iter().map(|sentence| plain(sentence))).join("\n")
+}
+
+/// A line for each notice that comes before everything else.
+pub(crate) fn alerts(notices: &[Notice]) -> Vec<String> {
+    let alerts = notices.iter().filter(|notice| notice.level() == Level::Alert);
+    alerts.map(|notice| format!("Warning: {notice}")).collect()
 }
 
 /// A line for each warning.

@@ -115,6 +115,9 @@ pub(crate) struct Create {
     /// Publish a base model, a data contract or categories that come from private records, although they may reveal them; also train a restricted model's last layer
     #[arg(long)]
     pub(crate) allow_private_data: bool,
+    /// Also print all terms, and what to expect for each finding
+    #[arg(long, short)]
+    pub(crate) verbose: bool,
     #[command(flatten)]
     pub(crate) improvement: Improve,
 }

@@ -221,7 +221,8 @@ pub(crate) struct Join {
     /// Score the records as `evaluate` does, with a GPU, batches and your own servers
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
-    /// its timing or failures. By default, every record gets its own process and a fixed time, which holds against hostile models.
+    /// its timing or failures. By default, records are isolated from each other and the send time is private, which holds against
+    /// hostile models other than Python ones.
     /// A Python model needs a trusted vendor in either mode.
     #[arg(long)]
     pub(crate) trust_models: bool,

@@ -289,6 +289,9 @@ pub(crate) struct RequestSeries {
     /// Name of the series [default: MODEL-in-use]
     #[arg(long)]
     pub(crate) name: Option<String>,
+    /// Also print the tested conditions, the precision and the run time, as `feedback plan` always does
+    #[arg(long, short, hide_short_help = true)]
+    pub(crate) verbose: bool,
     /// Why you ask for reports; companies read it before they join
     #[arg(long, value_name = "TEXT")]
     pub(crate) purpose: Option<String>,
@@ -522,7 +525,8 @@ pub(crate) struct JoinWindows {
     /// Use trusted mode: ordinary runners and a GPU; required for ratings and for logs without inputs
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
-    /// its timing or failures. By default, every record gets its own process and a fixed time, which holds against hostile models.
+    /// its timing or failures. By default, records are isolated from each other and the send time is private, which holds against
+    /// hostile models other than Python ones.
     /// A Python model needs a trusted vendor in either mode.
     #[arg(long)]
     pub(crate) trust_models: bool,

@@ -122,6 +122,9 @@ pub(crate) struct Publish {
     /// Licence of a model to import, such as apache-2.0 [default: from the model file or card]
     #[arg(long, value_name = "NAME")]
     pub(crate) license: Option<String>,
+    /// One line on what the model predicts, which the catalogue shows and searches [default: from the card]
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) summary: Option<String>,
     /// Names of the classes 0, 1, … of a classifier that has none
     #[arg(long, value_name = "A,B,…", value_delimiter = ',')]
     pub(crate) labels: Vec<String>,

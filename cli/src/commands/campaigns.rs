@@ -5,7 +5,7 @@ mod improve;
 mod oversize;
 mod plan;
 mod refit;
-mod show;
+pub(super) mod show;
 
 use fieldmark_api::campaigns::{CampaignDetail, VerifiedCampaign};
 use fieldmark_api::challenges::Mode;
@@ -38,7 +38,7 @@ pub(crate) fn campaign(
         CampaignAction::Plan(args) => plan::plan(global, args, out),
         CampaignAction::Create(args) => match &args.file {
             Some(path) => create::create(global, args, path, out),
-            None => improve::create(global, &args.improvement, args.allow_private_data, out),
+            None => improve::create(global, &args.improvement, args, out),
         },
         CampaignAction::List => show::list(global, out),
         CampaignAction::Show(args) => show::show(global, args, out),

@@ -2,6 +2,7 @@
 
 use fieldmark_api::boards::Estimate;
 use fieldmark_api::campaigns::{CampaignDetail, Origin, Verdict, WORSE_LABEL, worse_warning};
+use fieldmark_api::marketplace::FieldResult;
 use fieldmark_api::marketplace::ModelOverview;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow};
 use fieldmark_protocol::card::Card;
@@ -39,9 +40,10 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
             fields.extend(release);
         }
         fields.insert("fits".to_owned(), json!(fits));
+        fields.insert("notices".to_owned(), json!(model.notices()));
     }
     out.result(&sent, || {
-        let mut parts = Vec::from_iter(overview::verdict(&model));
+        let mut parts = Vec::from_iter(head_text(&model));
         parts.extend(overview::waiting(&client, &model));
         parts.push(show_text(&model, fits.as_ref(), args.verbose));
         for open in &model.open_campaigns {
@@ -53,9 +55,20 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
             );
         }
         parts.join("\n\n")
-    })?;
-    warn_if_worse(&model.release.row, out);
-    Ok(())
+    })
+}
+
+/// The notices about a release, and the verdict of its campaign.
+pub(super) fn head_text(model: &ModelOverview) -> Option<String> {
+    let alerts = text::alerts(&model.notices());
+    let parts = [
+        (!alerts.is_empty()).then(|| text::paragraph(&alerts)),
+        overview::verdict(model),
+    ];
+    parts
+        .into_iter()
+        .flatten()
+        .reduce(|text, next| text + "\n\n" + &next)
 }
 
 /// Warns about a campaign's result that is significantly worse than its parent.
@@ -127,7 +140,7 @@ fn tensors(all: &[TensorRow]) -> String {
 
 /// Whether the text leads with a campaign's verdict, and leaves out what that says.
 fn is_brief_verdict(model: &ModelOverview, is_verbose: bool) -> bool {
-    !is_verbose && model.results.iter().any(overview::is_verdict)
+    !is_verbose && model.results.iter().any(FieldResult::is_verdict)
 }
 
 fn facts(model: &ModelOverview, fits: Option<&Fits>, is_verbose: bool) -> String {

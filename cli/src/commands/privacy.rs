@@ -231,7 +231,7 @@ fn words(meaning: AttackBounds, epsilon: f64, delta: Delta, bound: Option<Bound>
     let mut lines = vec![format!("ε = {}, δ = {:e}", rounded_up(epsilon), delta.value())];
     if let Some(bound) = bound {
         lines.push(format!(
-            "This ε is an upper bound, computed with {}.",
+            "This ε is an upper bound (method: {}).",
             bound.method
         ));
     }

@@ -2,6 +2,7 @@
 
 mod classes;
 mod importing;
+mod summary;
 mod versions;
 
 use std::path::PathBuf;
@@ -75,12 +76,16 @@ fn prepare(
     args: &args::Publish,
     out: &Output,
 ) -> anyhow::Result<(Client, Publish, Vec<String>)> {
+    let line = args.summary.as_deref().map(summary::checked).transpose()?;
     let resolve = |mirror: &String| self::mirror(global, mirror, out);
     let mirrors: Vec<PublicKey> = args.mirrors.iter().map(resolve).collect::<Result<_, _>>()?;
     let client = Client::connect(global)?;
     let located = importing::package(global, args, out)?;
     let folder = super::absolute(&located.folder)?;
     classes::name(&folder, &args.labels, out)?;
+    if let Some(line) = &line {
+        summary::write(&folder, line)?;
+    }
     if args.next_version || args.dir.exists() && located.folder != args.dir {
         versions::assign(&client, &folder, out)?;
     }

@@ -10,13 +10,15 @@ use fieldmark_api::traffic::{TrafficReport, TrafficStorage};
 use fieldmark_node::http::export;
 use fieldmark_node_core::subscriptions::message;
 use fieldmark_node_core::views::news::{News, warning_text};
-use fieldmark_pages::{self as pages, Identities, Site};
+use fieldmark_pages::{self as pages, Site};
 use fieldmark_results::{BoardWarning, Conclusion, Evaluated, LocalScores, Warning};
 use fieldmark_tables::{ParquetReader, Table};
 use serde_json::{Value, json};
 
 use super::{evaluate, feedback, leaderboard, models, search, subscriptions};
 use crate::output::Output;
+
+mod notices;
 
 #[expect(
     dead_code,
@@ -181,8 +183,15 @@ fn omit(board: &mut Board, change: fn(&mut Omissions)) {
     board.omissions = Some(omissions);
 }
 
-/// Compares letters and digits only, because outputs wrap and escape text in their own ways.
 fn assert_shown(warnings: &[Warning], outputs: &Outputs) {
+    assert_texts_shown(
+        &Vec::from_iter(warnings.iter().map(|warning| warning.message.clone())),
+        outputs,
+    );
+}
+
+/// Compares letters and digits only, because outputs wrap and escape text in their own ways.
+fn assert_texts_shown(messages: &[String], outputs: &Outputs) {
     let letters = |text: &str| {
         let entities = ["&quot;", "&amp;", "&lt;", "&gt;"];
         let mut text = entities
@@ -195,9 +204,11 @@ fn assert_shown(warnings: &[Warning], outputs: &Outputs) {
         // The head of a page repeats its warnings for link previews.
         let text = text.split_once("<main").map_or(text.as_str(), |(_, main)| main);
         let shown = letters(text);
-        for warning in warnings {
-            let is_shown = shown.contains(&letters(&warning.message));
-            assert!(is_shown, "{name} lacks {}: {text}", warning.code);
+        for message in messages {
+            assert!(
+                shown.contains(&letters(message)),
+                "{name} lacks '{message}': {text}"
+            );
         }
     }
 }
@@ -228,7 +239,14 @@ fn of_board(board: &Board) -> Outputs {
         ),
         (
             "campaign page",
-            pages::campaign(Site::NODE, &campaign, None, Some(board), Identities::NONE).into_string(),
+            pages::campaign(
+                Site::NODE,
+                &pages::CampaignPage {
+                    board: Some(board),
+                    ..pages::CampaignPage::of(&campaign)
+                },
+            )
+            .into_string(),
         ),
         ("Markdown", pages::markdown_table(board)),
         ("model index", pages::model_index(board, row, "", "").unwrap()),

@@ -548,17 +548,6 @@ pub struct CampaignStep {
 }
 
 impl CampaignStep {
-    /// Its refusal with its title, if it is refused.
-    #[must_use]
-    pub fn warning(&self) -> Option<String> {
-        let repeated = if self.repeated { " It was repeated." } else { "" };
-        let refusal = self.refusal.as_ref()?;
-        Some(format!(
-            "There is no result of {}. {refusal}{repeated}",
-            self.title()
-        ))
-    }
-
     /// `round 3` or `the comparison`.
     #[must_use]
     pub fn title(&self) -> String {

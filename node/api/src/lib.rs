@@ -31,6 +31,7 @@ pub mod marketplace;
 pub mod members;
 pub mod network;
 pub mod node;
+pub mod notices;
 pub mod per_person;
 pub mod persons;
 pub mod releases;

@@ -186,6 +186,14 @@ pub struct EarlierResult {
     pub result: FieldResult,
 }
 
+impl FieldResult {
+    /// Whether it is the held-out result of the campaign that trained the release, which [`ModelOverview::verdict`] states.
+    #[must_use]
+    pub fn is_verdict(&self) -> bool {
+        self.weaknesses.as_ref().is_some_and(|own| own.is_held_out)
+    }
+}
+
 impl ModelOverview {
     /// The verdict of the improvement campaign that trained the release. Once a later result of its publisher has findings, that says which remain.
     #[must_use]

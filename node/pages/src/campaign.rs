@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::budgets::format_epsilon;
-use fieldmark_api::campaigns::{HeldOutScores, JointTable, Outcome, StepKind, Verdict};
+use fieldmark_api::campaigns::{HeldOutScores, StepKind, Verdict};
 use fieldmark_api::per_person;
 use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use fieldmark_node_core::views::board::Board;
@@ -17,7 +17,7 @@ use crate::layout::{Document, PageHost, Region, Section};
 use crate::leaderboard::{self, Setting};
 use crate::phase;
 use crate::text;
-use crate::view::Site;
+use crate::view::{CampaignPage, Site};
 
 mod table;
 
@@ -37,7 +37,7 @@ pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Html {
                 clipped gradients. A committee adds noise, and every node computes the same weight update."
         }
         @if all.is_empty() {
-            p.empty { "No campaigns yet. Create one with " code { "fieldmark campaign create FILE.toml" } "." }
+            p.empty { "No campaigns yet. Create one with " code { "fieldmark campaign create --improve MODEL" } "." }
         }
         ul.entries { @for campaign in all { (entry(campaign)) } }
     };
@@ -102,19 +102,6 @@ fn badge(campaign: &CampaignSummary) -> Html {
     }
 }
 
-/// The warning at the top of a page about a result that is significantly worse than its parent.
-pub(crate) fn worse_banner(verdict: Option<&Verdict>) -> Html {
-    html! {
-        @if let Some(verdict) = verdict.filter(|verdict| verdict.outcome == Outcome::Worse) {
-            p.banner.bad.typed {
-                strong { "Significantly worse than its parent." } " On held-out records, the result's "
-                (verdict.ranking.as_ref().map_or("score", |metric| &metric.label)) " minus that of "
-                (release(Some(&verdict.parent))) " is " (difference(verdict)) " (95% confidence interval)."
-            }
-        }
-    }
-}
-
 /// The result of the held-out comparison, in one sentence.
 pub(crate) fn verdict(verdict: Option<&Verdict>) -> Html {
     html! {
@@ -148,15 +135,16 @@ fn release(named: Option<&NamedRelease>) -> Html {
     }
 }
 
-/// The page of one campaign; `board` compares its result with what it began from, once there is one.
+/// The page of one campaign.
 #[must_use]
-pub fn campaign(
-    site: Site,
-    campaign: &CampaignSummary,
-    joint: Option<&JointTable>,
-    board: Option<&Board>,
-    identities: &Identities,
-) -> Html {
+pub fn campaign(site: Site, page: &CampaignPage<'_>) -> Html {
+    let CampaignPage {
+        campaign,
+        table: joint,
+        board,
+        identities,
+        directions,
+    } = *page;
     let speeds = BTreeMap::new();
     let setting = Setting {
         host: PageHost::Site(site, Section::Campaigns),
@@ -164,6 +152,7 @@ pub fn campaign(
         speeds: &speeds,
         trend: None,
         identities,
+        directions: None,
     };
     let compared = board.map_or(&[][..], |board| board.class_shares.as_slice());
     let (shares, counted) = campaign.class_shares(joint, compared);
@@ -175,15 +164,16 @@ pub fn campaign(
             (purpose(campaign, "Improves ")) " · run by "
             (identities.byline(campaign.author, campaign.author_name.as_deref()))
         }
-        (worse_banner(campaign.verdict.as_ref()))
+        (crate::notices::alerts(&campaign.notices(), setting.host))
         (leaderboard::banners(campaign.doubts_beside_verdict(joint, compared)))
         (standing(campaign))
         (figures(campaign))
+        @if let Some(directions) = directions { (crate::joining::series(directions)) }
         (leaderboard::class_shares::section(shares, &counted))
         (table::sections(campaign, joint))
-        @if let Some(board) = board { (comparison(campaign, board, &setting)) }
-        @if let Some(verdict) = campaign.selection.as_ref().filter(|verdict| !verdict.metrics.is_empty()) { (selection(verdict)) }
-        (rounds(campaign, identities))
+        @if let Some(scores) = campaign.selection.as_ref().filter(|scores| !scores.metrics.is_empty()) { (selection(campaign, scores)) }
+        @else if let Some(board) = board { (comparison(campaign, board, &setting)) }
+        (rounds(campaign))
         (crate::contract::section(&campaign.name, campaign.contract.as_deref()))
         (privacy(campaign))
         (people(campaign, identities))
@@ -267,19 +257,26 @@ fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) 
     }
 }
 
-fn selection(verdict: &HeldOutScores) -> Html {
+fn selection(campaign: &CampaignSummary, scores: &HeldOutScores) -> Html {
     Region::new("selection", "Before and after").around(html! {
-        p.note { (verdict.caption()) }
+        p.note {
+            (scores.caption())
+            @if let Some(challenge) = campaign.comparison { " " a href={ "/challenges/" (challenge) } { "Full leaderboard" } }
+        }
         div.scroll role="region" aria-label="Held-out scores" tabindex="0" {
-            table.plain {
-                thead { tr { @for name in verdict.header() { th scope="col" { (name) } } } }
-                tbody { @for row in verdict.rows() { tr { @for cell in row { td { (cell) } } } } }
+            table.plain.stacked {
+                thead { tr { @for name in scores.header() { th scope="col" { (name) } } } }
+                tbody {
+                    @for row in scores.rows() {
+                        tr { @for (cell, name) in row.iter().zip(scores.header()) { td data-name=(name) { (cell) } } }
+                    }
+                }
             }
         }
     })
 }
 
-fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Html {
+fn rounds(campaign: &CampaignSummary) -> Html {
     let released: Vec<(&CampaignStep, f64, f64)> = campaign
         .steps
         .iter()
@@ -299,8 +296,6 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Html {
             }
             (drawing(&released, most.max(1e-9)))
         }
-        @for step in campaign.steps.iter().filter(|step| !step.withheld.is_empty()) { (withheld(step, identities)) }
-        @for warning in campaign.steps.iter().filter_map(CampaignStep::warning) { p.banner.bad { (warning) } }
         @if campaign.method().has_backbone() || campaign.is_statistics() { (table(campaign)) } @else if !campaign.steps.is_empty() {
             details {
                 summary { "All " (campaign.steps.len()) " steps" }
@@ -310,23 +305,9 @@ fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Html {
     })
 }
 
-fn withheld(step: &CampaignStep, identities: &Identities) -> Html {
-    html! {
-        p.banner {
-            "In " (step.title()) ", a share was withheld by "
-            @for (at, one) in step.withheld.iter().enumerate() {
-                @if at > 0 { ", " }
-                (identities.byline(one.identity, one.name.as_deref()))
-            }
-            @if step.repeated { "; it was repeated" }
-            "."
-        }
-    }
-}
-
 fn drawing(released: &[(&CampaignStep, f64, f64)], most: f64) -> Html {
     let last = released.len().saturating_sub(1).max(1) as f64;
-    let x = |at: usize| format!("{:.2}%", 6.0 + 90.0 * at as f64 / last);
+    let x = |at: usize| format!("{:.2}%", 14.0 + 83.0 * at as f64 / last);
     let y = |length: f64| format!("{:.1}", HEIGHT - MARGIN - length / most * (HEIGHT - 2.0 * MARGIN));
     html! {
         svg.trend-plot width="100%" height=(HEIGHT) role="img" aria-label="Mean gradient norm and noise norm per round" {
@@ -396,6 +377,11 @@ fn privacy(campaign: &CampaignSummary) -> Html {
                 @if !campaign.is_statistics() {
                     ". The " (campaign.held_out_step()) ", on held-out records, costs ε = " (campaign.epsilon_comparison) ", for a total of "
                     (format_epsilon(campaign.epsilon_total))
+                    @if campaign.epsilon_total < campaign.epsilon + campaign.epsilon_comparison {
+                        @if campaign.epsilon_total <= campaign.epsilon.max(campaign.epsilon_comparison) + 0.005 {
+                            ". The two costs do not add up, because a record either trains or is held out"
+                        } @else { ". The total is below their sum, because costs add up in ρ, not in ε" }
+                    }
                 }
                 ". This also holds against the campaign's operator, provided that one \
                 aggregator is honest. It protects " (if campaign.per_person { "persons" } else { "records" })

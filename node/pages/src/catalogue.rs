@@ -21,20 +21,22 @@ const TAGS_MAX: usize = 6;
 /// The length at which a release's summary was cut from its card.
 const SUMMARY_CHARS_MAX: usize = 240;
 
-/// One page of search results.
+/// One page of search results. Without a search, it is the front page.
 #[must_use]
 pub fn catalogue(site: Site, page: &CataloguePage) -> Html {
     let body = html! {
-        h1 { "Models" }
-        p.scenario { "Find the model that does best in the field, and run it on your own machine." }
+        @if let Some(front) = &page.front {
+            (crate::joining::introduction(front))
+            h2.catalogue #models { "Models" }
+        } @else { h1 { "Models" } }
         (form::form(&page.search))
-        p.note { "To rank the models that fit your own data, run " code { "fieldmark search --dataset FILE" } ". The data stays on your machine." }
         @match &page.results {
             Ok(found) => (results(&page.search, &found.for_display())),
             Err(message) => p.banner.bad.typed role="alert" { strong { "Invalid search: " } (message) },
         }
     };
-    Document::fixed("Models", PageHost::Site(site, Section::Models), body)
+    let title = page.front.as_ref().map_or("Models", |front| &front.network.name);
+    Document::fixed(title, PageHost::Site(site, Section::Models), body)
 }
 
 fn results(search: &Search, found: &Releases) -> Html {
@@ -206,7 +208,7 @@ fn empty(search: &Search, found: &Releases) -> Html {
                     a href=(at_offset(search, 0)) { "Go to the first page" } "."
                 }
             } @else if conditions.is_empty() {
-                p { "Nothing published yet. Publish with " code { "fieldmark publish DIR" } "." }
+                p { "Nothing published yet." }
             } @else {
                 p { strong { "No release matches." } " Search again without:" }
                 ul.tags { @for (label, without) in &conditions { li { a href=(without) { bdi { (label) } } } } }

@@ -38,6 +38,7 @@ pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Html {
         speeds: page.speeds,
         trend: page.trend,
         identities: page.identities,
+        directions: page.directions,
     };
     let body = html! {
         (head(page.board, phase::stage(page.stage, &page.board.phase)))
@@ -80,6 +81,7 @@ pub(crate) fn standalone_body(
         speeds,
         trend: None,
         identities: Identities::NONE,
+        directions: None,
     };
     html! {
         (head(board, phase::badge(&board.phase)))

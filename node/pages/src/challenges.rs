@@ -25,7 +25,7 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Html {
                 slices, committee and privacy parameters are fixed before the first report."
         }
         @if page.challenges.is_empty() {
-            p.empty { "No challenges yet. Create one with " code { "fieldmark challenge create SPEC.toml" } "." }
+            p.empty { "No challenges yet. " (crate::joining::new_challenge()) }
         }
         ul.entries { @for challenge in &page.challenges { (entry(challenge, &page.identities)) } }
         @if page.vetted_only && !site.is_static { (crate::evidence::include_unvetted("/challenges")) }

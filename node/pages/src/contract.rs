@@ -28,7 +28,10 @@ pub(crate) fn section(name: &str, contract: Option<&DataContract>) -> Html {
 pub(crate) fn inputs(release: &ReleaseDetail) -> Html {
     let row = |column: ColumnSpec| match column.categories.as_slice() {
         [] => vec![column.name, column.r#type],
-        categories => vec![column.name, format!("one of {}", categories.join(", "))],
+        categories => vec![
+            column.name,
+            format!("a category; it knows {}", categories.join(", ")),
+        ],
     };
     let rows = Vec::from_iter(input_columns(release).into_iter().map(row));
     html! {
@@ -36,6 +39,34 @@ pub(crate) fn inputs(release: &ReleaseDetail) -> Html {
             section aria-labelledby="inputs" {
                 h2 #inputs { "Inputs" }
                 (table("Input columns", &["Column", "Values"], &rows))
+                @if input_columns(release).iter().any(|column| !column.categories.is_empty()) {
+                    p.note {
+                        "The model treats all other values of a category alike, unless its encoder refuses them, and predictions warn of them."
+                        @if release.campaign.as_ref().is_some_and(|origin| origin.selection.is_some()) {
+                            " Its campaign has learnt one effect for them, if the companies had any."
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Names the known values of each column whose other values these sentences speak of.
+pub(crate) fn other_values(release: &ReleaseDetail, sentences: &[String]) -> Html {
+    const NAMED_MAX: usize = 8;
+    let mut columns = input_columns(release);
+    columns.retain(|column| {
+        let phrase = format!("another value of '{}'", column.name);
+        !column.categories.is_empty() && sentences.iter().any(|sentence| sentence.contains(&phrase))
+    });
+    html! {
+        @for ColumnSpec { name, categories, .. } in &columns {
+            p.note.typed {
+                "Another value of '" bdi { (name) } "' is any but "
+                @if categories.len() > NAMED_MAX { "the " a href="#inputs" { (categories.len()) " that the model knows" } }
+                @else { bdi { (categories.join(", ")) } ", which the model knows" }
+                "."
             }
         }
     }

@@ -10,6 +10,7 @@ use crate::forest::{MIDDLE, drawing, ruler};
 use crate::layout::Region;
 use crate::leaderboard::Scale;
 
+mod changes;
 mod outputs;
 
 /// Most findings of one model that a local report also puts into sentences.
@@ -45,8 +46,10 @@ pub(crate) fn of_model(overview: &ModelOverview) -> Html {
         return html! {};
     };
     let (row, board) = (&overview.release.row, &result.evidence.leaderboard);
+    let name = format!("{}@{}", row.name, row.version);
     Region::new("findings", "Findings").around(html! {
-        (list(weaknesses, &format!("{}@{}", row.name, row.version), board))
+        (list(weaknesses, &name, board))
+        (crate::contract::other_values(&overview.release, &weaknesses.sentences(&name, false, usize::MAX)))
         p.meta { "From " a href={ "/challenges/" (board.id) } { (board.name) } }
         (evidence::about(board))
         @if let Some(origin) = &result.evidence.origin { p.meta { (origin) } }
@@ -59,10 +62,15 @@ pub(crate) fn campaigns(overview: &ModelOverview) -> Html {
     html! {
         @if let Some((verdict, origin)) = overview.verdict().zip(overview.release.campaign.as_ref()) {
             @if let [first, others @ ..] = verdict.statements.as_slice() {
-                section.result aria-label="Verdict" { p.headline.typed { bdi { (first) } } (statements(others.to_vec())) }
+                section.result aria-label="Verdict" { p.headline.typed { bdi { (first) } } }
+                (crate::leaderboard::banners(verdict.warnings.clone()))
+                @if let Some(scores) = &origin.selection { (changes::of_selection(scores)) }
+                (statements(others.to_vec()))
             }
-            (crate::leaderboard::banners(verdict.warnings.clone()))
+            (crate::contract::other_values(&overview.release, &verdict.statements))
             p.meta { "On the held-out records of " (origin.contributors) " companies, with 95% confidence intervals." }
+        } @else if overview.release.verdict.is_some() {
+            section.result aria-label="Verdict" { (crate::campaign::verdict(overview.release.verdict.as_ref())) }
         }
         @for open in &overview.open_campaigns {
             (crate::layout::on_node(html! {
@@ -110,6 +118,7 @@ pub(crate) fn of_evaluation(models: &[&LocalScores], conclusion: &Conclusion) ->
 pub(crate) fn list(weaknesses: &Weaknesses, model: &str, board: &LeaderboardSummary) -> Html {
     html! {
         (statements(weaknesses.summary(model, &board.metric, board.in_production, Weaknesses::BRIEF_MAX)))
+        (changes::of_window(weaknesses))
         (chart(model, &weaknesses.findings, weaknesses.tested.as_ref()))
     }
 }

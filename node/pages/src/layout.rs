@@ -229,10 +229,11 @@ fn header(host: PageHost) -> Html {
                 } @else {
                     a.brand href="/" { (mark()) "Fieldmark" }
                     nav aria-label="Pages" {
-                        a href="/" aria-current=[current(Section::Models)] { "Models" }
+                        a href="/#models" aria-current=[current(Section::Models)] { "Models" }
                         a href="/tasks" aria-current=[current(Section::Tasks)] { "Tasks" }
                         a href="/challenges" aria-current=[current(Section::Challenges)] { "Challenges" }
                         a href="/campaigns" aria-current=[current(Section::Campaigns)] { "Campaigns" }
+                        a href="/#join" { "Join" }
                     }
                 }
             }

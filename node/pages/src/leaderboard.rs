@@ -7,6 +7,8 @@ use fieldmark_api::boards::{Disclosures, Party};
 use fieldmark_api::challenges::Speed;
 use fieldmark_api::challenges::SubmissionRow;
 use fieldmark_api::marketplace::trust_command;
+use fieldmark_api::notices::Notice;
+use fieldmark_node_core::series::directions::Directions;
 use fieldmark_node_core::views::board::{Board, Cell, Estimate, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Slice;
@@ -51,6 +53,7 @@ pub(crate) struct Setting<'a> {
     pub(crate) speeds: &'a BTreeMap<RecordId, Speed>,
     pub(crate) trend: Option<&'a Trend>,
     pub(crate) identities: &'a Identities,
+    pub(crate) directions: Option<&'a Directions>,
 }
 
 impl Setting<'_> {
@@ -101,20 +104,22 @@ pub(crate) fn sections(
     reports: u64,
 ) -> Html {
     let is_released = board.phase == "released";
+    let all_notices = board.all_notices(disclosures);
     html! {
-        (overview::alerts(board, disclosures, setting))
+        (crate::notices::alerts(&all_notices, setting.host))
         @if is_released {
             (crate::findings::headlines(&board.conclusion()))
             (field::section(board, setting)) (result::section(board)) (crate::findings::of_board(board)) (sites(board)) (differences::section(board, setting))
             (shares(board))
         } @else { (status(board, reports)) }
         (overview::facts(board, disclosures, setting))
+        @if let Some(directions) = setting.directions { (crate::joining::series(directions)) }
         @if !is_released { (entered(board, setting)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
         (crate::contract::section(&board.name, board.contract.as_deref()))
         section.folds aria-labelledby="details" {
             h2 #details { "Details" }
-            (notices(board))
+            (notices(board, &all_notices))
             @if is_released { (results_in_detail(board, setting)) }
             (disclosures::folds(disclosures, submissions, setting))
             (fold("Privacy and trust assumptions", privacy::section(board)))
@@ -164,7 +169,7 @@ pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Html {
             (metrics::curves(board))
             (strengths::section(board, setting))
             (moves::section(board))
-        } @else { (status(board, board.contributors)) (notices(board)) (entered(board, setting)) }
+        } @else { (status(board, board.contributors)) (notices(board, &board.all_notices(&Disclosures::default()))) (entered(board, setting)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
     }
 }
@@ -240,17 +245,12 @@ pub(crate) fn banners(warnings: impl IntoIterator<Item = impl ToString>) -> Html
 }
 
 /// Notices are expanded if they change how the scores are to be read.
-fn notices(board: &Board) -> Html {
+fn notices(board: &Board, all: &[Notice]) -> Html {
     let is_open = board.weights.is_some()
         || board.ranking.is_some()
         || board.committee.iter().any(|seat| seat.key_invalid);
     html! {
-        @if !board.notices.is_empty() {
-            details.fold open[is_open] {
-                summary { "Notices (" (board.notices.len()) ")" }
-                aside.notices aria-label="Notices" { ul { @for notice in &board.notices { li { (notice) } } } }
-            }
-        }
+        (crate::notices::notes(all, is_open))
         @if let Some(prompt) = &board.prompt {
             (fold("Prompt and scorer, the same for every company", html! { pre tabindex="0" { (prompt) } }))
         }

@@ -29,12 +29,14 @@ mod findings;
 mod forest;
 mod identity;
 mod issues;
+mod joining;
 mod label;
 mod layout;
 mod leaderboard;
 pub mod metrics;
 mod model;
 mod model_index;
+mod notices;
 mod phase;
 mod publisher;
 mod server;
@@ -72,6 +74,6 @@ pub use traffic::{
     SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings, traffic_metrics,
 };
 pub use view::{
-    Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, FeedPage, IssueList, ModelPage,
-    Site, StatusPage,
+    Author, CampaignPage, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, FeedPage,
+    FrontPage, IssueList, ModelPage, Site, StatusPage,
 };

@@ -12,7 +12,7 @@ use crate::catalogue::{
 };
 use crate::layout::{Document, PageHost, Region, Section, by_host, on_node};
 use crate::view::{ModelPage, Site};
-use crate::{campaign, evidence, identity, issues, text};
+use crate::{evidence, identity, issues, text};
 
 mod files;
 pub(crate) mod results;
@@ -36,11 +36,11 @@ pub fn model(site: Site, page: &ModelPage) -> Html {
     let overview = &page.overview;
     let row = &overview.release.row;
     let body = html! {
-        (head(overview))
+        (head(site, overview))
         nav.sections aria-label="Sections" { @for (id, title) in SECTIONS { a href={ "#" (id) } { (title) } } }
-        div.split { (facts(overview)) div { (crate::contract::inputs(&overview.release)) (download(overview)) } }
         (crate::findings::campaigns(overview))
         (crate::findings::of_model(overview))
+        div.split { (facts(overview)) div { (crate::contract::inputs(&overview.release)) (download(overview)) } }
         (results::section(overview))
         @if page.vetted_only && !site.is_static { (evidence::include_unvetted(&format!("/models/{}", row.id))) }
         (card(overview))
@@ -59,7 +59,7 @@ pub fn model(site: Site, page: &ModelPage) -> Html {
     .render_described(&fieldmark_card::plain_text(&row.summary))
 }
 
-fn head(overview: &ModelOverview) -> Html {
+fn head(site: Site, overview: &ModelOverview) -> Html {
     let (release, row) = (&overview.release, &overview.release.row);
     let latest = overview.versions.iter().find(|version| version.is_latest);
     let own = overview.versions.iter().find(|version| version.id == row.id);
@@ -70,18 +70,7 @@ fn head(overview: &ModelOverview) -> Html {
         (crate::contract::purpose(release))
         (summary(row))
         p.meta { "Published by " (identity::byline(&overview.publisher)) }
-        @if row.withdrawn {
-            p.banner.bad.typed {
-                strong { "Withdrawn by its vendor." } " Its results remain on existing leaderboards."
-                @if let Some(reason) = release.withdrawn_reason.as_ref().filter(|reason| !reason.is_empty()) {
-                    " Reason: " q { bdi { (reason) } }
-                }
-            }
-        }
-        (campaign::worse_banner(release.verdict.as_ref()))
-        @if release.author_equivocated {
-            p.banner.bad { strong { "The vendor signed conflicting records." } " Its key may be compromised." }
-        }
+        (crate::notices::alerts(&overview.notices(), PageHost::Site(site, Section::Models)))
         @if let Some(origin) = release.campaign.as_ref().filter(|_| row.tags.iter().any(|tag| tag == ADDITIVE_TAG)) {
             (on_node(html! {
                 p.meta { "Its campaign plots " a href={ "/campaigns/" (origin.campaign) "#effects" } { "each column's effect and distribution" } "." }
@@ -176,7 +165,7 @@ fn download(overview: &ModelOverview) -> Html {
         }
         @for step in overview.fetch.steps.iter().chain(&overview.fetch.usage) {
             h3.step { (step.title) }
-            pre.commands tabindex="0" { @for line in &step.lines { code { (line) } "\n" } }
+            (crate::joining::commands(&step.lines))
         }
     })
 }
@@ -195,7 +184,6 @@ fn versions(overview: &ModelOverview) -> Html {
                 (format!("{:.2}", origin.epsilon)) " per " (fieldmark_api::per_person::unit(origin.per_person)) "."
             }
         }
-        (campaign::verdict(release.verdict.as_ref()))
     })
 }
 

@@ -74,6 +74,7 @@ pub fn simulation(page: &SimulationPage<'_>) -> String {
 
 fn run(board: &Board, trend: &Trend) -> Html {
     let setting = Setting {
+        directions: None,
         host: PageHost::File,
         slices: &[],
         speeds: &BTreeMap::new(),

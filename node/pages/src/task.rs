@@ -60,7 +60,7 @@ pub fn task(site: Site, task: &TaskOverview) -> Html {
         section aria-labelledby="challenges" {
             h2 #challenges { "Open challenges" }
             @if task.open_challenges.is_empty() {
-                p.note { "No challenge is open. Create one with " code { "fieldmark challenge create SPEC.toml" } "." }
+                p.note { "No challenge is open. " (crate::joining::new_challenge()) }
             } @else { (evidence::open_challenges(&task.open_challenges)) }
             @if task.more { p.note { "Some are omitted here. See " a href="/challenges" { "all challenges" } "." } }
         }

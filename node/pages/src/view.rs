@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::Disclosures;
+use fieldmark_api::campaigns::{CampaignSummary, JointTable};
 use fieldmark_api::challenges::{ChallengeRow, Speed, SubmissionRow};
 use fieldmark_api::issues::{CollapsedRow, IssueRow};
 use fieldmark_api::marketplace::ModelOverview;
 use fieldmark_api::releases::{Releases, Search};
 use fieldmark_node_core::registry::lifecycle::Stage;
+use fieldmark_node_core::series::directions::{Directions, Network};
 use fieldmark_node_core::views::board::{Board, Trend};
 use fieldmark_node_core::views::news::News;
 use fieldmark_protocol::challenge::Slice;
+use fieldmark_protocol::invite::Named;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::identity::Identities;
@@ -52,6 +55,16 @@ pub struct CataloguePage {
     pub search: Search,
     /// The results, or why the search is invalid.
     pub results: Result<Releases, String>,
+    /// Present if nothing was searched for.
+    pub front: Option<FrontPage>,
+}
+
+/// What the front page says before the catalogue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FrontPage {
+    pub network: Network,
+    /// The owner of this node.
+    pub owner: Named,
 }
 
 impl CataloguePage {
@@ -142,6 +155,35 @@ pub struct ChallengePage<'a> {
     pub identities: &'a Identities,
     /// Reports received so far, where this node knows.
     pub reports: Option<u64>,
+    /// How to take part in its series.
+    pub directions: Option<&'a Directions>,
+}
+
+/// One campaign.
+#[derive(Debug, Clone, Copy)]
+pub struct CampaignPage<'a> {
+    pub campaign: &'a CampaignSummary,
+    /// The released statistics and effects, if it is on tables.
+    pub table: Option<&'a JointTable>,
+    /// The comparison of its result with its base model, once there is one.
+    pub board: Option<&'a Board>,
+    pub identities: &'a Identities,
+    /// How to join it.
+    pub directions: Option<&'a Directions>,
+}
+
+impl<'a> CampaignPage<'a> {
+    /// The page with nothing but the campaign's summary.
+    #[must_use]
+    pub const fn of(campaign: &'a CampaignSummary) -> Self {
+        Self {
+            campaign,
+            table: None,
+            board: None,
+            identities: Identities::NONE,
+            directions: None,
+        }
+    }
 }
 
 /// What a node tells the public about itself.

@@ -57,16 +57,16 @@ fn gallery() -> Vec<String> {
         pages::issue(SITE, &sample::issue(), &sample::identities()).into_string(),
         pages::challenges(SITE, &sample::challenges()).into_string(),
         pages::campaigns(SITE, &[sample::campaign(12)]).into_string(),
-        pages::campaign(SITE, &sample::campaign(12), None, None, Identities::NONE).into_string(),
+        pages::campaign(SITE, &pages::CampaignPage::of(&sample::campaign(12))).into_string(),
         pages::campaign(
             SITE,
-            &sample::campaign(30),
-            None,
-            Some(&sample::board()),
-            Identities::NONE,
+            &pages::CampaignPage {
+                board: Some(&sample::board()),
+                ..pages::CampaignPage::of(&sample::campaign(30))
+            },
         )
         .into_string(),
-        pages::campaign(SITE, &sample::head_campaign(true), None, None, Identities::NONE).into_string(),
+        pages::campaign(SITE, &pages::CampaignPage::of(&sample::head_campaign(true))).into_string(),
         pages::model(SITE, &sample::trained_model(-0.12)).into_string(),
         pages::tasks(SITE, &sample::tasks()).into_string(),
         pages::task(SITE, &sample::task()).into_string(),
@@ -189,13 +189,13 @@ fn a_hostile_campaign_is_escaped_everywhere() {
         )
         .for_each(|text| *text = HOSTILE.to_owned());
     campaign.stopped = Some(HOSTILE.to_owned());
-    assert_inert(&pages::campaign(SITE, &campaign, None, None, Identities::NONE).into_string());
+    assert_inert(&pages::campaign(SITE, &pages::CampaignPage::of(&campaign)).into_string());
     assert_inert(&pages::campaigns(SITE, &[campaign]).into_string());
 }
 
 #[test]
 fn a_campaign_tells_what_it_costs_and_what_one_company_can_do() {
-    let page = pages::campaign(SITE, &sample::campaign(12), None, None, Identities::NONE).into_string();
+    let page = pages::campaign(SITE, &pages::CampaignPage::of(&sample::campaign(12))).into_string();
     for told in [
         "12 of 30",
         "0.46 → 0.77",

@@ -1,26 +1,32 @@
 //! The public pages: ledger views turned into what `fieldmark-pages` renders. Read-only.
 
 pub(super) mod live;
+mod network;
+
+pub(super) use network::network;
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::http::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::boards::Weighting;
 use fieldmark_api::marketplace::{Listing, Publisher};
 use fieldmark_api::releases::Search;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::series::campaigns;
+use fieldmark_node_core::series::directions::Directions;
 use fieldmark_node_core::specs::challenges::submissions;
 use fieldmark_node_core::views::board::{self, Board};
 use fieldmark_node_core::views::listing::is_author_listed;
 use fieldmark_node_core::views::marketplace::Directory;
 use fieldmark_pages as pages;
 use fieldmark_pages::{
-    CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, Identities, ModelPage, Site, StatusPage,
+    CampaignPage, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, FrontPage, Identities,
+    ModelPage, Site, StatusPage,
 };
 use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::invite::Named;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_supervisor::IsolationLevel;
@@ -29,6 +35,7 @@ use super::api::boards::{self, Format};
 use super::api::challenges::{self, Found};
 use super::api::{issues as issue_views, marketplace, search, trends};
 use super::extract::{Json, Path, Query};
+use crate::home::now_ms;
 use crate::services::cards::Audience;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -121,6 +128,8 @@ pub(super) async fn nowhere(uri: Uri) -> PageFailure {
 /// `GET /`. An invalid search shows the form with the error.
 pub(super) async fn catalogue(
     handle: NodeHandle,
+    uri: Uri,
+    headers: HeaderMap,
     query: Result<axum::extract::Query<Search>, QueryRejection>,
 ) -> Page {
     let (search, results) = match query {
@@ -144,7 +153,24 @@ pub(super) async fn catalogue(
         Err(failure) if failure.status.is_client_error() => (StatusCode::BAD_REQUEST, Err(failure.message)),
         Err(failure) => return Err(failure.into()),
     };
-    let page = pages::catalogue(site(&handle), &CataloguePage { search, results });
+    let front = match uri.query() {
+        None | Some("") => Some(FrontPage {
+            network: network(&handle, &headers)?,
+            owner: Named {
+                identity: handle.home.identity.public(),
+                name: handle.home.config.name.clone(),
+            },
+        }),
+        Some(_) => None,
+    };
+    let page = pages::catalogue(
+        site(&handle),
+        &CataloguePage {
+            search,
+            results,
+            front,
+        },
+    );
     Ok((status, html(page)).into_response())
 }
 
@@ -153,8 +179,9 @@ pub(super) async fn model_of_author(
     node: NodeHandle,
     Path((author, name)): Path<(String, String)>,
     listing: Query<Listing>,
+    headers: HeaderMap,
 ) -> Page {
-    model(node, Path(format!("{author}/{name}")), listing).await
+    model(node, Path(format!("{author}/{name}")), listing, headers).await
 }
 
 /// `GET /models/{id}`
@@ -162,8 +189,9 @@ pub(super) async fn model(
     handle: NodeHandle,
     Path(id): Path<String>,
     Query(listing): Query<Listing>,
+    headers: HeaderMap,
 ) -> Page {
-    let page = model_page(&handle, id, listing).await?;
+    let page = model_page(&handle, id, listing, headers).await?;
     Ok(html(pages::model(site(&handle), &page)))
 }
 
@@ -171,8 +199,9 @@ pub(super) async fn model_page(
     handle: &NodeHandle,
     id: String,
     listing: Listing,
+    headers: HeaderMap,
 ) -> Result<ModelPage, Failure> {
-    let overview = marketplace::model_overview(handle, id, Audience::Public, listing).await?;
+    let overview = marketplace::model_overview(handle, id, Audience::Public, listing, headers).await?;
     let page = super::read_with(handle, move |node, store| {
         let view = super::api::models::known(store, &overview.release.row.id)?;
         let mut issues = issue_views::section(store, &view)?;
@@ -264,7 +293,7 @@ pub(super) async fn campaigns(handle: NodeHandle) -> Page {
 }
 
 /// `GET /campaigns/{id}`
-pub(super) async fn campaign(handle: NodeHandle, Path(id): Path<String>) -> Page {
+pub(super) async fn campaign(handle: NodeHandle, Path(id): Path<String>, headers: HeaderMap) -> Page {
     let trust = handle.trust()?;
     let page = super::read_with(&handle, move |node, store| {
         let view = super::api::campaigns::find(store, &id)?;
@@ -276,13 +305,15 @@ pub(super) async fn campaign(handle: NodeHandle, Path(id): Path<String>) -> Page
         let members = members.chain(&summary.eligible);
         let keys = members.map(|member| member.identity).chain([summary.author]);
         let identities = identities(node, store, keys.chain(board.iter().flat_map(named_on)))?;
-        Ok(pages::campaign(
-            site(node),
-            &summary,
-            table.as_ref(),
-            board.as_ref(),
-            &identities,
-        ))
+        let directions = Directions::of(store, &view.id, &network(node, &headers)?, now_ms())?;
+        let page = CampaignPage {
+            campaign: &summary,
+            table: table.as_ref(),
+            board: board.as_ref(),
+            identities: &identities,
+            directions: Some(&directions),
+        };
+        Ok(pages::campaign(site(node), &page))
     });
     Ok(html(page.await?))
 }
@@ -292,8 +323,11 @@ pub(super) async fn challenge(
     handle: NodeHandle,
     Path(id): Path<String>,
     Query(weighting): Query<Weighting>,
+    headers: HeaderMap,
 ) -> Page {
-    Ok(html(challenge_page(&handle, site(&handle), id, weighting).await?))
+    Ok(html(
+        challenge_page(&handle, site(&handle), id, weighting, headers).await?,
+    ))
 }
 
 pub(super) async fn challenge_page(
@@ -301,6 +335,7 @@ pub(super) async fn challenge_page(
     site: Site,
     id: String,
     weighting: Weighting,
+    headers: HeaderMap,
 ) -> Result<String, Failure> {
     let trust = handle.trust()?;
     super::read_with(handle, move |node, store| {
@@ -316,7 +351,9 @@ pub(super) async fn challenge_page(
             true => Vec::new(),
             false => submissions::list(store, &id)?.submissions,
         };
+        let directions = Directions::of(store, &id, &network(node, &headers)?, now_ms())?;
         let page = ChallengePage {
+            directions: Some(&directions),
             board: &board,
             stage: challenges::row(&found).stage,
             trend: Some(&trends::trend_of(node, store, &id, &trust)?),

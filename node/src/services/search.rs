@@ -109,7 +109,8 @@ impl NodeHandle {
     /// The same with one version of each model, unless results are grouped by leaderboard.
     pub(crate) fn search_models(&self, store: &dyn Read, search: &Search) -> Result<Releases, Failure> {
         let mut query = query(search)?;
-        query.latest_only = search.sort != Sort::Field;
+        // `name@version` asks for a version, which need not be the latest.
+        query.latest_only = search.sort != Sort::Field && !search.text.contains('@');
         self.run_query(store, search, &query)
     }
 

@@ -210,7 +210,7 @@ impl World {
     /// The sentences that accompany a leaderboard.
     fn notes(&self, store: &dyn Read, challenge: &RecordId) -> Vec<String> {
         let board = self.board(store, challenge);
-        board::disclosures(store, &board, &self.trust).unwrap().notes()
+        sentences(&board::disclosures(store, &board, &self.trust).unwrap())
     }
 
     /// A copy of a host's ledger without some records.
@@ -246,6 +246,10 @@ impl World {
 
 fn is_kind(record: &Record, kinds: &[Kind]) -> bool {
     kinds.contains(&record.header().kind)
+}
+
+fn sentences(disclosures: &fieldmark_api::boards::Disclosures) -> Vec<String> {
+    disclosures.notices().iter().map(ToString::to_string).collect()
 }
 
 fn mentions(sentences: &[String], words: &str) -> bool {

@@ -1,6 +1,7 @@
 //! The README's example, pasted into a shell in a clone of the repository.
 
 mod company;
+mod pages;
 
 use std::fs;
 use std::net::TcpListener;
@@ -16,7 +17,13 @@ const EXAMPLE_MAX: Duration = Duration::from_secs(840);
 /// Follows the output of the second `show`.
 const SHOW_END: &str = "END-OF-SHOW";
 
-/// The text model of the researcher's tutorial, which shares the example's network.
+/// The commands that must print at most 12 lines.
+const CREATES: [&str; 2] = [
+    "fieldmark feedback create churn",
+    "fieldmark campaign create --improve churn",
+];
+
+/// A text model on the example's network.
 const TEXT_MODEL: &str = "\
 fieldmark publish polarity.joblib --license apache-2.0
 fieldmark feedback create polarity --purpose 'Where does it fail?' --contact researcher@example.org
@@ -110,10 +117,18 @@ fn the_researcher_gets_a_finding_with_four_commands_and_then_a_better_version() 
         .replace("127.0.0.1:8080", &format!("127.0.0.1:{port}"))
         .replace("~/churn", &root.to_string_lossy())
         .replace("fieldmark publish", &keep)
+        .replace(
+            CREATES[0],
+            &format!("{} 2>&1 | sed 's/^/CREATED-0 /'", CREATES[0]),
+        )
+        .replace(
+            CREATES[1],
+            &format!("{} 2>&1 | sed 's/^/CREATED-1 /'", CREATES[1]),
+        )
         .replace("../stop", &format!("echo {SHOW_END}\n{TEXT_MODEL}../stop"));
     let path = std::env::var("PATH").unwrap_or_default();
     let mut bash = programs.leashed(Path::new("/bin/bash"));
-    bash.args(["-e", "-c", &script])
+    bash.args(["-e", "-o", "pipefail", "-c", &script])
         .current_dir(CLONE)
         .env("PATH", format!("{}:{path}", programs.path("").display()))
         .env("XDG_DATA_HOME", scratch.path())
@@ -122,6 +137,13 @@ fn the_researcher_gets_a_finding_with_four_commands_and_then_a_better_version() 
     let output = answer(&programs, bash, EXAMPLE_MAX)?.success()?;
 
     check_shown(&readme, &output.stdout)?;
+    for (mark, command) in ["CREATED-0", "CREATED-1"].into_iter().zip(CREATES) {
+        let lines = output.stdout.matches(mark).count();
+        ensure!(
+            (1..=12).contains(&lines),
+            "`{command}` printed {lines} lines: {output:?}"
+        );
+    }
     // Only `evaluate` states a finding's share of the records.
     for finding in ["polarity@1.0.0 fails on texts in German", "% of the records)"] {
         ensure!(output.stdout.contains(finding), "{output:?}");

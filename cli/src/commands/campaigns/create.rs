@@ -4,11 +4,13 @@ mod base;
 
 use std::path::{Component, Path, PathBuf};
 
+use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::campaigns::{CampaignDetail, CampaignPreview, CampaignSpec};
 use fieldmark_api::challenges::Mistake;
-use fieldmark_api::joins::sufficient_limit;
+use fieldmark_api::per_person;
 use fieldmark_node::training::plan::torchscript::check_trainable;
 use fieldmark_node_core::series::campaigns::comparison_metric;
+use fieldmark_node_core::series::directions::campaign_command;
 use fieldmark_node_core::specs::spec_file::Spec as _;
 use fieldmark_package::Package;
 use fieldmark_protocol::campaign::CampaignKind;
@@ -35,6 +37,7 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
         let request = args::Publish {
             dir: directory,
             license: None,
+            summary: None,
             labels: Vec::new(),
             no_onnx: false,
             python: None,
@@ -56,17 +59,36 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
     {
         out.warning(&text::plain(&warning));
     }
-    out.result(&created, || created_text(&created))?;
+    out.result(&created, || created_text(&created, args.verbose))?;
     note_small_batch(&created, out);
     out.note(&format!(
-        "Companies join with `fieldmark campaign join {} --dataset NAME --budget {:.1}`.",
-        reference(global, &created),
-        sufficient_limit(created.summary.epsilon_total)
+        "Companies join with `{}`.",
+        campaign_command(
+            &reference(global, &created),
+            "NAME",
+            created.summary.epsilon_total,
+            false
+        )
     ));
-    oversize::caveat(&created)
-        .iter()
-        .for_each(|caveat| out.note(caveat));
+    note_details(&created, args.verbose, out);
     Ok(())
+}
+
+/// What a large dataset costs, or else where the terms are.
+pub(super) fn note_details(created: &CampaignDetail, is_verbose: bool, out: &Output) {
+    let hint = || {
+        format!(
+            "All terms: --verbose, or `fieldmark campaign show {}`",
+            created.summary.id.short()
+        )
+    };
+    if let Some(note) = if is_verbose {
+        oversize::caveat(created)
+    } else {
+        Some(hint())
+    } {
+        out.note(&note);
+    }
 }
 
 pub(super) fn note_small_batch(created: &CampaignDetail, out: &Output) {
@@ -75,16 +97,23 @@ pub(super) fn note_small_batch(created: &CampaignDetail, out: &Output) {
     challenges::create::note_small_batch(campaign.min_batch, listed, out);
 }
 
-pub(super) fn created_text(created: &CampaignDetail) -> String {
+pub(super) fn created_text(created: &CampaignDetail, is_verbose: bool) -> String {
     let (expected, least) = (created.summary.participants_expected, created.summary.min_batch);
     let deadline = text::when(created.summary.gathers_until_ms);
     let otherwise = (least < expected).then(|| format!(", or with at least {least} companies {deadline}"));
+    let terms = match is_verbose {
+        true => format!("\n{}", show::summary(created)),
+        false => format!(
+            "Privacy cost: ε = {} in total, per {}.",
+            format_epsilon(created.summary.epsilon_total),
+            per_person::unit(created.summary.per_person)
+        ),
+    };
     format!(
-        "created campaign '{}'; the first round opens when {} companies have joined{}\n\n{}",
+        "created campaign '{}'; the first round opens when {} companies have joined{}\n{terms}",
         created.summary.name,
         expected.max(least),
         otherwise.unwrap_or_default(),
-        show::summary(created)
     )
 }
 

@@ -6,14 +6,13 @@ use anyhow::Context as _;
 use fieldmark_api::campaigns::{
     CampaignDetail, Campaigns, CreatedImprovement, HeldOutScores, ImproveModel, ImprovementForecast,
 };
-use fieldmark_api::joins::sufficient_limit;
-use fieldmark_node_core::series::join::resolve::MARGIN;
+use fieldmark_node_core::series::directions::campaign_command;
 use fieldmark_results::number::significant;
 use serde_json::json;
 
-use super::{create, oversize};
+use super::create;
 use crate::args::Global;
-use crate::args::campaigns::Improve;
+use crate::args::campaigns::{Create, Improve};
 use crate::client::Client;
 use crate::output::{Output, add_field};
 use crate::text;
@@ -22,7 +21,7 @@ use crate::text;
 pub(super) fn create(
     global: &Global,
     args: &Improve,
-    allow_private_data: bool,
+    create_args: &Create,
     out: &Output,
 ) -> anyhow::Result<()> {
     let absolute = |path: &PathBuf| {
@@ -43,7 +42,7 @@ pub(super) fn create(
         endorsed_by: args.endorsed_by.clone(),
         open: args.open,
         dry_run: args.dry_run,
-        allow_private_data,
+        allow_private_data: create_args.allow_private_data,
     };
     let client = Client::connect(global)?;
     let earlier = client.get::<Campaigns>("campaigns")?.into_read().campaigns;
@@ -68,7 +67,9 @@ pub(super) fn create(
         .for_each(|warning| out.warning(&text::plain(warning)));
     let Some(created) = campaign else {
         out.note("Nothing was signed; omit --dry-run to create the campaign.");
-        return out.result(&json!({ "forecast": forecast }), || forecast_text(&forecast));
+        return out.result(&json!({ "forecast": forecast }), || {
+            forecast_text(&forecast, true)
+        });
     };
     if let Some(warning) = create::uncovered(global, &created) {
         out.warning(&text::plain(&warning));
@@ -77,30 +78,25 @@ pub(super) fn create(
     let mut value = serde_json::to_value(&created)?;
     add_field(&mut value, "forecast", &forecast);
     add_field(&mut value, "join_command", &command);
+    let is_verbose = create_args.verbose;
+    let separator = if is_verbose { "\n\n" } else { "\n" };
     out.result(&value, || {
-        format!(
-            "{}\n\n{}",
-            create::created_text(&created),
-            forecast_text(&forecast)
-        )
+        create::created_text(&created, is_verbose) + separator + &forecast_text(&forecast, is_verbose)
     })?;
     create::note_small_batch(&created, out);
     out.note(&format!(
         "Companies join with `{command}`, where NAME is a registered dataset or its file."
     ));
-    oversize::caveat(&created)
-        .iter()
-        .for_each(|caveat| out.note(caveat));
+    create::note_details(&created, is_verbose, out);
     Ok(())
 }
 
 /// The command that joins an improvement campaign.
 pub(super) fn join_command(reference: &str, campaign: &CampaignDetail) -> String {
-    let limit = sufficient_limit(campaign.summary.epsilon_total * MARGIN);
-    format!("fieldmark campaign join {reference} --dataset NAME --budget {limit}")
+    campaign_command(reference, "NAME", campaign.summary.epsilon_total, true)
 }
 
-fn forecast_text(forecast: &ImprovementForecast) -> String {
+fn forecast_text(forecast: &ImprovementForecast, is_verbose: bool) -> String {
     let ImprovementForecast {
         model,
         version,
@@ -153,12 +149,13 @@ fn forecast_text(forecast: &ImprovementForecast) -> String {
     }
     lines.push(match (&forecast.series, forecast.findings.as_deref()) {
         (Some(series), Some([])) => format!("'{series}' found no weakness, so the gain may be too small for a new version."),
+        (Some(_), Some(_)) if !is_verbose => return text::paragraph(&lines),
         (Some(series), Some(_)) => format!("What to expect for the findings of '{series}':"),
         _ => "No feedback series has scored this version by condition, so it is unknown whether there is anything to correct.".to_owned(),
     });
     let findings = forecast.findings.iter().flatten();
     lines.extend(findings.map(|finding| format!("  {}: {}", finding.condition, finding.explanation)));
-    if !forecast.regression && !forecast.columns.is_empty() {
+    if is_verbose && !forecast.regression && !forecast.columns.is_empty() {
         lines.push("A model that is weighted towards a rare class keeps that weighting, and the false alarms that it causes.".to_owned());
     }
     text::paragraph(&lines)

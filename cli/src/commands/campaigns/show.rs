@@ -9,7 +9,7 @@ use std::time::Duration;
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::campaigns::{
     CampaignDetail, CampaignStep, CampaignSummary, Campaigns, NamedRelease, OwnPart, ScheduledRound,
-    StepKind, Verdict, WORSE_LABEL, worse_warning,
+    StepKind, Verdict, WORSE_LABEL,
 };
 use fieldmark_api::clauses::{eligible, names};
 use fieldmark_api::per_person;
@@ -122,6 +122,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         out.note(&format!("wrote the HTML report to {}{private}", path.display()));
     }
     let mut value = serde_json::to_value(&found)?;
+    add_field(&mut value, "notices", campaign.notices());
     if let Some(local) = &local {
         add_field(&mut value, "local", local);
     }
@@ -156,9 +157,6 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
 fn warn(found: &CampaignDetail, out: &Output) {
     if let Some(warning) = found.own.as_ref().and_then(|own| own.device_warning.as_ref()) {
         out.warning(&text::plain(warning));
-    }
-    if let Some(difference) = found.summary.worse_than_parent() {
-        out.warning(&worse_warning("the result", difference));
     }
 }
 
@@ -247,7 +245,7 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
     })
 }
 
-fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
+pub(in crate::commands) fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     let campaign = &found.summary;
     let started = campaign.steps.iter().map(|step| row(found, step));
     let upcoming = campaign.upcoming().map(|round| upcoming_row(campaign, round));
@@ -266,7 +264,9 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
         "noise norm",
         "bound",
     ];
-    let mut parts = vec![summary(found)];
+    let alerts = text::alerts(&campaign.notices());
+    let mut parts = Vec::from_iter((!alerts.is_empty()).then(|| text::paragraph(&alerts)));
+    parts.push(summary(found));
     header.extend(is_verbose.then_some("your charge"));
     if is_verbose && !campaign.is_statistics() {
         let [rounds, released, comparison] = [
@@ -298,9 +298,6 @@ fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     }
     parts.extend(waiting(found));
     parts.extend(found.progress.as_ref().map(progress_text));
-    parts.extend(campaign.steps.iter().filter_map(withheld));
-    let refusals = campaign.steps.iter().filter_map(CampaignStep::warning);
-    parts.extend(refusals.map(|warning| format!("Warning: {}", text::plain(&warning))));
     parts.join("\n\n")
 }
 
@@ -396,15 +393,6 @@ fn upcoming_row(campaign: &CampaignSummary, round: &ScheduledRound) -> Vec<Strin
         norm(Some(round.bound)),
         String::new(),
     ]
-}
-
-/// Names the aggregators that withheld their share of a step.
-fn withheld(step: &CampaignStep) -> Option<String> {
-    let repeated = if step.repeated { "; it was repeated" } else { "" };
-    (!step.withheld.is_empty()).then(|| {
-        let (title, names) = (step.title(), text::plain(&names(&step.withheld)));
-        format!("In {title}, a share was withheld by {names}{repeated}.")
-    })
 }
 
 /// A campaign's settings and state, without its steps.

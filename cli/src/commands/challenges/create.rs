@@ -183,7 +183,7 @@ pub(super) fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Resu
     let client = spec.feedback.as_ref().and_then(|_| Client::connect(global).ok());
     let run_time = client.and_then(|client| run_time::of_series(&client, spec, out));
     let created = file.sign::<CreatedChallenge>(global, "challenges")?;
-    announce(spec, &created, run_time.as_ref(), out)
+    announce(spec, &created, run_time.as_ref(), true, out)
 }
 
 /// Prints a new challenge; of a series, also what to expect and how to join.
@@ -191,6 +191,7 @@ pub(in crate::commands) fn announce(
     spec: &ChallengeSpec,
     created: &Answer<CreatedChallenge>,
     run_time: Option<&RunTime>,
+    is_verbose: bool,
     out: &Output,
 ) -> anyhow::Result<()> {
     let mut value = serde_json::to_value(created)?;
@@ -204,10 +205,21 @@ pub(in crate::commands) fn announce(
             ),
             false => join.clone(),
         };
-        outlook = format!(
-            "\n\n{}\n\nCompanies join with:\n  {command}",
-            series::outlook(forecast, run_time)
-        );
+        outlook = match is_verbose {
+            true => format!(
+                "\n\n{}\n\nCompanies join with:\n  {command}",
+                series::outlook(forecast, run_time)
+            ),
+            false => format!(
+                "\n{}{}\nCompanies join with:\n  {command}\nConditions, precision and run time: --verbose, or `fieldmark feedback plan`",
+                series::brief_outlook(forecast),
+                text::optional(
+                    run_time
+                        .filter(|time| !time.fits)
+                        .map(|time| format!("\n{}", run_time::text(time)))
+                )
+            ),
+        };
         add_field(&mut value, "name", &spec.name);
         add_field(&mut value, "run_time", run_time);
         add_field(&mut value, "join", join);
@@ -222,7 +234,7 @@ pub(in crate::commands) fn announce(
             assumed.unwrap_or_default()
         );
     }
-    if let Some(conditions) = &created.conditions {
+    if let Some(conditions) = created.conditions.as_ref().filter(|_| is_verbose) {
         outlook.insert_str(0, &format!("\n\n{}", text::plain(conditions)));
     }
     let kind = if spec.feedback.is_some() {
@@ -230,17 +242,21 @@ pub(in crate::commands) fn announce(
     } else {
         "challenge"
     };
+    if is_verbose {
+        outlook.insert_str(
+            0,
+            &format!("\n{kind:<10} {}\ntask       {}", created.challenge, created.task),
+        );
+    }
     out.result(&value, || {
         format!(
-            "{kind} '{}' is {} for {}\n{kind:<10} {}\ntask       {}{outlook}",
+            "{kind} '{}' is {} for {}{outlook}",
             spec.name,
             match spec.opens_in_seconds {
                 0 => "open".to_owned(),
                 wait => format!("registered, opens in {} and is open", text::duration(wait)),
             },
             text::duration(spec.window_seconds),
-            created.challenge,
-            created.task
         )
     })?;
     super::tell(&created.notes, out);

@@ -6,10 +6,8 @@ use fieldmark_api::per_person;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_fl::registry::Definition;
 use fieldmark_node::home::Home;
-use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
-use fieldmark_node_core::series::feedback::{
-    IMPROVEMENT_EPSILON, VERSION_WINDOWS_DEFAULT, loop_budget, offers, records_allowed,
-};
+use fieldmark_node_core::series::directions;
+use fieldmark_node_core::series::feedback::{IMPROVEMENT_EPSILON, offers, records_allowed};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_prediction::Signature;
@@ -35,19 +33,11 @@ pub(super) fn epsilon(forecast: &Forecast) -> f64 {
 
 /// The command that joins a series, with the options that it needs.
 pub(in crate::commands) fn join_command(name: &str, forecast: &Forecast, needs_trust: bool) -> String {
-    // The noise is calibrated to at most the series' ε, also for new releases, so a budget of that ε is enough.
-    let needed = (forecast.epsilon * 100.0 - 1e-9).ceil() / 100.0;
-    let budget = (needed > EPSILON_DEFAULT).then(|| format!(" --budget {needed}"));
-    let delta = (forecast.delta > DELTA_DEFAULT).then(|| format!(" --delta {:e}", forecast.delta));
     let mode = if needs_trust { " --trust-models" } else { "" };
-    format!(
-        "fieldmark feedback join {name}{}{}{mode}",
-        budget.unwrap_or_default(),
-        delta.unwrap_or_default()
-    )
+    directions::feedback_command(name, forecast.epsilon, forecast.delta) + mode
 }
 
-/// The command that joins a series with a file. A file's budget is fixed by that command, so it includes improving the model.
+/// The command that joins a series with a file, and why its budget exceeds the series' cost.
 pub(in crate::commands) fn dataset_command(
     spec: &ChallengeSpec,
     forecast: &Forecast,
@@ -57,20 +47,32 @@ pub(in crate::commands) fn dataset_command(
         .feedback
         .as_ref()
         .is_some_and(|series| series.follow_releases);
-    let needed =
-        loop_budget(forecast.epsilon, forecast.delta, VERSION_WINDOWS_DEFAULT).filter(|_| has_versions);
-    let whole = Forecast {
-        epsilon: needed.unwrap_or(forecast.epsilon),
-        ..forecast.clone()
-    };
-    let reason = needed.map(|_| match not_improvable {
+    let reason = has_versions.then(|| match not_improvable {
         Some(reason) => format!("\nThat budget also pays for scoring new versions. {}.", text::plain(reason)),
         None => format!("\nThat budget also pays for a campaign at ε = {IMPROVEMENT_EPSILON}, if the company joins one, and for scoring the new version."),
     });
+    directions::dataset_command(&spec.name, forecast.epsilon, forecast.delta, has_versions)
+        + &text::optional(reason)
+}
+
+/// The cost of a series and what a result needs, in two lines.
+pub(in crate::commands) fn brief_outlook(forecast: &Forecast) -> String {
+    let unit = if forecast.per_person.is_some() {
+        "person and window"
+    } else {
+        "record"
+    };
+    let interval = match forecast.half_width {
+        Some(half_width) if forecast.assumptions.is_some() => margin(half_width),
+        Some(half_width) => format!("± {:.1} points", half_width * 100.0),
+        None => "none, a window would show \"too few records\"".to_owned(),
+    };
     format!(
-        "{} --dataset FILE{}",
-        join_command(&spec.name, &whole, false),
-        text::optional(reason)
+        "Privacy cost: ε = {} per {unit}.\nExpected interval with {} reports of {} {} each: {interval}.",
+        epsilon(forecast),
+        forecast.reports,
+        forecast.records,
+        forecast.requests()
     )
 }
 
@@ -346,7 +348,13 @@ fn sign(global: &Global, args: &RequestSeries, mut series: Series, out: &Output)
         ));
     }
     create::note_small_batch(series.spec.min_batch, super::spec::listed_count(args), out);
-    create::announce(&series.spec, &created, series.run_time.as_ref(), out)
+    create::announce(
+        &series.spec,
+        &created,
+        series.run_time.as_ref(),
+        args.verbose,
+        out,
+    )
 }
 
 /// A series that is not signed yet.

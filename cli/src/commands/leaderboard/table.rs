@@ -6,6 +6,7 @@ use fieldmark_api::boards::{
     Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, PairDifference,
     Weaknesses, Without,
 };
+use fieldmark_api::notices::{Level, Notice};
 use fieldmark_pages::ranks;
 
 use super::class_shares::shares_text;
@@ -185,7 +186,8 @@ pub(in crate::commands) fn board_text(
     let board = &found.board;
     let conclusion = board.conclusion();
     let colon = if board.scenario.is_empty() { "" } else { ": " };
-    let mut lead = text::warnings(&conclusion.warnings);
+    let notices = board.all_notices(disclosures);
+    let mut lead = [text::warnings(&conclusion.warnings), text::alerts(&notices)].concat();
     lead.extend(conclusion.headlines);
     match board.selection {
         Some(_) => lead.extend(conclusion.statements),
@@ -232,14 +234,13 @@ pub(in crate::commands) fn board_text(
     } else {
         brief_facts(board)
     }];
-    let notes = disclosures.notes();
-    let notices = board
-        .caveats
-        .iter()
-        .filter(|_| is_verbose)
-        .chain(&board.notices)
-        .chain(&notes);
-    lines.extend(notices.map(|notice| format!("* {}", text::plain(notice))));
+    let notes = notices.iter().filter(|notice| notice.level() == Level::Note);
+    let caveats = board.caveats.iter().filter(|_| is_verbose).cloned();
+    lines.extend(
+        caveats
+            .chain(notes.map(Notice::to_string))
+            .map(|note| format!("* {}", text::plain(&note))),
+    );
     lines.extend((!is_verbose).then(|| IN_GENERAL.to_owned()));
     parts.push(lines.join("\n"));
     parts.retain(|part| !part.is_empty());

@@ -58,7 +58,7 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         .leading_findings()
         .map(|(result, _)| result.evidence.leaderboard.id);
     let is_leading = |one: &FieldResult| leading == Some(one.evidence.leaderboard.id);
-    let mut results = Vec::from_iter(model.results.iter().filter(|one| is_verbose || !is_verdict(one)));
+    let mut results = Vec::from_iter(model.results.iter().filter(|one| is_verbose || !one.is_verdict()));
     let count = results.len();
     results.sort_by_key(|one| !is_leading(one));
     let name = format!("{}@{}", model.release.row.name, model.release.row.version);
@@ -68,12 +68,12 @@ pub(super) fn results(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         let findings = one
             .weaknesses
             .as_ref()
-            .filter(|_| !is_verdict(one))
+            .filter(|_| !one.is_verdict())
             .map(|it| text::paragraph(&it.summary(&name, &board.metric, board.in_production, most)));
         let mut lines = Vec::from_iter(
             one.comparison
                 .iter()
-                .filter(|_| !is_verdict(one))
+                .filter(|_| !one.is_verdict())
                 .map(|line| text::plain(line)),
         );
         lines.extend(findings.clone().filter(|_| is_leading(one)));
@@ -154,7 +154,7 @@ fn earlier(model: &ModelOverview, is_verbose: bool) -> Vec<String> {
         lines.join("\n")
     };
     // A campaign's verdict has the parent's score and findings.
-    let brief = usize::from(!model.results.iter().any(is_verdict));
+    let brief = usize::from(!model.results.iter().any(FieldResult::is_verdict));
     let most = if is_verbose { usize::MAX } else { brief };
     model.earlier_results.iter().take(most).map(described).collect()
 }
@@ -179,11 +179,6 @@ pub(super) fn verdict(model: &ModelOverview) -> Option<String> {
     Some(text::paragraph(&Vec::from_iter(
         verdict.statements.iter().cloned().chain([source]).chain(warnings),
     )))
-}
-
-/// Whether a result is the one that [`verdict`] states.
-pub(super) fn is_verdict(result: &FieldResult) -> bool {
-    result.weaknesses.as_ref().is_some_and(|own| own.is_held_out)
 }
 
 /// Open challenges, versions and open issues.

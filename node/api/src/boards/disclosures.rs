@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Estimate, Fixed};
-use crate::campaigns::worse_warning;
 
 /// An identity with its published name, which nobody vouches for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -138,72 +137,4 @@ pub struct OtherChallenge {
     pub opens_at_ms: u64,
     /// Whether it is a window of the same series.
     pub in_series: bool,
-}
-
-/// Challenges that a sentence names.
-const NAMED_MAX: usize = 5;
-
-impl Disclosures {
-    /// What a reader needs to be told, as sentences.
-    #[must_use]
-    pub fn notes(&self) -> Vec<String> {
-        let warning = |worse: &WorseResult| worse_warning(&worse.name, worse.difference) + ".";
-        let mut notes: Vec<String> = self.worse_than_parent.iter().map(warning).collect();
-        if let Some(latest) = &self.latest {
-            notes.push(format!(
-                "This is not the latest result of its series; that is {}.",
-                latest.name
-            ));
-        } else if self.later_windows > 0 {
-            notes.push(format!(
-                "Later windows of this series: {}, none with a result.",
-                self.later_windows
-            ));
-        }
-        if let Some(seq) = self.operator_forked_at {
-            notes.push(format!(
-                "The operator's log forked at record {seq}, so later challenges may be hidden."
-            ));
-        }
-        let total = self.other_challenges_total;
-        if total > 0 {
-            let newest = self.other_challenges.iter().rev().take(NAMED_MAX);
-            let named: Vec<String> = newest
-                .map(|other| match other.phase.as_str() {
-                    // A window has this phase before it opens, too.
-                    "open" => format!("{} (pending)", other.name),
-                    phase => format!("{} ({phase})", other.name),
-                })
-                .collect();
-            let more = if total > NAMED_MAX { ", …" } else { "" };
-            notes.push(format!(
-                "The operator's other challenges and windows with these models: {total}, of which {} without a result: {}{more}.",
-                self.without_result,
-                named.join(", ")
-            ));
-        }
-        for author in self.authors.iter().filter(|author| author.overall > 1) {
-            let (party, here, overall) = (&author.party, author.here, author.overall);
-            notes.push(match overall > here {
-                true => format!(
-                    "{party} entered {overall} models or variants in these challenges, {here} of them here."
-                ),
-                false => format!("{party} entered {here} models or variants."),
-            });
-        }
-        // Anyone can cosign anything, so only those with a part in the challenge can raise a doubt.
-        for witness in self
-            .witnesses
-            .iter()
-            .filter(|witness| witness.role != Role::Unnamed)
-        {
-            let party = &witness.party;
-            if witness.disagrees {
-                notes.push(format!("{party} cosigned a different result for this window."));
-            } else if witness.cosigned && !witness.saw_same_log {
-                notes.push(format!("{party} saw records in the operator's log that are missing here, so challenges may be hidden."));
-            }
-        }
-        notes
-    }
 }

@@ -498,6 +498,21 @@ fn a_small_paired_gain_is_significant_but_no_fix() {
 }
 
 #[test]
+fn a_weakness_is_rarely_fixed_while_a_gap_remains_and_usually_once_it_is_gone() {
+    let mut positions = 0..;
+    let mut fixed_in_100 = |gap: f64| {
+        let mut errs =
+            |at: u64, gap: f64| uniform(positions.next().unwrap()) < 0.1 + gap * f64::from(at % 4 == 1);
+        let texts = (0..100).map(|_| judged(|at| [errs(at, 0.4), errs(at, gap)]));
+        texts
+            .filter(|text| text.contains("Fixed: rows with 'region' = 'south'"))
+            .count()
+    };
+    let [gone, small, large] = [0.0, 0.05, 0.1].map(&mut fixed_in_100);
+    assert!(gone >= 60 && small <= 5 && large == 0, "{gone}, {small}, {large}");
+}
+
+#[test]
 fn equally_good_versions_rarely_get_a_verdict_of_change() {
     let mut positions = 0..;
     let mut errs = |at: u64| uniform(positions.next().unwrap()) < if at % 4 == 1 { 0.25 } else { 0.2 };

@@ -103,19 +103,44 @@ fn campaigns() -> [(&'static str, String); 6] {
         ("campaigns.html", pages::campaigns(SITE, &all)),
         (
             "campaign.html",
-            pages::campaign(SITE, running, None, None, &identities),
+            pages::campaign(
+                SITE,
+                &pages::CampaignPage {
+                    identities: &identities,
+                    ..pages::CampaignPage::of(running)
+                },
+            ),
         ),
         (
             "campaign-over.html",
-            pages::campaign(SITE, over, None, Some(&board), &identities),
+            pages::campaign(
+                SITE,
+                &pages::CampaignPage {
+                    board: Some(&board),
+                    identities: &identities,
+                    ..pages::CampaignPage::of(over)
+                },
+            ),
         ),
         (
             "campaign-head.html",
-            pages::campaign(SITE, head, None, None, &identities),
+            pages::campaign(
+                SITE,
+                &pages::CampaignPage {
+                    identities: &identities,
+                    ..pages::CampaignPage::of(head)
+                },
+            ),
         ),
         (
             "campaign-worse.html",
-            pages::campaign(SITE, worse, None, None, &identities),
+            pages::campaign(
+                SITE,
+                &pages::CampaignPage {
+                    identities: &identities,
+                    ..pages::CampaignPage::of(worse)
+                },
+            ),
         ),
         (
             "model-worse.html",

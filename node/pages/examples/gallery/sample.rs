@@ -333,6 +333,7 @@ fn speeds() -> &'static BTreeMap<RecordId, Speed> {
 /// A page around a board.
 pub(crate) fn challenge_page(board: &Board) -> ChallengePage<'_> {
     ChallengePage {
+        directions: None,
         board,
         stage: stage_of(&board.phase),
         trend: None,

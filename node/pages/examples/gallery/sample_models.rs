@@ -128,6 +128,7 @@ fn rows() -> Vec<ReleaseRow> {
 
 pub(crate) fn catalogue() -> CataloguePage {
     CataloguePage {
+        front: None,
         search: Search {
             text: "digits".into(),
             ..Search::default()

@@ -1,41 +1,14 @@
-//! The facts below the scores of a leaderboard: on whose data it was measured, when and by whom, and how to check or join it.
+//! The facts below the scores of a leaderboard: on whose data it was measured, when and by whom, and how to check it.
 
-use fieldmark_api::boards::{Board, Disclosures, OtherChallenge};
+use fieldmark_api::boards::{Board, Disclosures};
 use maud::{Html, html};
 
 use super::Setting;
-use super::disclosures::challenge_link;
 use crate::layout::PageHost;
 use crate::text;
 
 /// Most eligible identities that are named among them.
 const NAMED_MAX: usize = 8;
-
-/// What happened after the release and concerns the result: later windows, invalid keys, forks, witnesses that disagree, and
-/// campaign results that are worse than their parents.
-pub(super) fn alerts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Html {
-    let doubts = Disclosures {
-        operator_forked_at: disclosures.operator_forked_at,
-        witnesses: disclosures.witnesses.clone(),
-        worse_than_parent: disclosures.worse_than_parent.clone(),
-        ..Disclosures::default()
-    };
-    html! {
-        @if let Some(latest) = &disclosures.latest {
-            p.banner {
-                "This is not the latest window of its series. The latest result is " (challenge_link(latest, setting))
-                ", opened " (text::day(latest.opens_at_ms)) "."
-            }
-        }
-        @for seat in board.committee.iter().filter(|seat| seat.key_invalid) {
-            p.banner {
-                "The key of the aggregator " bdi { (seat.label()) } " is no longer valid. See the notices under "
-                a href="#details" { "Details" } "."
-            }
-        }
-        @for note in doubts.notes() { p.banner.bad { (note) } }
-    }
-}
 
 pub(super) fn facts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Html {
     html! {
@@ -46,7 +19,6 @@ pub(super) fn facts(board: &Board, disclosures: &Disclosures, setting: &Setting<
                 div { dt { "Operator" } dd { (setting.party(operator)) } (other_challenges(disclosures)) }
             }
             @if board.phase == "released" { div { dt { "Verify" } (verify(board, disclosures, setting)) } }
-            div.wide { dt { "Join" } (join(board, series_name(board, disclosures, setting))) }
         }
     }
 }
@@ -129,48 +101,5 @@ fn verify(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Ht
         }
         dd { "A proof shows who signed the shares, and that the scores follow from them. It does not show that they are true." }
         @if confirmations > 0 { dd { "Cosignatures from outside the committee: " (confirmations) } }
-    }
-}
-
-/// The name of the series' first window, which `challenge join` resolves to whichever window is open.
-fn series_name<'a>(board: &'a Board, disclosures: &'a Disclosures, setting: &Setting<'a>) -> &'a str {
-    let first = setting.trend.and_then(|trend| trend.windows.first());
-    let is_earlier =
-        |other: &&OtherChallenge| other.in_series && other.opens_at_ms < board.publication.opens_at_ms;
-    match (first, disclosures.other_challenges.iter().find(is_earlier)) {
-        (Some(window), _) => &window.name,
-        (None, Some(other)) => &other.name,
-        (None, None) => &board.name,
-    }
-}
-
-fn join(board: &Board, series: &str) -> Html {
-    // A name alone could resolve to another operator's challenge.
-    let reference = match &board.publication.operator {
-        Some(operator) => format!("{}/{series}", operator.identity.fingerprint()),
-        None => board.challenge.short(),
-    };
-    html! {
-        dd {
-            "Ask the operator for an invite to the network, then take part in "
-            @if board.phase == "open" { "this series:" } @else { "a later window:" }
-        }
-        @if board.in_use.is_some() {
-            dd { code.typed { "fieldmark feedback join " (reference) } }
-            dd {
-                "That shows the terms and asks for your consent. Your node then reports on the requests that it serves or logs. To \
-                report on a file of labelled records instead, add " code.nobreak { "--dataset FILE" } ", if the series takes datasets."
-            }
-            dd {
-                strong { "Why take part? " }
-                "After you report, " code.typed { "fieldmark leaderboard " (reference) " --own" }
-                " shows your exact scores beside the network's: where the model is worse for you than for the \
-                others, and which weaknesses everybody has. Its author learns what to fix. Your records stay on your machine, and \
-                the comparison spends no further privacy budget."
-            }
-        } @else {
-            dd { "With a model: " code.typed { "fieldmark challenge submit " (reference) " MODEL" } }
-            dd { "With data: " code.typed { "fieldmark challenge join " (reference) " --dataset NAME" } }
-        }
     }
 }

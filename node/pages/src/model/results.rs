@@ -36,7 +36,10 @@ pub(super) fn section(overview: &ModelOverview) -> Html {
                 comparable only within a leaderboard."
             }
         }
-        @for result in &overview.results { (leaderboard(result, leading != Some(result.evidence.leaderboard.id))) }
+        @for result in &overview.results {
+            @let is_stated = result.is_verdict() && overview.verdict().is_some();
+            (leaderboard(result, !is_stated && leading != Some(result.evidence.leaderboard.id)))
+        }
         @for earlier in &overview.earlier_results {
             h3.step { "Earlier version " a href={ "/models/" (earlier.release) } { bdi { (earlier.name) } } }
             (leaderboard(&earlier.result, false))
@@ -69,7 +72,7 @@ pub(crate) fn leaderboard(result: &FieldResult, with_findings: bool) -> Html {
             @if !result.scenario.is_empty() { p.summary { (result.scenario) } }
             (evidence::about(board))
             @if let Some(origin) = &result.evidence.origin { p.meta { (origin) } }
-            (crate::findings::statements(result.comparison.clone()))
+            @if with_findings || !result.is_verdict() { (crate::findings::statements(result.comparison.clone())) }
             @if let Some(weaknesses) = result.weaknesses.as_ref().filter(|_| with_findings) {
                 (crate::findings::list(weaknesses, "This release", board))
             }

@@ -2,7 +2,7 @@
 
 use fieldmark_api::campaigns::CampaignSummary;
 use fieldmark_pages as pages;
-use fieldmark_pages::{Identities, Site};
+use fieldmark_pages::Site;
 
 use super::{HOSTILE, SITE, assert_inert, sample};
 
@@ -11,7 +11,7 @@ const BANNER: &str = "Significantly worse than its parent.";
 const DIFFERENCE: &str = "−0.120 [−0.150, −0.090]";
 
 fn page_of(campaign: &CampaignSummary) -> String {
-    pages::campaign(SITE, campaign, None, None, Identities::NONE).into_string()
+    pages::campaign(SITE, &pages::CampaignPage::of(campaign)).into_string()
 }
 
 #[test]

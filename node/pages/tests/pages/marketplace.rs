@@ -62,7 +62,15 @@ fn assert_in_order(text: &str, parts: &[&str]) {
 fn catalogue(search: Search, change: impl FnOnce(&mut Releases)) -> String {
     let mut results = sample::catalogue().results;
     change(results.as_mut().unwrap());
-    pages::catalogue(SITE, &CataloguePage { search, results }).into_string()
+    pages::catalogue(
+        SITE,
+        &CataloguePage {
+            search,
+            results,
+            front: None,
+        },
+    )
+    .into_string()
 }
 
 #[test]

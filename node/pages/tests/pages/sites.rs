@@ -45,7 +45,14 @@ fn doubts_accompany_a_score_that_is_quoted_elsewhere() {
 
     let mut campaign = sample::head_campaign(true);
     campaign.verdict.as_mut().unwrap().warnings = board.conclusion().warnings;
-    let page = pages::campaign(SITE, &campaign, None, Some(&board), Identities::NONE).into_string();
+    let page = pages::campaign(
+        SITE,
+        &pages::CampaignPage {
+            board: Some(&board),
+            ..pages::CampaignPage::of(&campaign)
+        },
+    )
+    .into_string();
     assert_eq!(page.matches("Unexpected labels").count(), 1);
     assert!(page.contains("Results by site") && page.contains("Class shares"));
 }

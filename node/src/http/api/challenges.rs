@@ -392,7 +392,8 @@ pub(crate) fn row(found: &Found) -> ChallengeRow {
         phase: phase_name(&found.batch.phase).to_owned(),
         window: task.window,
         previous: challenge.challenge.previous,
-        models: task.statistics.models().len(),
+        // A selection's task names only the parent of the candidate that it scores.
+        models: task.statistics.models().len() + usize::from(task.is_public_selection()),
         slices: task.statistics.slices.len(),
         reports: found.batch.transcript().map_or(0, |t| t.count),
         min_batch: task.min_batch,

@@ -178,14 +178,6 @@ pub(crate) fn line(handle: &NodeHandle) -> Option<String> {
     line(&with_defaults).or_else(|| line(&plain))
 }
 
-/// The URL from which this node has adopted the network's defaults, unless only this machine can reach it.
-pub(crate) fn network_url(handle: &NodeHandle) -> Option<String> {
-    let url = handle.home.defaults().ok()??.url?;
-    let base = url.strip_suffix(fieldmark_protocol::defaults::PATH)?;
-    base.starts_with("https://")
-        .then(|| fieldmark_results::shell_quoted(base))
-}
-
 fn to_network(handle: &NodeHandle, addresses: Vec<String>) -> Invite {
     Invite {
         network: handle.home.config.network.clone(),

@@ -47,7 +47,14 @@ pub(crate) async fn overview(
     Query(listing): Query<Listing>,
 ) -> JsonResult<ModelOverview> {
     Ok(Json(
-        model_overview(&handle, reference, Audience::Owner, listing).await?,
+        model_overview(
+            &handle,
+            reference,
+            Audience::Owner,
+            listing,
+            axum::http::HeaderMap::new(),
+        )
+        .await?,
     ))
 }
 

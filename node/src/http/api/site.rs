@@ -1,5 +1,6 @@
 //! Static sites: which files one has, and their content. `fieldmark site` fetches them, links them and writes them.
 
+use axum::http::HeaderMap;
 use std::collections::BTreeSet;
 
 use fieldmark_api::boards::Weighting;
@@ -235,12 +236,25 @@ pub(crate) async fn file(
     let text = match *segments.as_slice() {
         ["", "index", heads] => index(&handle, heads.to_owned()).await?,
         ["", "challenges", id] => {
-            pages::challenge_page(&handle, Site::STATIC, id.to_owned(), Weighting::default()).await?
+            pages::challenge_page(
+                &handle,
+                Site::STATIC,
+                id.to_owned(),
+                Weighting::default(),
+                HeaderMap::new(),
+            )
+            .await?
         }
         ["", "challenges", id, name] => return board_file(&handle, id, name, None).await,
         ["", "challenges", id, release, name] => return board_file(&handle, id, name, Some(release)).await,
         ["", "models", id] => {
-            let page = Box::pin(pages::model_page(&handle, id.to_owned(), Listing::default())).await?;
+            let page = Box::pin(pages::model_page(
+                &handle,
+                id.to_owned(),
+                Listing::default(),
+                HeaderMap::new(),
+            ))
+            .await?;
             fieldmark_pages::model(Site::STATIC, &page).into_string()
         }
         ["", "models", id, "feed.atom"] => {

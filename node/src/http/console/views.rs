@@ -166,6 +166,7 @@ pub(super) async fn results(visit: &Visit) -> Result<Page, Failure> {
                 release,
                 crate::services::cards::Audience::Public,
                 Listing::default(),
+                axum::http::HeaderMap::new(),
             )
             .await?,
         );

@@ -104,7 +104,7 @@ fn a_window_cannot_be_left_out_of_a_proof() {
     };
     let complete = verify(&series.proof(|record| Some(kept(record)), u64::MAX), 1).unwrap();
     assert_eq!(complete.unmet, Vec::<String>::new());
-    assert!(mentions(&complete.disclosures.notes(), "field-w1 (aborted)"));
+    assert!(mentions(&sentences(&complete.disclosures), "field-w1 (aborted)"));
 
     let (position, is_hidden) = (series.position(), |record: &Record| {
         series.hidden.contains(&record.id())
@@ -136,14 +136,17 @@ fn a_window_cannot_be_left_out_of_a_proof() {
     let contradicted = verify(&truncated(&[]), 1).unwrap();
     assert!(!contradicted.verified);
     assert!(mentions(
-        &contradicted.disclosures.notes(),
+        &sentences(&contradicted.disclosures),
         "challenges may be hidden"
     ));
 
     // Guard off: no cosignatures, and a reader who requires none. The window is hidden without a trace.
     let unwitnessed = truncated(&[Kind::Checkpoint]);
     let fooled = verify(&unwitnessed, 0).unwrap();
-    assert_eq!((fooled.verified, fooled.disclosures.notes()), (true, Vec::new()));
+    assert_eq!(
+        (fooled.verified, sentences(&fooled.disclosures)),
+        (true, Vec::new())
+    );
     assert!(!verify(&unwitnessed, 1).unwrap().verified);
     series.world.finish();
 }

@@ -5,6 +5,7 @@
 mod refit;
 
 use anyhow::{Context as _, Result};
+use fieldmark_fl::findings::Remainder;
 use fieldmark_fl::gradient::{Shape, norm_max};
 use fieldmark_fl::head::Label;
 use fieldmark_fl::holdout::{self, Selection};
@@ -251,42 +252,51 @@ fn draw<'a>(rows: &'a mut [Row], random: &mut ChaCha8Rng) -> (Vec<&'a Row>, &'a 
     }
 }
 
-/// Whether a correction is truly better than its parent under a finding.
-fn improves(
+/// The losses of the rows that meet a finding, and of the others.
+fn losses(
     layout: &Layout,
-    corrections: &[Correction; 2],
+    correction: &Correction,
     rows: &[Row],
     [column, first, last]: Levels,
-) -> bool {
-    let meets = |row: &&Row| {
-        row.cells
-            .get(usize::from(column))
-            .is_some_and(|cell| (first..=last).contains(cell))
-    };
-    let [before, after] = corrections.each_ref().map(|correction| {
-        let loss = |row: &Row| {
-            let outputs = correction.predict(layout, &row.cells, &layout.offsets(&row.outputs));
-            let outputs = Vec::from_iter(outputs.into_iter().map(f64::from));
-            match row.label {
-                Label::Value(value) => outputs.first().map_or(0.0, |own| (own - value).abs()),
-                Label::Class(class) => f64::from(holdout::predicted(&outputs, None) != Some(class)),
-            }
-        };
-        rows.iter()
-            .take(SCORED_ROWS_MAX)
-            .filter(meets)
-            .map(loss)
-            .sum::<f64>()
+) -> [Vec<f64>; 2] {
+    let mut sides = [Vec::new(), Vec::new()];
+    for row in rows.iter().take(SCORED_ROWS_MAX) {
+        let outputs = correction.predict(layout, &row.cells, &layout.offsets(&row.outputs));
+        let outputs = Vec::from_iter(outputs.into_iter().map(f64::from));
+        let cell = row.cells.get(usize::from(column));
+        let is_other = !cell.is_some_and(|cell| (first..=last).contains(cell));
+        sides[usize::from(is_other)].push(match row.label {
+            Label::Value(value) => outputs.first().map_or(0.0, |own| (own - value).abs()),
+            Label::Class(class) => f64::from(holdout::predicted(&outputs, None) != Some(class)),
+        });
+    }
+    sides
+}
+
+/// Whether the first losses are higher than the second, by Welch's test at 2.5%.
+fn is_significantly_worse(sides: &[Vec<f64>; 2]) -> bool {
+    let [[own, own_variance], [rest, rest_variance]] = sides.each_ref().map(|losses| {
+        let count = losses.len() as f64;
+        let mean = losses.iter().sum::<f64>() / count;
+        [
+            mean,
+            losses.iter().map(|loss| (loss - mean).powi(2)).sum::<f64>() / (count * count),
+        ]
     });
-    after < before
+    own - rest > 1.96 * (own_variance + rest_variance).sqrt()
 }
 
 /// What the campaigns said about the findings that they tested.
 #[derive(Default)]
 struct Verdicts {
-    fibre_fixed: u32,
-    /// The findings that did not truly improve, and how many of them were called fixed.
+    /// How often the fibre finding was called improved or fixed.
+    fibre_improved: u32,
+    /// The findings that did not truly improve, and how many of them were called improved or fixed.
     unimproved: [u32; 2],
+    /// The findings of published versions that remain significant on other rows, and how many of them were called fixed.
+    remaining: [u32; 2],
+    /// The same for those that do not.
+    gone: [u32; 2],
 }
 
 impl Verdicts {
@@ -298,18 +308,32 @@ impl Verdicts {
         others: &[Row],
     ) {
         let corrections = [0.0, selection.fraction].map(|fraction| training.correction(fraction));
+        let count = |[all, called]: &mut [u32; 2], is_called: bool| {
+            *all += 1;
+            *called += u32::from(is_called);
+        };
         for ((levels, name), figures) in tested.iter().zip(&selection.findings) {
-            let is_fixed = selection.kept().is_some()
-                && figures.is_some_and(|own| {
-                    let is_better = layout
-                        .target_range()
-                        .map_or(own.change.low > 0.0, |_| own.change.high < 0.0);
-                    is_better && selection.closes_gap(&own)
-                });
-            self.fibre_fixed += u32::from(is_fixed && name == FIBRE);
-            if !improves(layout, &corrections, others, *levels) {
-                let [all, fixed] = self.unimproved;
-                self.unimproved = [all + 1, fixed + u32::from(is_fixed)];
+            let is_better = |own: &holdout::Compared| {
+                let range = layout.target_range();
+                range.map_or(own.change.low > 0.0, |_| own.change.high < 0.0)
+            };
+            let gained = selection.kept().and(*figures).filter(is_better);
+            let remainder = gained.map(|own| selection.remainder(&own));
+            let is_improved = remainder.is_some_and(|own| own != Remainder::Significant);
+            self.fibre_improved += u32::from(is_improved && name == FIBRE);
+            let [before, after] = corrections
+                .each_ref()
+                .map(|own| losses(layout, own, others, *levels));
+            if after[0].iter().sum::<f64>() >= before[0].iter().sum() {
+                count(&mut self.unimproved, is_improved);
+            }
+            if selection.kept().is_some() {
+                let kind = if is_significantly_worse(&after) {
+                    &mut self.remaining
+                } else {
+                    &mut self.gone
+                };
+                count(kind, remainder == Some(Remainder::Gone));
             }
         }
     }
@@ -317,12 +341,20 @@ impl Verdicts {
     /// Prints them, and returns whether they meet the goals.
     #[allow(clippy::print_stderr, reason = "the docs quote these figures")]
     fn meet_goals(&self, name: &str, epsilon: u32) -> bool {
-        let (fibre, [unimproved, fixed]) = (f64::from(self.fibre_fixed) / f64::from(RUNS), self.unimproved);
+        let Self {
+            unimproved,
+            remaining,
+            gone,
+            ..
+        } = self;
+        let fibre = f64::from(self.fibre_improved) / f64::from(RUNS);
         eprintln!(
-            "{name}, ε = {epsilon}: {fixed} of {unimproved} findings without a true gain were called fixed; fibre {fibre:.3}"
+            "{name}, ε = {epsilon}: [findings, called so] without a true gain and improved {unimproved:?}, remaining and fixed \
+             {remaining:?}, gone and fixed {gone:?}; fibre {fibre:.3}"
         );
         // A few such findings give no rate.
-        20 * fixed <= unimproved.max(RUNS / 2) && ((name, epsilon) != ("readme", 4) || fibre >= 0.9)
+        let is_rare = |[all, called]: &[u32; 2]| 20 * called <= *all.max(&(RUNS / 2));
+        is_rare(unimproved) && is_rare(remaining) && ((name, epsilon) != ("readme", 4) || fibre >= 0.9)
     }
 }
 
@@ -445,6 +477,6 @@ fn corrections_help_where_the_field_differs_and_do_no_harm() -> Result<()> {
 
 #[test]
 #[ignore = "slow: simulates 400 campaigns of 3,000 records"]
-fn the_fibre_finding_of_the_readme_is_fixed_in_nine_of_ten_campaigns() -> Result<()> {
+fn the_fibre_finding_of_the_readme_is_improved_in_nine_of_ten_campaigns() -> Result<()> {
     check_each("readme", &[("readme", 2)], meets_goals)
 }

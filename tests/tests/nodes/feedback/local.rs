@@ -235,7 +235,7 @@ fn the_traffic_of_an_upstream_model_is_free_text() -> Result<()> {
 #[ignore = "slow: needs curl"]
 fn the_curl_line_of_the_guide_labels_a_request_and_a_later_label_corrects_it() -> Result<()> {
     const LINE: &str = r#"curl localhost:8000/v1/feedback -d '{"id": "ticket-4711", "label": "refund"}'"#;
-    assert!(include_str!("../../../../docs/guides/feedback.md").contains(LINE));
+    assert!(include_str!("../../../../docs/guides/monitor.md").contains(LINE));
     if std::process::Command::new("curl")
         .arg("--version")
         .output()

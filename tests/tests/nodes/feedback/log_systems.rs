@@ -7,7 +7,7 @@ use fieldmark_tests::{Node, NodeOptions, Participant, Programs, answer};
 
 use super::{LIMIT, count, number};
 
-const GUIDE: &str = include_str!("../../../../docs/guides/logging.md");
+const GUIDE: &str = include_str!("../../../../docs/reference/feedback.md");
 
 /// A section of the guide, and what its records must give.
 struct Example {

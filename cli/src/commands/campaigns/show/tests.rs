@@ -131,7 +131,7 @@ fn the_response_of_a_released_node_is_still_shown() {
 #[test]
 fn a_statistics_campaign_shows_its_distributions_and_only_the_local_file_has_own_data() {
     use fieldmark_api::campaigns::{LocalColumn, LocalTable};
-    use fieldmark_pages::{Identities, Site};
+    use fieldmark_pages::Site;
 
     let bins = [("<b>web", 0.7), ("(other)", 0.2), ("(missing)", 0.1)]
         .map(|(name, part)| json!({ "name": name, "count": 500.0 * part, "fraction": part, "interval": [part - 0.02, part + 0.02] }));
@@ -161,7 +161,14 @@ fn a_statistics_campaign_shows_its_distributions_and_only_the_local_file_has_own
     let file = fieldmark_pages::table_report(summary, joint, Some(&local));
     assert!(file.contains("(other): 20.0% [18.0, 22.0]; yours 97.0%") && file.contains("misspelled"));
     let page = |joint| {
-        fieldmark_pages::campaign(Site::default(), summary, joint, None, Identities::NONE).into_string()
+        fieldmark_pages::campaign(
+            Site::default(),
+            &fieldmark_pages::CampaignPage {
+                table: joint,
+                ..fieldmark_pages::CampaignPage::of(summary)
+            },
+        )
+        .into_string()
     };
     assert!(page(None).contains("does not have all released sums"));
     let public = page(Some(joint)) + &show_text(&found, true);

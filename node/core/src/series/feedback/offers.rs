@@ -132,7 +132,7 @@ pub fn open_series(
             found.extend(forecast.map(|forecast| OpenSeries {
                 name: task.name.clone(),
                 forecast,
-                needs_trust: task.reports_ratings() || !statistics.extra.external.is_empty(),
+                needs_trust: crate::series::directions::needs_trusted_mode(task),
             }));
         }
     }

@@ -200,7 +200,10 @@ fn the_verdict_is_the_difference_on_the_leaderboard() {
         assert_eq!(untrusted.warnings, disclosed.conclusion.warnings);
         let warning =
             "digits@1.1.0 is significantly worse than its parent on the held-out comparison: -0.250";
-        let is_marked = disclosed.notes().iter().any(|note| note.starts_with(warning));
+        let is_marked = disclosed
+            .notices()
+            .iter()
+            .any(|notice| notice.to_string().starts_with(warning));
         assert_eq!(is_marked, outcome == Outcome::Worse);
         let summary = ledger.summary();
         assert_eq!(

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use axum::http::HeaderMap;
 use fieldmark_api::access::Standing;
 use fieldmark_api::marketplace::{AccessTerms, CardStatus, Listing, ModelOverview, OpenIssueRow, VersionRow};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues;
+use fieldmark_node_core::series::directions::Entry;
 use fieldmark_node_core::views::listing::is_author_listed;
 use fieldmark_node_core::views::marketplace::{Directory, Reader, texts};
 use fieldmark_node_core::{registry::access, series::campaigns};
@@ -16,6 +18,7 @@ use fieldmark_protocol::release::Access;
 
 use super::fetching;
 use crate::http::api::{invites, models};
+use crate::http::pages::network;
 use crate::http::read_with;
 use crate::services::cards::{self, Audience};
 use crate::services::failure::Failure;
@@ -35,6 +38,7 @@ pub(crate) async fn model_overview(
     reference: String,
     audience: Audience,
     listing: Listing,
+    headers: HeaderMap,
 ) -> Result<ModelOverview, Failure> {
     let view = read_with(handle, move |node, store| {
         let id = models::resolve_to_read(node, store, &reference, audience)?;
@@ -48,7 +52,14 @@ pub(crate) async fn model_overview(
     let (_, license_text, _) = tokio::join!(Box::pin(card), Box::pin(license), Box::pin(manifest));
     let mut overview = read_with(handle, move |node, store| {
         let reader = node.reader_for(store, audience, listing)?;
-        build(node, store, &reader, &view, audience)
+        build(
+            node,
+            store,
+            &reader,
+            &view,
+            audience,
+            network(node, &headers)?.entry,
+        )
     })
     .await?;
     overview.terms.license_text = license_text;
@@ -61,6 +72,7 @@ fn build(
     reader: &Reader,
     view: &ReleaseView,
     audience: Audience,
+    entry: Entry,
 ) -> Result<ModelOverview, Failure> {
     let (mut directory, evidence) = (Directory::new(store, reader), node.evidence(store, reader)?);
     let mut release = models::detail(node, store, view, audience)?;
@@ -74,14 +86,7 @@ fn build(
         }
         Audience::Public => (release.row.held_bytes, release.row.whole) = (0, false),
     }
-    let is_private = node.home.config.is_private();
-    let options = fetching::Options {
-        invite: if is_private { None } else { invites::line(node) },
-        url: invites::network_url(node),
-        is_private,
-        needs_request: terms.access != Access::Public && !terms.standing.is_some_and(Standing::allows_fetch),
-        is_split: gguf::parts(&view.release.entry).len() > 1,
-    };
+    let options = options(node, view, &terms, entry);
     let mut trends = lock(&node.trends);
     let results = evidence.results(&mut directory, &view.id, &mut trends)?;
     let earlier_results = evidence.earlier_results(&mut directory, view, &mut trends)?;
@@ -133,6 +138,21 @@ fn build(
         closed_issues: closed.len(),
         fetch,
     })
+}
+
+fn options(node: &NodeHandle, view: &ReleaseView, terms: &AccessTerms, entry: Entry) -> fetching::Options {
+    let is_private = entry == Entry::Private;
+    fetching::Options {
+        invite: if is_private { None } else { invites::line(node) },
+        url: if let Entry::Url(url) = entry {
+            Some(url)
+        } else {
+            None
+        },
+        is_private,
+        needs_request: terms.access != Access::Public && !terms.standing.is_some_and(Standing::allows_fetch),
+        is_split: gguf::parts(&view.release.entry).len() > 1,
+    }
 }
 
 fn listed_issues(

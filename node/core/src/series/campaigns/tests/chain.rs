@@ -195,5 +195,5 @@ fn a_false_share_in_a_blob_gives_no_weights_and_is_named() {
     assert_eq!(finished(&*store, &view, round).unwrap(), None);
     let trust = fieldmark_protocol::trust::TrustPolicy::default();
     let shown = summary(&*store, &view, &trust).unwrap();
-    assert!(shown.steps[0].warning().unwrap().contains("the norm of the sum"));
+    assert!(shown.notices()[0].to_string().contains("the norm of the sum"));
 }

@@ -1,0 +1,88 @@
+//! `publish --summary`: the line that becomes the description in a package's card, and so the release's summary.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Context as _;
+use fieldmark_protocol::card;
+use fieldmark_protocol::manifest::CARD_FILE;
+
+use crate::failure::Failure;
+
+/// The length at which a release cuts its summary.
+const CHARS_MAX: usize = 240;
+/// The summary of an imported model comes from this section, and that of any other from the first paragraph.
+const HEADING: &str = "## Description";
+
+/// The text on one line.
+pub(super) fn checked(text: &str) -> Result<String, Failure> {
+    let line = Vec::from_iter(text.split_whitespace()).join(" ");
+    match line.chars().count() {
+        1..=CHARS_MAX if !line.starts_with('#') => Ok(line),
+        _ => Err(Failure::usage(format!(
+            "invalid --summary: expected 1 to {CHARS_MAX} characters that do not start with #; longer text belongs in the model card"
+        ))),
+    }
+}
+
+/// Writes the line into the card of the package.
+pub(super) fn write(folder: &Path, line: &str) -> anyhow::Result<()> {
+    let path = folder.join(CARD_FILE);
+    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    fs::write(&path, described(&text, line)).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// The card with the line after its title. It replaces a one-line description there, or a placeholder, and keeps all other text.
+fn described(text: &str, line: &str) -> String {
+    let text = text.replace("\r\n", "\n");
+    let body = card::body(&text);
+    let header = text.strip_suffix(body).unwrap_or_default().trim_end();
+    let (title, rest) = match body.trim_start().split_once('\n') {
+        Some((title, rest)) if title.starts_with("# ") => (format!("{title}\n\n"), rest.trim_start()),
+        _ => (String::new(), body.trim_start()),
+    };
+    let rest = match rest.split_once('\n').unwrap_or((rest, "")) {
+        (HEADING, after)
+            if let Some((earlier, after)) = after.trim_start().split_once("\n\n")
+                && checked(earlier).is_ok_and(|own| own == earlier) =>
+        {
+            after
+        }
+        (first, after) if card::without_placeholders(first).is_empty() => after,
+        _ => rest,
+    };
+    format!("{header}\n\n{title}{HEADING}\n\n{line}\n\n{}", rest.trim_start())
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_protocol::card::Card;
+
+    use super::*;
+
+    #[test]
+    fn the_line_becomes_the_summary_and_other_text_stays() {
+        for body in [
+            "",
+            "# Churn\n",
+            "# Churn\n\nTrained in 2026.\n\n## Limits\n\nNone.\n",
+            "\r\nTrained in 2026.\r\n",
+        ] {
+            let once = described(&format!("---\nlicense: mit\n---\n{body}"), "Predicts churn.");
+            let twice = described(&once, "Predicts who leaves.");
+            assert_eq!(Card::parse(&once).unwrap().summary, "Predicts churn.");
+            assert_eq!(twice, once.replace("Predicts churn.", "Predicts who leaves."));
+            assert_eq!(once.contains("Trained in 2026."), body.contains("Trained"));
+        }
+    }
+
+    #[test]
+    fn a_summary_is_one_short_line() {
+        assert_eq!(checked(" Predicts\n churn. ").unwrap(), "Predicts churn.");
+        assert!(
+            ["", "# Title", &"a".repeat(241)]
+                .iter()
+                .all(|text| checked(text).is_err())
+        );
+    }
+}
