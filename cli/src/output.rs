@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use fieldmark_api::notices::{Level, Notice};
 use fieldmark_results::Conclusion;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 use serde::Serialize;
@@ -133,6 +134,14 @@ impl Output {
             Self::err(&inert_json(&json!({ "warning": text }).to_string()));
         }
         self.note(&format!("warning: {}", plain(text)));
+    }
+
+    /// With `--json`, the alerts as warnings, which the Python module raises. A text result has them itself.
+    pub(crate) fn alerts(&self, notices: &[Notice]) {
+        let alerts = notices
+            .iter()
+            .filter(|notice| self.json && notice.level() == Level::Alert);
+        alerts.for_each(|alert| self.warning(&alert.to_string()));
     }
 
     /// The notes and warnings of a result. The Python module shows only the warnings.

@@ -128,6 +128,19 @@ impl ConditionScore {
         usize::from(self.level)..=usize::from(self.last())
     }
 
+    /// What is left of its gap. `overall_error` is a regressor's, as a fraction of the cap.
+    pub fn remainder(&self, overall_error: Option<f64>) -> Remainder {
+        self.gap.map_or(Remainder::Uncertain, |gap| {
+            let against_the_rest = Shortfall {
+                value: -gap.value.to_f64(),
+                deviation: gap.deviation.to_f64(),
+                share: 0.0,
+                overall_error,
+            };
+            against_the_rest.remainder()
+        })
+    }
+
     /// The 95% confidence interval of its gap, less another model's under the same condition. It takes the two as independent,
     /// which is conservative for models that fail on the same records.
     pub fn gap_change(&self, before: &Self) -> Option<Interval> {

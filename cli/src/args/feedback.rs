@@ -289,7 +289,7 @@ pub(crate) struct RequestSeries {
     /// Name of the series [default: MODEL-in-use]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Also print the tested conditions, the precision and the run time, as `feedback plan` always does
+    /// Also print the IDs, and the precision and run time, as `feedback plan` always does
     #[arg(long, short, hide_short_help = true)]
     pub(crate) verbose: bool,
     /// Why you ask for reports; companies read it before they join

@@ -42,6 +42,7 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         fields.insert("fits".to_owned(), json!(fits));
         fields.insert("notices".to_owned(), json!(model.notices()));
     }
+    out.alerts(&model.notices());
     out.result(&sent, || {
         let mut parts = Vec::from_iter(head_text(&model));
         parts.extend(overview::waiting(&client, &model));

@@ -230,10 +230,7 @@ fn percent(share: f64) -> String {
 fn words(meaning: AttackBounds, epsilon: f64, delta: Delta, bound: Option<Bound>) -> String {
     let mut lines = vec![format!("ε = {}, δ = {:e}", rounded_up(epsilon), delta.value())];
     if let Some(bound) = bound {
-        lines.push(format!(
-            "This ε is an upper bound (method: {}).",
-            bound.method
-        ));
+        lines.push(format!("This ε is an upper bound (method: {}).", bound.method));
     }
     lines.push(String::new());
     lines.push(format!(

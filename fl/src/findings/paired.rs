@@ -7,8 +7,8 @@ use std::ops::RangeInclusive;
 
 use libm::sqrt;
 
-use super::Shortfall;
 use super::table::Table;
+use super::{Shortfall, dispersion};
 use crate::interval::{Estimate, Release, showable};
 use crate::normal::Z95;
 use crate::registry::ACCURACY;
@@ -31,6 +31,8 @@ pub struct Paired<'r> {
     /// By family, the parent's first.
     tables: Vec<[Table; 2]>,
     overall: f64,
+    /// Of the version's losses.
+    dispersion: f64,
     /// The sum of the squared differences over all records, if it is released for the score of the tables.
     disagreements: Option<Estimate>,
 }
@@ -47,8 +49,10 @@ impl<'r> Paired<'r> {
         let is_accuracy = extra.score == ScoreKind::Correct && params.slices == 1 && !extra.is_structured();
         let records = release.records();
         let centred = release.differences(parent, version).filter(|_| is_accuracy);
+        let tables: Vec<[Table; 2]> = extra.conditions.families().map(both).collect::<Option<_>>()?;
         Some(Self {
-            tables: extra.conditions.families().map(both).collect::<Option<_>>()?,
+            dispersion: dispersion(&Vec::from_iter(tables.iter().map(|[_, own]| own.clone()))),
+            tables,
             disagreements: centred.map(|centred| Estimate {
                 value: centred.value + records.value / 2.0,
                 variance: centred.variance + records.variance / 4.0,
@@ -93,7 +97,7 @@ impl<'r> Paired<'r> {
             deviation: widened / Z95,
             shortfall: Shortfall {
                 value: self.overall - score,
-                deviation: sqrt(now.mean().variance) * widened / margin,
+                deviation: sqrt(now.effective(self.dispersion).mean().variance) * widened / margin,
                 share: records / self.release.records().value.min(self.views()),
                 overall_error: conditions.residual_scale().map(|_| 1.0 - self.overall),
             },

@@ -2,6 +2,8 @@
 //!
 //! A gap that is not significant can still be large, so a weakness is gone only if an equivalence test shows it.
 
+use crate::normal::Z95;
+
 /// The gap of a larger condition to the few other records is mostly noise.
 const SHARE_MAX: f64 = 0.9;
 /// The normal quantile of a one-sided test at 5%.
@@ -27,7 +29,7 @@ pub struct Shortfall {
 /// What is left of the gap between a condition and the other records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remainder {
-    /// It is significantly below the tolerance, and within one standard error of zero or negative.
+    /// Its 95% confidence interval ends below the tolerance, and it is within one standard error of zero or negative.
     Gone,
     /// The records show neither a gap nor its absence.
     Uncertain,
@@ -45,7 +47,7 @@ impl Shortfall {
             .map_or(SCORE_TOLERANCE, |error| ERROR_TOLERANCE * error);
         if gap > Z * deviation {
             Remainder::Significant
-        } else if gap <= deviation && gap + Z * deviation <= tolerance {
+        } else if gap <= deviation && gap + Z95 * deviation <= tolerance {
             Remainder::Gone
         } else {
             Remainder::Uncertain

@@ -67,6 +67,8 @@ pub struct Compared {
     pub corrected: Bounded,
     /// The paired difference, candidate minus parent.
     pub change: Bounded,
+    /// The standard error of the candidate's value alone. Its interval is wider, because it also bounds the variance of the change.
+    pub deviation: f64,
     /// The estimated number of records that it covers.
     pub records: f64,
 }
@@ -78,6 +80,7 @@ impl Compared {
             parent: Bounded::new(parent, unit, [0.0, 1.0]),
             corrected: Bounded::new(corrected, unit, [0.0, 1.0]),
             change: Bounded::new(change, unit, [-parent.value, 1.0 - parent.value]),
+            deviation: unit * corrected.variance.sqrt(),
             records,
         }
     }
@@ -127,10 +130,9 @@ impl Selection {
         let Some(all) = self.headline else {
             return Remainder::Uncertain;
         };
-        let Bounded { value, low, high } = part.corrected;
         let shortfall = Shortfall {
-            value: self.error_cap.map_or(1.0, |_| -1.0) * (all.corrected.value - value),
-            deviation: (value - low).max(high - value) / threshold(),
+            value: self.error_cap.map_or(1.0, |_| -1.0) * (all.corrected.value - part.corrected.value),
+            deviation: part.deviation,
             share: part.records / all.records,
             overall_error: self.error_cap.map(|_| all.corrected.value),
         };
@@ -187,6 +189,8 @@ struct Block {
     score: f64,
     /// The sum of the changes, with the variance of noise and sampling.
     change: Estimate,
+    /// The variance of the noise alone in that sum.
+    change_noise: f64,
     /// Whether it is of task version 13 or later, where a change is clamped before its interval is built.
     is_current: bool,
 }
@@ -198,6 +202,7 @@ impl Block {
         let records: Estimate = entries.iter().take(1 + usize::from(has_second)).copied().sum();
         let [mut change, unchanged] =
             [2, 3].map(|at| entries.get(at + 2 * candidate).copied().unwrap_or(score));
+        let change_noise = change.variance;
         // The sum of squares is not centred: that is the variance if nothing is gained, and it allows for the noise in the count.
         change.variance +=
             (records.value - unchanged.value).max((records.variance + unchanged.variance).sqrt());
@@ -205,6 +210,7 @@ impl Block {
             records,
             score: score.value,
             change,
+            change_noise,
             is_current,
         }
     }
@@ -240,8 +246,13 @@ impl Block {
     }
 
     fn compared(&self, [unit, change_unit]: [f64; 2]) -> Option<Compared> {
-        self.is_shown()
-            .then(|| Compared::new(self.means(change_unit / unit), unit, self.records.value))
+        let mut alone = *self;
+        alone.change.variance = self.change_noise;
+        let [_, corrected, _] = alone.means(change_unit / unit);
+        self.is_shown().then(|| Compared {
+            deviation: unit * corrected.variance.sqrt(),
+            ..Compared::new(self.means(change_unit / unit), unit, self.records.value)
+        })
     }
 }
 

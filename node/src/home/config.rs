@@ -213,8 +213,8 @@ impl Config {
         self.listen == default_listen()
     }
 
-    /// A warning for each term of a task that a node with the default settings refuses.
-    pub(crate) fn beyond_defaults(task: &Task) -> impl Iterator<Item = String> + use<> {
+    /// What a company must change for each term of a task that a node with the default settings refuses.
+    pub(crate) fn beyond_defaults(task: &Task) -> Vec<String> {
         let limits = [
             ("epsilon_max", task.privacy.epsilon(), default_epsilon()),
             ("delta_max", task.privacy.delta(), default_delta()),
@@ -224,9 +224,13 @@ impl Config {
                 default_records().into(),
             ),
         ];
-        limits.into_iter().filter(|(_, needed, limit)| needed > limit).map(|(key, needed, limit)| {
-            format!("warning: to join, companies must raise `{key}` in config.toml from its default of {limit} to {needed}")
-        })
+        limits
+            .into_iter()
+            .filter(|(_, needed, limit)| needed > limit)
+            .map(|(key, needed, limit)| {
+                format!("raise `{key}` in config.toml from its default of {limit} to {needed}")
+            })
+            .collect()
     }
 
     /// Default settings.

@@ -35,7 +35,7 @@ use super::api::boards::{self, Format};
 use super::api::challenges::{self, Found};
 use super::api::{issues as issue_views, marketplace, search, trends};
 use super::extract::{Json, Path, Query};
-use crate::home::now_ms;
+use crate::home::{Config, now_ms};
 use crate::services::cards::Audience;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -305,7 +305,13 @@ pub(super) async fn campaign(handle: NodeHandle, Path(id): Path<String>, headers
         let members = members.chain(&summary.eligible);
         let keys = members.map(|member| member.identity).chain([summary.author]);
         let identities = identities(node, store, keys.chain(board.iter().flat_map(named_on)))?;
-        let directions = Directions::of(store, &view.id, &network(node, &headers)?, now_ms())?;
+        let directions = Directions::of(
+            store,
+            &view.id,
+            &network(node, &headers)?,
+            now_ms(),
+            Config::beyond_defaults,
+        )?;
         let page = CampaignPage {
             campaign: &summary,
             table: table.as_ref(),
@@ -351,7 +357,13 @@ pub(super) async fn challenge_page(
             true => Vec::new(),
             false => submissions::list(store, &id)?.submissions,
         };
-        let directions = Directions::of(store, &id, &network(node, &headers)?, now_ms())?;
+        let directions = Directions::of(
+            store,
+            &id,
+            &network(node, &headers)?,
+            now_ms(),
+            Config::beyond_defaults,
+        )?;
         let page = ChallengePage {
             directions: Some(&directions),
             board: &board,

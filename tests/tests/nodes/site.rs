@@ -108,7 +108,7 @@ pub(crate) fn of_a_series(operator: &Participant, root: &Path, name: &str) -> Re
     assert_eq!(board.get("name"), Some(&json!(format!("{name}-w1"))));
     ensure!(read("index.html")?.contains("Trend over windows"));
     let first = read(&format!("windows/{name}/index.html"))?;
-    ensure!(first.contains("This is not the latest window") && first.contains("href=\"../../board.proof\""));
+    ensure!(first.contains("This is not the latest result") && first.contains("href=\"../../board.proof\""));
     let proof = root.join(name).join("board.proof");
     operator.ask(&["verify", &proof.to_string_lossy(), "--window", name])?;
     Ok(())

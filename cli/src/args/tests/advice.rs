@@ -42,6 +42,12 @@ const RUN_BY: &[(&str, &str, &str)] = &[
     ("cp -rL DIR NEW", ADVICE, "fn file_problems_are_fixed_as_printed"),
     ("llama-server -hf", "tests/tests/nodes/hosts/hub.rs", "\"-hf\""),
     // The tests do not run these lines, but pip installs their environment with the same packages.
+    ("python3 -m venv .venv", "xtask/src/release.rs", "venv"),
+    (
+        "pip install \"$(echo target/package/",
+        "xtask/src/release.rs",
+        ".whl",
+    ),
     (
         "pip install torch==2.11.0",
         "xtask/src/setup/torch.rs",

@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::campaigns::{CampaignDetail, CampaignPreview, CampaignSpec};
 use fieldmark_api::challenges::Mistake;
-use fieldmark_api::per_person;
+use fieldmark_api::{clauses, per_person};
 use fieldmark_node::training::plan::torchscript::check_trainable;
 use fieldmark_node_core::series::campaigns::comparison_metric;
 use fieldmark_node_core::series::directions::campaign_command;
@@ -74,20 +74,16 @@ pub(super) fn create(global: &Global, args: &Create, path: &Path, out: &Output) 
     Ok(())
 }
 
-/// What a large dataset costs, or else where the terms are.
+/// What a large dataset costs, and where the other terms are.
 pub(super) fn note_details(created: &CampaignDetail, is_verbose: bool, out: &Output) {
-    let hint = || {
-        format!(
+    oversize::caveat(created)
+        .iter()
+        .for_each(|caveat| out.note(caveat));
+    if !is_verbose {
+        out.note(&format!(
             "All terms: --verbose, or `fieldmark campaign show {}`",
             created.summary.id.short()
-        )
-    };
-    if let Some(note) = if is_verbose {
-        oversize::caveat(created)
-    } else {
-        Some(hint())
-    } {
-        out.note(&note);
+        ));
     }
 }
 
@@ -104,9 +100,18 @@ pub(super) fn created_text(created: &CampaignDetail, is_verbose: bool) -> String
     let terms = match is_verbose {
         true => format!("\n{}", show::summary(created)),
         false => format!(
-            "Privacy cost: ε = {} in total, per {}.",
+            "Privacy cost: ε = {} in total, per {}. Eligible: {}.{}",
             format_epsilon(created.summary.epsilon_total),
-            per_person::unit(created.summary.per_person)
+            per_person::unit(created.summary.per_person),
+            text::plain(&clauses::eligible(
+                &created.summary.eligibility,
+                &created.summary.eligible
+            )),
+            if created.summary.per_site {
+                " Each company's totals are published separately, with noise and without its name."
+            } else {
+                ""
+            }
         ),
     };
     format!(

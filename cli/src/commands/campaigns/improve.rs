@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::{
-    CampaignDetail, Campaigns, CreatedImprovement, HeldOutScores, ImproveModel, ImprovementForecast,
+    CampaignDetail, Campaigns, CreatedImprovement, FindingForecast, HeldOutScores, ImproveModel,
+    ImprovementForecast,
 };
 use fieldmark_node_core::series::directions::campaign_command;
 use fieldmark_results::number::significant;
@@ -149,7 +150,12 @@ fn forecast_text(forecast: &ImprovementForecast, is_verbose: bool) -> String {
     }
     lines.push(match (&forecast.series, forecast.findings.as_deref()) {
         (Some(series), Some([])) => format!("'{series}' found no weakness, so the gain may be too small for a new version."),
-        (Some(_), Some(_)) if !is_verbose => return text::paragraph(&lines),
+        (Some(series), Some(findings)) if !is_verbose => {
+            let is_in_reach = |finding: &&FindingForecast| matches!(finding.reach.as_str(), "likely" | "possible");
+            let (count, all) = (findings.iter().filter(is_in_reach).count(), text::plural(findings.len(), "finding"));
+            lines.push(format!("It may correct {count} of the {all} of '{series}'."));
+            return text::paragraph(&lines);
+        }
         (Some(series), Some(_)) => format!("What to expect for the findings of '{series}':"),
         _ => "No feedback series has scored this version by condition, so it is unknown whether there is anything to correct.".to_owned(),
     });

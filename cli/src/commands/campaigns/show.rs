@@ -14,6 +14,7 @@ use fieldmark_api::campaigns::{
 use fieldmark_api::clauses::{eligible, names};
 use fieldmark_api::per_person;
 use fieldmark_node::training::features::own_gain;
+use fieldmark_node_core::series::directions::campaign_command;
 use fieldmark_protocol::campaign::CampaignKind;
 
 use super::improve;
@@ -75,11 +76,6 @@ fn list_text(campaigns: &[CampaignSummary]) -> String {
         ]
     };
     text::columns(campaigns.iter().map(row))
-}
-
-/// Rounds an ε up to a hundredth, so that it suffices as a limit.
-pub(super) fn ceiling(number: f64) -> f64 {
-    (number * 100.0).ceil() / 100.0
 }
 
 /// `campaign show`
@@ -155,6 +151,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
 }
 
 fn warn(found: &CampaignDetail, out: &Output) {
+    out.alerts(&found.summary.notices());
     if let Some(warning) = found.own.as_ref().and_then(|own| own.device_warning.as_ref()) {
         out.warning(&text::plain(warning));
     }
@@ -235,8 +232,8 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
         ),
         ("finished", _) => format!("Recompute the result with `fieldmark campaign verify {name}`."),
         ("gathering", None) => format!(
-            "Join with `fieldmark campaign join {name} --dataset NAME --budget {:.2}`.{}",
-            ceiling(campaign.epsilon_total),
+            "Join with `{}`.{}",
+            campaign_command(name, "NAME", campaign.epsilon_total, false),
             super::oversize::caveat(found)
                 .map(|caveat| format!(" {caveat}"))
                 .unwrap_or_default()

@@ -211,7 +211,7 @@ pub(in crate::commands) fn announce(
                 series::outlook(forecast, run_time)
             ),
             false => format!(
-                "\n{}{}\nCompanies join with:\n  {command}\nConditions, precision and run time: --verbose, or `fieldmark feedback plan`",
+                "\n{}{}\nCompanies join with:\n  {command}\nIDs, precision and run time: --verbose, or `fieldmark feedback plan`",
                 series::brief_outlook(forecast),
                 text::optional(
                     run_time
@@ -234,8 +234,9 @@ pub(in crate::commands) fn announce(
             assumed.unwrap_or_default()
         );
     }
-    if let Some(conditions) = created.conditions.as_ref().filter(|_| is_verbose) {
-        outlook.insert_str(0, &format!("\n\n{}", text::plain(conditions)));
+    if let Some(conditions) = &created.conditions {
+        let gap = if is_verbose { "\n\n" } else { "\n" };
+        outlook.insert_str(0, &format!("{gap}{}", text::plain(conditions)));
     }
     let kind = if spec.feedback.is_some() {
         "series"

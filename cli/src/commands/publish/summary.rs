@@ -13,6 +13,8 @@ use crate::failure::Failure;
 const CHARS_MAX: usize = 240;
 /// The summary of an imported model comes from this section, and that of any other from the first paragraph.
 const HEADING: &str = "## Description";
+/// Follows the line, so that a later one replaces nothing that the author wrote.
+const MARK: &str = "<!-- end of --summary -->";
 
 /// The text on one line.
 pub(super) fn checked(text: &str) -> Result<String, Failure> {
@@ -32,7 +34,7 @@ pub(super) fn write(folder: &Path, line: &str) -> anyhow::Result<()> {
     fs::write(&path, described(&text, line)).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The card with the line after its title. It replaces a one-line description there, or a placeholder, and keeps all other text.
+/// The card with the line after its title. It replaces an earlier such line, or a placeholder, and keeps all other text.
 fn described(text: &str, line: &str) -> String {
     let text = text.replace("\r\n", "\n");
     let body = card::body(&text);
@@ -41,17 +43,15 @@ fn described(text: &str, line: &str) -> String {
         Some((title, rest)) if title.starts_with("# ") => (format!("{title}\n\n"), rest.trim_start()),
         _ => (String::new(), body.trim_start()),
     };
-    let rest = match rest.split_once('\n').unwrap_or((rest, "")) {
-        (HEADING, after)
-            if let Some((earlier, after)) = after.trim_start().split_once("\n\n")
-                && checked(earlier).is_ok_and(|own| own == earlier) =>
-        {
-            after
-        }
-        (first, after) if card::without_placeholders(first).is_empty() => after,
+    let rest = match (rest.split_once(MARK), rest.split_once('\n').unwrap_or((rest, ""))) {
+        (Some((earlier, after)), (HEADING, _)) if earlier.trim().lines().count() == 3 => after,
+        (_, (first, after)) if card::without_placeholders(first).is_empty() => after,
         _ => rest,
     };
-    format!("{header}\n\n{title}{HEADING}\n\n{line}\n\n{}", rest.trim_start())
+    format!(
+        "{header}\n\n{title}{HEADING}\n\n{line}\n\n{MARK}\n\n{}",
+        rest.trim_start()
+    )
 }
 
 #[cfg(test)]
@@ -65,6 +65,7 @@ mod tests {
         for body in [
             "",
             "# Churn\n",
+            "## Description\n\nTrained in 2026.\n\nMore.\n",
             "# Churn\n\nTrained in 2026.\n\n## Limits\n\nNone.\n",
             "\r\nTrained in 2026.\r\n",
         ] {

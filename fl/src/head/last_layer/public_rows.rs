@@ -148,6 +148,7 @@ fn compared([neither, gained, lost, both]: [f64; 4]) -> Compared {
         parent: rate(lost + both),
         corrected: rate(gained + both),
         change: around(net / records, net / total, variance, -1.0),
+        deviation: ((gained + both) * (neither + lost) / records).sqrt() / records,
         records,
     }
 }

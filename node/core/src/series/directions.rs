@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::joins::sufficient_limit;
 use fieldmark_api::marketplace::{FetchStep, trust_command};
-use fieldmark_ledger::catalogue::{self, resolve::exact};
+use fieldmark_ledger::catalogue::{self, ReleaseView, resolve::exact};
 use fieldmark_ledger::{campaigns, series};
 use fieldmark_protocol::defaults::NetworkDefaults;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -150,7 +150,7 @@ impl Network {
 }
 
 impl Directions {
-    /// For the series of a Challenge or Campaign record.
+    /// For the series of a Challenge or Campaign record. `settings` says which limits a default node must raise for a task.
     ///
     /// # Errors
     /// [`StoreError`] when the store fails or is damaged.
@@ -159,8 +159,11 @@ impl Directions {
         record: &RecordId,
         network: &Network,
         now_ms: u64,
+        settings: fn(&Task) -> Vec<String>,
     ) -> Result<Self, StoreError> {
-        let Some(joinable) = Joinable::of(store, record, now_ms)? else {
+        let Some(joinable) =
+            Joinable::of(store, record, now_ms)?.filter(|one| one.task.retirement().is_none())
+        else {
             return Ok(Self::default());
         };
         let (task, mut directions) = (&joinable.task, Self::default());
@@ -172,7 +175,12 @@ impl Directions {
         );
         let mut releases = task.statistics.releases.clone();
         let command = match campaigns::campaign(store, &joinable.record)? {
-            Some(view) if matches!(course::progress(store, &view)?.stage, Stage::Gathering) => {
+            Some(view)
+                if matches!(
+                    course::progress(store, &view)?.stage,
+                    Stage::Gathering | Stage::Training
+                ) =>
+            {
                 releases = Vec::from_iter(view.campaign.base());
                 let epsilon = joinable.terms.epsilon_micro as f64 / 1e6;
                 campaign_command(
@@ -180,7 +188,7 @@ impl Directions {
                     "FILE",
                     epsilon,
                     view.campaign.kind().is_improvement(),
-                )
+                ) + &delta_option(task.privacy.delta())
             }
             Some(_) => return Ok(directions),
             None if is_campaign_step(store, record)? => return Ok(directions),
@@ -197,7 +205,17 @@ impl Directions {
         };
         if !joinable.is_over {
             directions.steps = network.preparations(task);
-            directions.steps.extend(report(store, task, &releases, command)?);
+            let raise = |change| {
+                step(
+                    "settings",
+                    format!("If you accept these terms, {change}, and restart the node"),
+                    None,
+                )
+            };
+            directions.steps.extend(settings(task).into_iter().map(raise));
+            directions
+                .steps
+                .extend(report(store, task, &releases, command, now_ms)?);
         }
         Ok(directions)
     }
@@ -208,51 +226,92 @@ fn is_campaign_step(store: &dyn Read, challenge: &RecordId) -> Result<bool, Stor
     Ok(window.is_some_and(|window| matches!(window.task.task.kind(), TaskKind::Campaign(_))))
 }
 
-/// The last steps: access to restricted models, and the join `command` with the options that every kind of series can need.
-fn report(
-    store: &dyn Read,
-    task: &Task,
-    releases: &[RecordId],
-    mut command: String,
-) -> Result<Vec<FetchStep>, StoreError> {
-    let is_challenge = matches!(task.kind(), TaskKind::Challenge);
-    let mut requests = Vec::new();
-    for id in releases {
-        let restricted = catalogue::release(store, id)?.filter(|view| view.release.restriction.is_some());
-        requests.extend(
-            restricted.map(|view| format!("fieldmark access request {} --accept-license", exact(&view))),
-        );
-    }
-    let mut steps = Vec::new();
-    if is_challenge && !requests.is_empty() {
-        command += " --accept-license";
-    } else if !requests.is_empty() {
-        steps.push(FetchStep {
-            lines: requests,
+/// The steps that let a node run these releases: trust in the vendors of code, and access to restricted weights.
+fn permissions(releases: &[ReleaseView], is_challenge: bool) -> Vec<FetchStep> {
+    let code = releases.iter().filter(|view| view.release.runtime.is_code());
+    let vendors = BTreeSet::from_iter(code.map(|view| view.author)).into_iter();
+    // A challenge's join requests access itself.
+    let restricted = releases
+        .iter()
+        .filter(|view| view.release.restriction.is_some() && !is_challenge);
+    let mut steps = vec![
+        FetchStep {
+            lines: vendors
+                .map(|vendor| format!("fieldmark trust add --vendor {vendor}"))
+                .collect(),
+            ..step(
+                "trust",
+                "A model runs its vendor's code, which could leak records. Go on only if you trust that vendor",
+                None,
+            )
+        },
+        FetchStep {
+            lines: restricted
+                .map(|view| format!("fieldmark access request {} --accept-license", exact(view)))
+                .collect(),
             ..step(
                 "request",
                 "Accept the licence, and request access to the model",
                 None,
             )
-        });
-    }
-    let mut title = match command.contains(" --dataset ") {
+        },
+    ];
+    steps.retain(|step| !step.lines.is_empty());
+    steps
+}
+
+/// The permissions, and the join `command` with the options that every kind of series can need.
+fn report(
+    store: &dyn Read,
+    task: &Task,
+    releases: &[RecordId],
+    mut command: String,
+    now_ms: u64,
+) -> Result<Vec<FetchStep>, StoreError> {
+    let views = releases
+        .iter()
+        .filter_map(|id| catalogue::release(store, id).transpose());
+    let views: Vec<ReleaseView> = views.collect::<Result<_, _>>()?;
+    let (is_challenge, extra) = (matches!(task.kind(), TaskKind::Challenge), &task.statistics.extra);
+    let takes_file = !matches!(task.kind(), TaskKind::Feedback(_)) || !needs_trusted_mode(task);
+    let mut title = match takes_file {
         true => "Read the terms, and report a file of labelled records",
         false => "Read the terms, and report the requests that you serve or log",
     }
     .to_owned();
-    if task.statistics.extra.per_person && command.contains(" --dataset ") {
+    if is_challenge && now_ms < task.opens_at_ms {
+        title += ", once the window has opened";
+    }
+    if is_challenge && views.iter().any(|view| view.release.restriction.is_some()) {
+        command += " --accept-license";
+    }
+    if extra.per_person && takes_file {
         command += " --person COLUMN";
     }
-    if command.contains(" --trust-models") {
+    if let Some(structure) = extra.structure().filter(|structure| structure.public_corpus) {
+        title += ". A directory with a corpus needs --public-corpus, which states that the vendor may learn its documents";
+        title.extend(
+            (structure.candidates > 0)
+                .then(|| format!(". Register it first, with --candidates {}", structure.candidates)),
+        );
+    }
+    if !takes_file || is_challenge && supports(task, Mode::Isolated).is_err() {
         title += ". This needs trusted mode, which does not protect against hostile models";
     }
     if !is_challenge && task.eligibility == Eligibility::Open {
         command += " --open";
         title += ". Anyone may report, so one party could send all other reports and read your totals";
     }
-    steps.push(step("report", title, command));
-    Ok(steps)
+    Ok([
+        permissions(&views, is_challenge),
+        vec![step("report", title, command)],
+    ]
+    .concat())
+}
+
+fn delta_option(delta: f64) -> String {
+    let option = (delta > DELTA_DEFAULT).then(|| format!(" --delta {delta:e}"));
+    option.unwrap_or_default()
 }
 
 /// The option for a limit of `epsilon`, if the default is lower. Noise is calibrated to at most a task's ε, so that is enough.
@@ -271,8 +330,9 @@ fn challenge_command(reference: &str, task: &Task) -> String {
         Err(_) => " --trust-models",
     };
     format!(
-        "fieldmark challenge join {reference} --dataset FILE{}{mode}",
-        budget_option(task.privacy.epsilon())
+        "fieldmark challenge join {reference} --dataset FILE{}{}{mode}",
+        budget_option(task.privacy.epsilon()),
+        delta_option(task.privacy.delta())
     )
 }
 
@@ -293,11 +353,10 @@ pub fn needs_trusted_mode(task: &Task) -> bool {
 /// The command that reports requests to a feedback series with this cost.
 #[must_use]
 pub fn feedback_command(reference: &str, epsilon: f64, delta: f64) -> String {
-    let delta = (delta > DELTA_DEFAULT).then(|| format!(" --delta {delta:e}"));
     format!(
         "fieldmark feedback join {reference}{}{}",
         budget_option(epsilon),
-        delta.unwrap_or_default()
+        delta_option(delta)
     )
 }
 
@@ -314,3 +373,6 @@ pub fn campaign_command(reference: &str, dataset: &str, epsilon: f64, is_improve
     let limit = sufficient_limit(if is_improvement { epsilon * MARGIN } else { epsilon });
     format!("fieldmark campaign join {reference} --dataset {dataset} --budget {limit:.1}")
 }
+
+#[cfg(test)]
+mod tests;

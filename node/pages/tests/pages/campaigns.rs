@@ -7,7 +7,7 @@ use fieldmark_pages::Site;
 use super::{HOSTILE, SITE, assert_inert, sample};
 
 const BADGE: &str = "</span> worse than its parent</span>";
-const BANNER: &str = "Significantly worse than its parent.";
+const BANNER: &str = "(95% confidence interval).</bdi>";
 const DIFFERENCE: &str = "−0.120 [−0.150, −0.090]";
 
 fn page_of(campaign: &CampaignSummary) -> String {
@@ -21,7 +21,7 @@ fn a_head_campaign_shows_its_schedule_and_names_a_withheld_share() {
         "a head with 1,290 parameters",
         "open to anyone",
         "In round 2, a share was withheld by ",
-        "; it was repeated.",
+        ". It was repeated.",
     ] {
         assert!(page.contains(expected), "{expected} is not in {page}");
     }
@@ -60,7 +60,7 @@ fn an_improvement_without_a_version_shows_the_reason_and_each_recall() {
     for expected in [
         "gets no new version",
         "may lower the recall",
-        "<td>recall of ",
+        ">recall of ",
         "-0.300 [",
     ] {
         assert!(page.contains(expected), "{expected} is not in {page}");

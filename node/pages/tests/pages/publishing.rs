@@ -1,5 +1,6 @@
 //! What an outsider sees: the first screen, the pages of a static site, badges, tables and exports.
 
+use fieldmark_node_core::series::directions::{Directions, Network};
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::{
@@ -62,9 +63,9 @@ fn what_a_buyer_asks_comes_before_the_first_fold() {
     let (mut rest, folded) = body.split_once("<details").unwrap();
     for words in [
         "one party could have sent every report",
-        "This is not the latest window",
-        "North University</bdi> is no longer valid",
+        "North University is no longer valid",
         "later is significantly worse than its parent",
+        "This is not the latest result",
         "cosigned a different result",
         "Field scores",
         "Ada Labs",
@@ -77,7 +78,6 @@ fn what_a_buyer_asks_comes_before_the_first_fold() {
         "1 without a result",
         "Up to 27 models or variants",
         "fieldmark verify board.proof --window digits-in-the-field",
-        "/digits-in-the-field MODEL",
     ] {
         rest = rest
             .split_once(words)
@@ -175,17 +175,6 @@ fn names_stay_text_in_badges_tables_and_paths() {
 }
 
 #[test]
-fn a_later_window_is_joined_by_the_name_of_its_series() {
-    let (board, trend) = (sample::board(), sample::trend());
-    let page = pages::ChallengePage {
-        trend: Some(&trend),
-        ..sample::challenge_page(&board)
-    };
-    let page = pages::challenge(Site::STATIC, &page).into_string();
-    assert!(page.contains("/digits --dataset NAME"), "{page}");
-}
-
-#[test]
 fn the_hub_gets_scores_with_intervals_warnings_and_the_proof() {
     let mut board = sample::board();
     let url = "https://example.org/digits/board.proof";
@@ -214,8 +203,8 @@ fn the_hub_gets_scores_with_intervals_warnings_and_the_proof() {
 #[test]
 fn a_models_evidence_leads_with_its_findings() {
     let page = pages::model(Site::NODE, &sample::model()).into_string();
-    let (_, evidence) = page.split_once("id=\"use\"").unwrap();
-    let (first, _) = evidence.split_once("id=\"field\"").unwrap();
+    let (_, evidence) = page.split_once("<main").unwrap();
+    let (first, _) = evidence.split_once("id=\"use\"").unwrap();
     for words in [
         "fails on dark images (11% of the ",
         "accuracy 61% [55, 67], against 87% overall.",
@@ -228,12 +217,26 @@ fn a_models_evidence_leads_with_its_findings() {
 
 #[test]
 fn a_series_says_how_and_why_to_take_part() {
-    let page = shown(&sample::in_use_board());
+    let board = sample::in_use_board();
+    assert!(!shown(&board).contains("Take part"));
+    let directions = Directions {
+        steps: vec![Network::default().join()],
+        submit: None,
+        feedback: Some(HOSTILE.to_owned()),
+    };
+    let page = pages::ChallengePage {
+        directions: Some(&directions),
+        ..sample::challenge_page(&board)
+    };
+    let page = pages::challenge(Site::NODE, &page).into_string();
     assert!(
-        page.contains("fieldmark feedback join ") && page.contains("Why take part?"),
+        page.contains("fieldmark join INVITE") && page.contains(" --own"),
         "{page}"
     );
-    assert!(!page.contains("challenge submit"), "{page}");
+    assert!(
+        !page.contains("challenge submit") && !page.contains(HOSTILE),
+        "{page}"
+    );
 }
 
 #[test]

@@ -253,7 +253,8 @@ pub(crate) async fn create(
         TaskKind::Feedback(_) => None,
         TaskKind::Challenge | TaskKind::Campaign(_) => plan.gap_warning(),
     });
-    notes.extend(crate::home::Config::beyond_defaults(&task));
+    let changes = crate::home::Config::beyond_defaults(&task).into_iter();
+    notes.extend(changes.map(|change| format!("warning: to join, companies must {change}")));
     notes.extend(edges::has_default(&task.statistics).then(|| DEFAULT_EDGES.to_owned()));
     if board::is_open_early_close(&task) && !is_risk_accepted {
         notes.push(open_early_close(&task).to_owned());

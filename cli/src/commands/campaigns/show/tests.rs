@@ -60,7 +60,7 @@ fn a_head_campaign_shows_its_schedule_a_withheld_share_and_progress() {
         "1 class sums released 5 0.300 0.200 0.060",
         "2 gradients open 0 0.200 0.010",
         "3 gradients not started 0.200 0.010",
-        "In round 1, a share was withheld by oak (cdcdcdcdcdcdcdcdcdcd); it was repeated.",
+        "Warning: In round 1, a share was withheld by oak (cdcdcdcdcdcdcdcdcdcd). It was repeated.",
     ] {
         assert!(
             shown.iter().any(|line| line == expected),

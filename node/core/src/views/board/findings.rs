@@ -215,12 +215,13 @@ impl Pool {
 
     /// The unpaired comparison, for other records and for tasks before version 12.
     ///
-    /// It fixes no finding. For one to be improved, the score must have risen, and its gap to the other records must
+    /// Only the stored results of those tasks call a finding fixed. For one to be improved, the score must have risen, and its gap to the other records must
     /// have narrowed significantly. Conditions that only one of the two has a score for are left out. Where the findings of
     /// the two share a range, only the release's is named.
     fn changes(&self, ours: &ConditionScores, parent: Parent<'_>) -> Option<WeaknessChanges> {
         let same_records = self.has(&parent.release);
         let other = if same_records { self } else { parent.pool? };
+        let is_earlier = self.extra.conditions.loss == LossEncoding::Released;
         let theirs = other
             .scores(&parent.release)
             .filter(|_| other.metric == self.metric && error_cap(&other.extra) == error_cap(&self.extra))?;
@@ -254,6 +255,7 @@ impl Pool {
             let has_widened = change.is_some_and(|change| change.high < Micro(0)) && now.value < before.value;
             let list = match (fails(&theirs, before), fails(ours, now)) {
                 (true, true) => &mut changes.remaining,
+                (true, false) if has_narrowed && is_earlier => &mut changes.fixed,
                 (true, false) if has_narrowed => &mut changes.improved,
                 (false, true) if has_widened => &mut changes.new,
                 _ => &mut changes.undecided,

@@ -232,7 +232,7 @@ mod tests {
     fn files_of_other_frameworks_are_named_with_the_command_that_converts_them() {
         let dir = tempfile::tempdir().unwrap();
         let cases: [(&str, &[u8], &str, &str); 14] = [
-            ("risk.cbm", b"CBM1....", "CatBoost", "converting.md"),
+            ("risk.cbm", b"CBM1....", "CatBoost", "conversion.md"),
             ("risk.txt", b"tree\nversion=v4\n", "LightGBM", "fieldmark import"),
             (
                 "risk.json",

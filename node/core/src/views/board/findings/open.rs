@@ -3,7 +3,7 @@
 
 use fieldmark_api::boards::Weaknesses;
 use fieldmark_eval::error_cap;
-use fieldmark_fl::findings::ConditionScore;
+use fieldmark_fl::findings::{ConditionScore, Remainder};
 use fieldmark_fl::interval::Micro;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -53,7 +53,7 @@ impl OpenFinding {
 
 impl Pool {
     /// Updates the open findings with a release's result here. On other records than its parent's, a finding ends if its score rose and
-    /// its gap to the other records narrowed significantly.
+    /// its gap to the other records narrowed significantly, and is shown to be gone.
     fn update(
         &self,
         release: &ReleaseView,
@@ -82,14 +82,15 @@ impl Pool {
             let Some(before) = one.in_pool(self) else {
                 return true;
             };
-            let has_narrowed = |now: &ConditionScore| {
+            let has_ended = |now: &ConditionScore| {
                 now.value > before.value
                     && now
                         .gap_change(&before)
                         .is_some_and(|change| change.low > Micro(0))
+                    && now.remainder(cap.map(|_| 1.0 - ours.overall.to_f64())) == Remainder::Gone
             };
             let is_found_again = ours.findings.iter().any(|own| own.overlaps(&before));
-            !(is_found_again || one.cap == cap && ours.matching(&before).is_some_and(has_narrowed))
+            !(is_found_again || one.cap == cap && ours.matching(&before).is_some_and(has_ended))
         });
         let found = ours.findings.iter().filter_map(|score| {
             let family = self
