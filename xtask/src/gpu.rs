@@ -1,7 +1,7 @@
 //! `cargo xtask gpu`: every runtime on this machine's first GPU and on its processor, behind all layers.
 //!
 //! It gets the CUDA libraries where there is NVIDIA's driver, builds the binaries, and starts the supervisor's example `gpu`, which
-//! prints the table of `docs/reference/benchmarks.md`. Without a GPU that has the processor's column alone, which is no failure.
+//! prints a table of their speeds. Without a GPU that has the processor's column alone, which is no failure.
 //! On CUDA it also runs stateless graphs as isolated mode does.
 //! Then an end-to-end test joins a challenge in trusted mode on the GPU and on the CPU, and compares the noiseless sums.
 //!
