@@ -38,11 +38,12 @@ struct Spread {
 
 /// `publish`
 pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<()> {
-    let (client, request, warnings) = prepare(global, args, out)?;
+    let (client, request, warnings, edit) = prepare(global, args, out)?;
     if args.dry_run {
         return dry_run(&client, &request, &warnings, out);
     }
     let spread = sign(&client, &request, &warnings, out)?;
+    edit.keep();
     out.result(&json!(spread), || spread.headline())?;
     out.note(&spread.describe());
     Ok(())
@@ -50,7 +51,7 @@ pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> an
 
 /// Publishes a package for another command, and reports that in notes. An identical release is not published again.
 pub(super) fn as_dependency(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<RecordId> {
-    let (client, request, warnings) = prepare(global, args, out)?;
+    let (client, request, warnings, _) = prepare(global, args, out)?;
     let spread = sign(&client, &request, &warnings, out)?;
     out.note(&spread.headline());
     out.note(&spread.describe());
@@ -75,7 +76,7 @@ fn prepare(
     global: &Global,
     args: &args::Publish,
     out: &Output,
-) -> anyhow::Result<(Client, Publish, Vec<String>)> {
+) -> anyhow::Result<(Client, Publish, Vec<String>, summary::Edit)> {
     let line = args.summary.as_deref().map(summary::checked).transpose()?;
     let resolve = |mirror: &String| self::mirror(global, mirror, out);
     let mirrors: Vec<PublicKey> = args.mirrors.iter().map(resolve).collect::<Result<_, _>>()?;
@@ -83,9 +84,7 @@ fn prepare(
     let located = importing::package(global, args, out)?;
     let folder = super::absolute(&located.folder)?;
     classes::name(&folder, &args.labels, out)?;
-    if let Some(line) = &line {
-        summary::write(&folder, line)?;
-    }
+    let edit = line.map(|line| summary::Edit::new(&folder, &line)).transpose()?;
     if args.next_version || args.dir.exists() && located.folder != args.dir {
         versions::assign(&client, &folder, out)?;
     }
@@ -105,7 +104,7 @@ fn prepare(
         access: args.access,
         mirrors: (args.no_mirrors || !mirrors.is_empty()).then_some(mirrors),
     };
-    Ok((client, request, warnings))
+    Ok((client, request, warnings, edit.unwrap_or_default()))
 }
 
 fn sign(client: &Client, request: &Publish, warnings: &[String], out: &Output) -> anyhow::Result<Spread> {

@@ -6,8 +6,6 @@ use crate::normal::Z95;
 
 /// The gap of a larger condition to the few other records is mostly noise.
 const SHARE_MAX: f64 = 0.9;
-/// The normal quantile of a one-sided test at 5%.
-const Z: f64 = 1.645;
 /// The largest gap in a score between 0 and 1 that counts as gone.
 const SCORE_TOLERANCE: f64 = 0.05;
 /// The same for a regressor, as a fraction of its overall error.
@@ -33,7 +31,7 @@ pub enum Remainder {
     Gone,
     /// The records show neither a gap nor its absence.
     Uncertain,
-    /// It is significantly positive.
+    /// Its 95% confidence interval is above zero.
     Significant,
 }
 
@@ -45,7 +43,7 @@ impl Shortfall {
         let tolerance = self
             .overall_error
             .map_or(SCORE_TOLERANCE, |error| ERROR_TOLERANCE * error);
-        if gap > Z * deviation {
+        if gap > Z95 * deviation {
             Remainder::Significant
         } else if gap <= deviation && gap + Z95 * deviation <= tolerance {
             Remainder::Gone
@@ -71,8 +69,8 @@ mod tests {
             (0.105, 0.01, None, Significant),
             // Many records show even a gap below the tolerance.
             (0.01, 0.002, None, Significant),
-            (0.0, 0.5, Some(10.0), Gone),
-            (0.0, 0.5, Some(2.0), Uncertain),
+            (0.0, 0.4, Some(10.0), Gone),
+            (0.0, 0.4, Some(2.0), Uncertain),
         ] {
             let shortfall = Shortfall {
                 value,

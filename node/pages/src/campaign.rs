@@ -198,8 +198,9 @@ fn standing(campaign: &CampaignSummary) -> Html {
                     ("finished", _) if campaign.is_statistics() => { "The joint statistics are released." },
                     _ if campaign.kept_nothing() => { (release(campaign.base.as_ref())) " gets no new version." },
                     ("gathering", _) => {
-                        (companies(campaign)) " of " (campaign.participants_expected) " have joined. The first round opens when all \
-                        have joined, or with at least " (campaign.min_batch) " on " (text::time(campaign.gathers_until_ms)) "."
+                        (companies(campaign)) " of " (campaign.participants_expected) " have joined. The first round opens when all have joined"
+                        @if campaign.min_batch < campaign.participants_expected { ", or with at least " (campaign.min_batch) " on " (text::time(campaign.gathers_until_ms)) }
+                        "."
                     },
                     _ => { (campaign.released) " of " (text::plural(campaign.rounds.into(), "round")) " released." },
                 }

@@ -126,7 +126,7 @@ fn reports(page: &ChallengePage<'_>) -> u64 {
 
 fn head(board: &Board, badge: Html) -> Html {
     html! {
-        p.eyebrow { "Challenge " (badge) }
+        p.eyebrow { @if board.in_use.is_some() { "Window of a feedback series " } @else { "Challenge " } (badge) }
         h1 { (board.name) }
         (leaderboard::warnings(board))
         p.scenario { (board.scenario) }

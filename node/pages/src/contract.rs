@@ -1,9 +1,13 @@
 //! The data that a challenge, series or campaign expects, and the columns that a model reads.
 
+use fieldmark_api::campaigns::Outcome;
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_protocol::manifest::Manifest;
 use maud::{Html, html};
+
+/// How a condition's name speaks of a column's unknown categories.
+const OTHER_VALUE: &str = "another value of";
 
 /// The contract of the task called `name`; nothing without one.
 pub(crate) fn section(name: &str, contract: Option<&DataContract>) -> Html {
@@ -42,9 +46,7 @@ pub(crate) fn inputs(release: &ReleaseDetail) -> Html {
                 @if input_columns(release).iter().any(|column| !column.categories.is_empty()) {
                     p.note {
                         "The model treats all other values of a category alike, unless its encoder refuses them, and predictions warn of them."
-                        @if release.campaign.as_ref().is_some_and(|origin| origin.selection.is_some()) {
-                            " Its campaign has learnt one effect for them, if the companies had any."
-                        }
+                        @if corrects_other_values(release) { " This version corrects its parent's predictions for them." }
                     }
                 }
             }
@@ -52,20 +54,34 @@ pub(crate) fn inputs(release: &ReleaseDetail) -> Html {
     }
 }
 
+fn corrects_other_values(release: &ReleaseDetail) -> bool {
+    let selections = release
+        .campaign
+        .iter()
+        .filter_map(|origin| origin.selection.as_ref());
+    selections.flat_map(|scores| &scores.findings).any(|finding| {
+        finding.condition.contains(OTHER_VALUE)
+            && finding
+                .change
+                .as_ref()
+                .is_some_and(|own| own.outcome == Outcome::Better)
+    })
+}
+
 /// Names the known values of each column whose other values these sentences speak of.
 pub(crate) fn other_values(release: &ReleaseDetail, sentences: &[String]) -> Html {
     const NAMED_MAX: usize = 8;
     let mut columns = input_columns(release);
     columns.retain(|column| {
-        let phrase = format!("another value of '{}'", column.name);
+        let phrase = format!("{OTHER_VALUE} '{}'", column.name);
         !column.categories.is_empty() && sentences.iter().any(|sentence| sentence.contains(&phrase))
     });
     html! {
         @for ColumnSpec { name, categories, .. } in &columns {
             p.note.typed {
-                "Another value of '" bdi { (name) } "' is any but "
+                "For '" bdi { (name) } "', another value means any except "
                 @if categories.len() > NAMED_MAX { "the " a href="#inputs" { (categories.len()) " that the model knows" } }
-                @else { bdi { (categories.join(", ")) } ", which the model knows" }
+                @else { "those that the model knows: " bdi { (categories.join(", ")) } }
                 "."
             }
         }
@@ -85,9 +101,9 @@ pub(crate) fn purpose(release: &ReleaseDetail) -> Html {
     };
     let classes = Vec::from_iter(release.labels.iter().take(CLASSES_MAX));
     html! {
-        @if kind == "regression" { p.scenario { "Predicts a number from " (source) "." } }
+        @if kind == "regression" { p { "Predicts a number from " (source) "." } }
         @if kind == "classification" && !classes.is_empty() {
-            p.scenario {
+            p {
                 "Predicts from " (source) ". Its classes are "
                 @for (at, class) in classes.iter().enumerate() { @if at > 0 { ", " } q { bdi { (class) } } }
                 @if release.labels.len() > CLASSES_MAX { " and " (release.labels.len() - CLASSES_MAX) " more" }

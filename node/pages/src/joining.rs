@@ -15,25 +15,28 @@ use crate::view::FrontPage;
 pub(crate) fn introduction(page: &FrontPage) -> Html {
     let network = &page.network;
     html! {
-        p.eyebrow { @if network.entry == Entry::Private { "A private" } @else { "A public" } " Fieldmark network" }
-        h1 { (network.name) }
-        p.scenario {
-            "Researchers publish models here, and learn how they do on real work. Companies run them on their own data, which never \
-             leaves them, and send back only differentially private sums."
-        }
-        (parties(page))
-        nav.sections aria-label="Sections" { a href="#join" { "Join" } a href="#models" { "Models" } }
-        (Region::new("join", "Join").around(html! {
-            ol.directions {
-                li {
-                    p { "Install Fieldmark on Linux. Its wheel is built in a clone of its repository, and can be copied to other machines" }
-                    (commands(&installation()))
-                }
-                (item(&network.join()))
-            }
-            div.roles { (for_companies(network)) (for_researchers(network)) }
-        }))
+           p.eyebrow { @if network.entry == Entry::Private { "A private" } @else { "A public" } " Fieldmark network" }
+           h1 { (network.name) }
+           p.scenario {
+               "Researchers publish models here, and learn how they do on real work. Companies run them on their own data, which never \
+                leaves them, and send back only differentially private sums."
+           }
+           (parties(page))
+           nav.sections aria-label="Sections" { a href="#join" { "Join" } a href="#models" { "Models" } }
+           (Region::new("join", "Join").around(html! {
+               ol.directions {
+                   li {
+                       p {
+                           "Install Fieldmark on Linux, with Python 3.10 or later. It is in no package index, so ask whoever runs this network \
+                            for its wheel or its source. In the source, with Rust " (env!("CARGO_PKG_RUST_VERSION")) ", the first command builds the wheel in about 30 CPU minutes"
     }
+                       (commands(&installation()))
+                   }
+                   (item(&network.join()))
+               }
+               div.roles { (for_companies(network)) (for_researchers(network)) }
+           }))
+       }
 }
 
 fn installation() -> [String; 3] {

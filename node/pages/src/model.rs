@@ -67,8 +67,8 @@ fn head(site: Site, overview: &ModelOverview) -> Html {
     html! {
         p.eyebrow { @if row.task.is_empty() { "Model" } @else { (task_link(&row.task)) } " " (access_badge(row.access)) }
         h1 { (row.name) wbr; span.version { "@" (row.version) } }
+        div.scenario { (summary(row)) }
         (crate::contract::purpose(release))
-        (summary(row))
         p.meta { "Published by " (identity::byline(&overview.publisher)) }
         (crate::notices::alerts(&overview.notices(), PageHost::Site(site, Section::Models)))
         @if let Some(origin) = release.campaign.as_ref().filter(|_| row.tags.iter().any(|tag| tag == ADDITIVE_TAG)) {

@@ -308,7 +308,19 @@ impl NodeHandle {
 }
 
 fn query(search: &Search) -> Result<Query, Failure> {
-    Query::new(search).map_err(|error| Failure::invalid(error.to_string()))
+    // `author/name@version` is an author and a release.
+    let apart = |word: &str| {
+        if word.contains('@') {
+            word.replacen('/', " ", 1)
+        } else {
+            word.to_owned()
+        }
+    };
+    let search = Search {
+        text: Vec::from_iter(search.text.split(' ').map(apart)).join(" "),
+        ..search.clone()
+    };
+    Query::new(&search).map_err(|error| Failure::invalid(error.to_string()))
 }
 
 fn groups(hits: &[Hit]) -> Vec<ResultGroup> {

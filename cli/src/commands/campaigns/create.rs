@@ -81,7 +81,7 @@ pub(super) fn note_details(created: &CampaignDetail, is_verbose: bool, out: &Out
         .for_each(|caveat| out.note(caveat));
     if !is_verbose {
         out.note(&format!(
-            "All terms: --verbose, or `fieldmark campaign show {}`",
+            "Follow it, and see all terms, with `fieldmark campaign show {}`.",
             created.summary.id.short()
         ));
     }

@@ -205,13 +205,14 @@ pub(in crate::commands) fn announce(
             ),
             false => join.clone(),
         };
+        let name = &spec.name;
         outlook = match is_verbose {
             true => format!(
                 "\n\n{}\n\nCompanies join with:\n  {command}",
                 series::outlook(forecast, run_time)
             ),
             false => format!(
-                "\n{}{}\nCompanies join with:\n  {command}\nIDs, precision and run time: --verbose, or `fieldmark feedback plan`",
+                "\n{}{}\nCompanies join with:\n  {command}\nFollow it, and see all terms, with `fieldmark challenge show {name}`.",
                 series::brief_outlook(forecast),
                 text::optional(
                     run_time

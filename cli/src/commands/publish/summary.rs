@@ -1,11 +1,12 @@
 //! `publish --summary`: the line that becomes the description in a package's card, and so the release's summary.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::CARD_FILE;
+use fieldmark_protocol::text::is_obeyed;
 
 use crate::failure::Failure;
 
@@ -20,18 +21,39 @@ const MARK: &str = "<!-- end of --summary -->";
 pub(super) fn checked(text: &str) -> Result<String, Failure> {
     let line = Vec::from_iter(text.split_whitespace()).join(" ");
     match line.chars().count() {
-        1..=CHARS_MAX if !line.starts_with('#') => Ok(line),
+        1..=CHARS_MAX if !line.starts_with('#') && !line.contains(is_obeyed) => Ok(line),
         _ => Err(Failure::usage(format!(
-            "invalid --summary: expected 1 to {CHARS_MAX} characters that do not start with #; longer text belongs in the model card"
+            "invalid --summary: expected 1 to {CHARS_MAX} printable characters that do not start with #; longer text belongs in the model card"
         ))),
     }
 }
 
-/// Writes the line into the card of the package.
-pub(super) fn write(folder: &Path, line: &str) -> anyhow::Result<()> {
-    let path = folder.join(CARD_FILE);
-    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    fs::write(&path, described(&text, line)).with_context(|| format!("cannot write {}", path.display()))
+/// A card with a new summary. Unless it is kept, it gets its earlier text back, as after a dry run or a refusal.
+#[derive(Default)]
+pub(super) struct Edit(Option<(PathBuf, String)>);
+
+impl Edit {
+    /// Writes the line into the card of the package.
+    pub(super) fn new(folder: &Path, line: &str) -> anyhow::Result<Self> {
+        let path = folder.join(CARD_FILE);
+        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        fs::write(&path, described(&text, line))
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        Ok(Self(Some((path, text))))
+    }
+
+    pub(super) fn keep(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Edit {
+    fn drop(&mut self) {
+        if let Some((path, text)) = &self.0 {
+            // A card that cannot be restored only keeps one more line.
+            drop(fs::write(path, text));
+        }
+    }
 }
 
 /// The card with the line after its title. It replaces an earlier such line, or a placeholder, and keeps all other text.
@@ -78,10 +100,24 @@ mod tests {
     }
 
     #[test]
+    fn only_a_kept_edit_changes_the_card() {
+        let (folder, text) = (
+            tempfile::tempdir().unwrap(),
+            "---\r\nlicense: mit\r\n---\r\nMine.",
+        );
+        let path = folder.path().join(CARD_FILE);
+        fs::write(&path, text).unwrap();
+        drop(Edit::new(folder.path(), "New.").unwrap());
+        assert_eq!(fs::read_to_string(&path).unwrap(), text);
+        Edit::new(folder.path(), "New.").unwrap().keep();
+        assert!(fs::read_to_string(&path).unwrap().contains("New."));
+    }
+
+    #[test]
     fn a_summary_is_one_short_line() {
         assert_eq!(checked(" Predicts\n churn. ").unwrap(), "Predicts churn.");
         assert!(
-            ["", "# Title", &"a".repeat(241)]
+            ["", "# Title", "a\u{1b}[31mb", &"a".repeat(241)]
                 .iter()
                 .all(|text| checked(text).is_err())
         );

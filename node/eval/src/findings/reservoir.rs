@@ -55,6 +55,11 @@ impl RowSet {
         )
     }
 
+    /// The other rows. It can include positions after the last row.
+    pub(super) fn complement(&self) -> Self {
+        Self(self.0.iter().map(|word| !word).collect())
+    }
+
     /// In ascending order.
     pub(super) fn for_each(&self, mut visit: impl FnMut(usize)) {
         for (at, mut word) in self.0.iter().copied().enumerate() {

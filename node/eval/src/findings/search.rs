@@ -73,6 +73,12 @@ impl Segment {
             || self.has_same_records(&other.rows)
     }
 
+    /// Whether it describes the same records as `other`, or mostly some of its ranges.
+    pub(super) fn is_part_of(&self, other: &Self) -> bool {
+        self.family == other.family && 2.0 * self.rows.and(&other.rows).count() > self.rows.count()
+            || self.has_same_records(&other.rows)
+    }
+
     /// Whether the two share most records of the smaller one.
     pub(super) fn repeats(&self, other: &Self) -> bool {
         2.0 * self.rows.and(&other.rows).count() > self.rows.count().min(other.rows.count())
@@ -278,15 +284,19 @@ impl<'s> Search<'s> {
                 sign * (self.outcomes.get(at)?.score - parent.get(at)?.score),
             ))
         });
-        let own = self.errors(rows);
+        let sides = [self.errors(rows), self.errors(&rows.complement())];
+        let [own, rest] = sides.each_ref().map(|side| side.sum.mean());
         let size = if self.is_regression { overall } else { 1.0 };
+        let [own_deviation, rest_deviation] =
+            sides.each_ref().map(|side| side.deviation(side.sum.mean(), size));
         self.population.can_score(&gains).then(|| Gain {
             value: gains.sum.mean(),
             deviation: gains.deviation(0.0, size),
+            // The other rows are known exactly, so this is the gap itself.
             shortfall: Shortfall {
-                value: sign * (overall - own.sum.mean()),
-                deviation: own.deviation(own.sum.mean(), size),
-                share: gains.sum.weight / self.population.all.sum.weight,
+                value: sign * (rest - own),
+                deviation: own_deviation.hypot(rest_deviation),
+                share: 0.0,
                 overall_error: self.is_regression.then_some(overall),
             },
         })

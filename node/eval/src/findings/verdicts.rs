@@ -156,7 +156,7 @@ impl ByCondition {
             before
                 .segments
                 .iter()
-                .map(|own| paired(own, true, fails(now, own))),
+                .map(|own| paired(own, true, now.segments.iter().any(|later| later.is_part_of(own)))),
         );
         conditions.extend(
             now.segments

@@ -14,7 +14,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     };
     Region::new("differences", "Difference from the best model").around(html! {
         div.scroll role="region" aria-labelledby="differences" tabindex="0" {
-            table.slices {
+            table.slices.verdicts {
                 thead { tr { th.name scope="col" { "Model" } th scope="col" { "Minus " (best.name) } th scope="col" { "Verdict" } } }
                 tbody {
                     @for (row, pair) in board.against_best() {
@@ -33,7 +33,7 @@ pub(super) fn pooled(trend: &Trend) -> Html {
     html! {
         @if !trend.differences.is_empty() {
             div.scroll role="region" aria-label="Differences over all windows" tabindex="0" {
-                table.slices {
+                table.slices.verdicts {
                     thead { tr {
                         th.name scope="col" { "Over all windows" }
                         @for title in ["Difference", "Verdict", "Windows"] { th scope="col" { (title) } }

@@ -15,7 +15,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Html {
     }
     Region::new("parents", "Comparison with parent release").around(html! {
         div.scroll role="region" aria-labelledby="parents" tabindex="0" {
-            table.slices {
+            table.slices.verdicts {
                 caption.hidden { "Field score of each release minus that of its parent" }
                 thead {
                     tr {

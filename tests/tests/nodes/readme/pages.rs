@@ -204,6 +204,7 @@ impl Visit {
                     paths.push(link);
                 }
             }
+            let has_result = proof.is_some();
             if let Some(proof) = proof {
                 self.shell(
                     "newcomer",
@@ -214,6 +215,8 @@ impl Visit {
             let new = code
                 .iter()
                 .filter(is_command)
+                // The page says that this one needs a result.
+                .filter(|text| has_result || !text.ends_with("--own"))
                 .filter(|text| entered.insert(text.to_string()));
             self.enter_together(&Vec::from_iter(new), &readme)?;
             at += 1;
@@ -363,7 +366,9 @@ fn every_command_on_every_page_works_or_is_refused_as_expected() -> Result<()> {
         ensure!(page.count("figure.changes circle.before")? >= 3);
         page.goto(&format!("{}/challenges/churn-in-use-v1", visit.url))?;
         ensure!(page.text("h1")? == "churn-in-use-v1" && page.count("#join")? == 0);
-        page.goto(&format!("{}/?text=churn@1.0.0", visit.url))?;
+        let verdicts = "[...document.querySelectorAll('main > section table.verdicts')].map(table => table.getBoundingClientRect().right <= innerWidth)";
+        ensure!(page.eval(verdicts)? == serde_json::json!([true]));
+        page.goto(&format!("{}/?text=newcomer/churn@1.0.0", visit.url))?;
         ensure!(page.text(".entries h2")?.starts_with("churn@1.0.0"));
         Ok(())
     })

@@ -124,7 +124,7 @@ fn the_response_of_a_released_node_is_still_shown() {
         !shown.contains("eligible") && !shown.contains("verdict"),
         "{shown}"
     );
-    assert!(next_command(&found).unwrap().contains("--budget 4.57`"));
+    assert!(next_command(&found).unwrap().contains("--budget 4.6`"));
     assert_eq!(activity(&found), "0 of 5 companies have joined");
 }
 

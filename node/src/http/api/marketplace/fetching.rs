@@ -97,7 +97,11 @@ fn steps(view: &ReleaseView, is_unique: bool, options: Options) -> FetchInstruct
         "fieldmark node run{}",
         if client.is_some() { " --hub" } else { "" }
     );
-    steps.push(step("node", "Run a node, in its own terminal", run));
+    steps.push(step(
+        "node",
+        "Run a node in its own terminal, unless one is running",
+        run,
+    ));
     if options.needs_request {
         let line = format!("fieldmark access request {reference} --accept-license");
         steps.push(step("request", "Accept the licence and request access", line));

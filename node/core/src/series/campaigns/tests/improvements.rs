@@ -247,8 +247,9 @@ fn a_selection_is_the_next_versions_leaderboard_with_a_proof() {
     let text = shown.conclusion().statements.join("\n");
     for expected in [
         "accuracy 50.0% → 100.0%",
-        "Fixed: rows with 'age'",
-        "Fixed: recall of",
+        // The noise on so few records could hide a gap of five points.
+        "Improved: rows with 'age'",
+        "Improved: recall of",
         "Remaining, not measured: rainy days.",
     ] {
         assert!(text.contains(expected), "{expected}: {text}");
