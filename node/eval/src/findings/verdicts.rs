@@ -150,19 +150,19 @@ impl ByCondition {
             was_finding,
             is_finding,
         };
-        let fails =
-            |found: &ModelFindings, segment: &Segment| found.segments.iter().any(|own| own.overlaps(segment));
         let mut conditions = Vec::from_iter(
             before
                 .segments
                 .iter()
                 .map(|own| paired(own, true, now.segments.iter().any(|later| later.is_part_of(own)))),
         );
-        conditions.extend(
-            now.segments
-                .iter()
-                .map(|own| paired(own, false, !fails(before, own))),
-        );
+        conditions.extend(now.segments.iter().map(|own| {
+            paired(
+                own,
+                false,
+                !before.segments.iter().any(|earlier| own.is_part_of(earlier)),
+            )
+        }));
         for code in 0..self.plan.classes.len() {
             let class = Segment {
                 family: classes.name(),

@@ -78,12 +78,14 @@ impl Pool {
                     .is_none_or(|changes| !changes.fixed.contains(&one.name))
             });
         }
+        let is_understated = self.understates_conditions(&release.id);
         carried.retain(|one| {
             let Some(before) = one.in_pool(self) else {
                 return true;
             };
             let has_ended = |now: &ConditionScore| {
-                now.value > before.value
+                !is_understated
+                    && now.value > before.value
                     && now
                         .gap_change(&before)
                         .is_some_and(|change| change.low > Micro(0))

@@ -77,9 +77,7 @@ impl Pool {
             }
         }
         let mut found = verdicts(&parent.name, tested, conditions)?;
-        let model = self.position(release)?;
-        // Under a cap that is too low, a large gap that remains looks small.
-        if Omissions::of(&self.release, &self.covering).is_some_and(|all| all.understates_conditions(model)) {
+        if self.understates_conditions(release) {
             let fixed = found
                 .conditions
                 .iter_mut()
@@ -87,6 +85,12 @@ impl Pool {
             fixed.for_each(|one| one.verdict = ConditionVerdict::Improved);
         }
         Some(found)
+    }
+
+    /// Under a cap that is too low, a large gap that remains looks small.
+    pub(super) fn understates_conditions(&self, release: &RecordId) -> bool {
+        let omissions = Omissions::of(&self.release, &self.covering).zip(self.position(release));
+        omissions.is_some_and(|(all, model)| all.understates_conditions(model))
     }
 
     /// The findings of a parent's own result, as conditions of this pool.
