@@ -19,7 +19,7 @@ const AT_A_TERMINAL: &str =
 /// Where a page has commands.
 const CODE: &str = "main code:not(.card code)";
 /// Printed commands that a member is refused, each with its reason.
-const REFUSALS: [(&str, &str); 1] = [("fieldmark node run", "already")];
+const REFUSALS: [(&str, &str); 1] = [("fieldmark node run", "another node is running")];
 
 struct Visit {
     programs: Programs,

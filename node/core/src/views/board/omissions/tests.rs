@@ -188,10 +188,10 @@ fn a_screening_model_with_many_false_alarms_is_not_below_chance() {
 
 #[test]
 fn errors_count_in_full_although_labels_and_predictions_are_beyond_the_range() {
-    let board = regressors([[15.0, 30.0], [15.0, 15.0]]);
+    let board = regressors([[11.0, 27.0], [11.0, 11.0]]);
     let scores = Vec::from_iter(board.models.iter().map(|row| row.field.score.unwrap().to_f64()));
     assert!(
-        (scores[0] - 15.0).abs() < 0.05 && (scores[1] - 22.5).abs() < 0.05,
+        (scores[0] - 11.0).abs() < 0.05 && (scores[1] - 19.0).abs() < 0.05,
         "{scores:?}"
     );
     assert_eq!(verdict(&board), ConditionVerdict::Fixed);
