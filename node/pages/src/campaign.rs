@@ -408,7 +408,9 @@ fn privacy(campaign: &CampaignSummary) -> Html {
             @if !campaign.is_statistics() && !campaign.kept_nothing() {
                 li {
                     "The result is determined by the " (if campaign.runs_model() { "base model" } else { "data contract" })
-                    " and the released rounds: " code { "fieldmark campaign verify " (campaign.name) } " recomputes it."
+                    " and the released rounds"
+                    @if campaign.result.is_some() { ": " code { "fieldmark campaign verify " (campaign.name) } " recomputes it." }
+                    @else { ", so anyone will be able to recompute it." }
                 }
             }
         }

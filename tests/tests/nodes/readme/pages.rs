@@ -1,5 +1,6 @@
 //! A newcomer on the README's network, who knows only what its pages print, and types it into a terminal.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
@@ -28,6 +29,8 @@ struct Visit {
     url: String,
     /// The newcomer's web server.
     website: FileServer,
+    /// The printed commands that went otherwise than expected, with their output.
+    failures: RefCell<Vec<String>>,
 }
 
 impl Visit {
@@ -38,6 +41,7 @@ impl Visit {
         let visit = Self {
             programs: Programs::beside_this_test()?,
             packages,
+            failures: RefCell::default(),
             root: scratch.join("churn"),
             url: format!("http://127.0.0.1:{port}"),
             website: FileServer::start(&scratch.join("www"))?,
@@ -66,7 +70,10 @@ impl Visit {
             .current_dir(&directory)
             .env("PATH", format!("{}:{path}", self.programs.path("").display()))
             .env("FIELDMARK_DATA", directory.join("node"))
-            .env("PYTHONPATH", &self.packages)
+            .env(
+                "PYTHONPATH",
+                format!("{CLONE}/python:{}", self.packages.display()),
+            )
             .env("PYTHONPYCACHEPREFIX", user_cache()?.join("pycache"));
         let output = answer(&self.programs, bash, LIMIT)?;
         Ok((output.code == Some(0), output.stdout + &output.stderr))
@@ -115,10 +122,13 @@ impl Visit {
     /// Types a printed command. It must succeed, or be refused for the expected reason.
     fn enter(&self, printed: &str) -> Result<()> {
         let line = self.filled(printed);
+        if printed.starts_with("fieldmark challenge submit") {
+            self.shell("newcomer", "fieldmark publish own.joblib --license mit")?;
+        }
         let (succeeded, text) = self.attempt("newcomer", &[AT_A_TERMINAL, "bash", &line])?;
-        match REFUSALS.iter().find(|(command, _)| printed.starts_with(command)) {
-            Some((_, reason)) => ensure!(!succeeded && text.contains(reason), "{line}: {text}"),
-            None => ensure!(succeeded, "{line}: {text}"),
+        let refusal = REFUSALS.iter().find(|(command, _)| printed.starts_with(command));
+        if !refusal.map_or(succeeded, |(_, reason)| !succeeded && text.contains(reason)) {
+            self.failures.borrow_mut().push(format!("{line}: {text}"));
         }
         if printed.starts_with("fieldmark join") {
             // The converter's environment is kept between runs.
@@ -265,7 +275,10 @@ fn visiting(test: impl FnOnce(&Visit, &mut Page<'_>) -> Result<()>) -> Result<()
     let root = scratch.path().join("churn");
     let _network = Network(&root);
     let visit = Visit::start(scratch.path(), packages)?;
-    test(&visit, &mut browser.open(&visit.url)?)
+    let outcome = test(&visit, &mut browser.open(&visit.url)?);
+    let failures = visit.failures.take();
+    ensure!(failures.is_empty(), "{failures:#?}, and then {outcome:?}");
+    outcome
 }
 
 #[test]
@@ -324,7 +337,6 @@ fn every_command_on_every_page_works_or_is_refused_as_expected() -> Result<()> {
         page.resize(390, 800)?;
         // The pages of the empty network have the newcomer publish a model, and create a series, a challenge and a campaign.
         visit.enter_all(page, &mut entered)?;
-        visit.shell("newcomer", "fieldmark publish own.joblib --license mit")?;
         visit.follow(page, "/campaigns", "churn-improved")?;
         visit.enter_all(page, &mut entered)?;
 
