@@ -228,22 +228,24 @@ impl Visit {
                 // The page says that this one needs a result.
                 .filter(|text| has_result || !text.ends_with("--own"))
                 .filter(|text| entered.insert(text.to_string()));
-            self.enter_together(&Vec::from_iter(new), &readme)?;
+            self.enter_together(&Vec::from_iter(new), &blocks, &readme)?;
             at += 1;
         }
         Ok(())
     }
 
     /// Types the new commands of one page. Some need others beside them, and the README's own test covers the installation.
-    fn enter_together(&self, commands: &[&String], readme: &str) -> Result<()> {
-        let find = |start: &str| commands.iter().find(|line| line.starts_with(start));
+    fn enter_together(&self, commands: &[&String], all: &[String], readme: &str) -> Result<()> {
         for line in commands {
             match line.split(' ').take(2).collect::<Vec<_>>()[..] {
                 ["cargo" | "pip", _] | ["python3", "-m"] => {
                     ensure!(readme.contains(*line), "the README lacks {line}")
                 }
                 ["fieldmark", "serve"] => {
-                    let request = find("curl").context("no request for the server")?;
+                    let request = all
+                        .iter()
+                        .find(|line| line.starts_with("curl"))
+                        .context("no request for the server")?;
                     let script = format!(
                         "{line} & trap 'kill $!; wait' EXIT; until curl --fail --silent 127.0.0.1:8000/v2/health/ready; do kill -0 $! || exit; sleep 1; done; \
                          {request} --fail"
@@ -378,7 +380,7 @@ fn every_command_on_every_page_works_or_is_refused_as_expected() -> Result<()> {
         ensure!(page.count("figure.changes circle.before")? >= 3);
         page.goto(&format!("{}/challenges/churn-in-use-v1", visit.url))?;
         ensure!(page.text("h1")? == "churn-in-use-v1" && page.count("#join")? == 0);
-        let verdicts = "[...document.querySelectorAll('main > section table.verdicts')].map(table => table.getBoundingClientRect().right <= innerWidth)";
+        let verdicts = "[...document.querySelectorAll('[aria-labelledby=differences] table')].map(table => table.getBoundingClientRect().right <= innerWidth)";
         ensure!(page.eval(verdicts)? == serde_json::json!([true]));
         page.goto(&format!("{}/?text=newcomer/churn@1.0.0", visit.url))?;
         ensure!(page.text(".entries h2")?.starts_with("churn@1.0.0"));
