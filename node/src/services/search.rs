@@ -111,7 +111,15 @@ impl NodeHandle {
         let mut query = query(search)?;
         // `name@version` asks for a version, which need not be the latest.
         query.latest_only = search.sort != Sort::Field && !search.text.contains('@');
-        self.run_query(store, search, &query)
+        let mut found = self.run_query(store, search, &query)?;
+        // Its successor's card names it too, and can rank higher.
+        if found.groups.is_empty() {
+            let text = search.text.trim();
+            found
+                .releases
+                .sort_by_key(|row| !text.ends_with(&format!("{}@{}", row.name, row.version)));
+        }
+        Ok(found)
     }
 
     /// The models among the results of a search that take a dataset. Blocks.
@@ -308,18 +316,14 @@ impl NodeHandle {
 }
 
 fn query(search: &Search) -> Result<Query, Failure> {
-    // `author/name@version` is an author and a release.
-    let apart = |word: &str| {
-        if word.contains('@') {
-            word.replacen('/', " ", 1)
-        } else {
-            word.to_owned()
-        }
-    };
-    let search = Search {
-        text: Vec::from_iter(search.text.split(' ').map(apart)).join(" "),
-        ..search.clone()
-    };
+    let mut search = search.clone();
+    if let Some((author, release)) = search.text.trim().split_once('/')
+        && release.contains('@')
+        && search.author.is_empty()
+        && !author.contains(' ')
+    {
+        (search.author, search.text) = (author.to_owned(), release.to_owned());
+    }
     Query::new(&search).map_err(|error| Failure::invalid(error.to_string()))
 }
 

@@ -251,7 +251,11 @@ const PARTICIPATION: &str = "The aggregators see who contributed, and everyone s
      together can subtract theirs from a result and learn one company's totals, up to the noise.";
 
 /// Sentences for people inside JSON, as released versions wrote them and as they read now.
-const REWORDED: [(&str, &str); 5] = [
+const REWORDED: [(&str, &str); 6] = [
+    (
+        "Run a node, in its own terminal",
+        "Run a node in its own terminal, unless one is running",
+    ),
     (
         "The scores hold for the labelled requests, which may be few and may differ from the others. Reports take those first, so \
          their share of the traffic can be smaller than their share of the records.",
@@ -505,6 +509,24 @@ fn kept(home: &Path) -> Result<Vec<Vec<u8>>> {
     KEPT.iter().map(|name| Ok(fs::read(home.join(name))?)).collect()
 }
 
+/// "Fixed" now needs evidence that the gap is gone. Without it, the same figures are called improved.
+fn as_improved(told: &str) -> String {
+    match told {
+        "fixed" => "improved".to_owned(),
+        _ => told.replace("Fixed: ", "Improved: "),
+    }
+}
+
+/// The same for the lists of a version's findings.
+fn with_fixed_as_improved(changes: &Value) -> Value {
+    let lists = ["fixed", "improved"].map(|name| changes[name].as_array().cloned().unwrap_or_default());
+    let (mut names, mut changes) = (lists.concat(), changes.clone());
+    names.sort_by_key(Value::to_string);
+    changes["fixed"] = Value::Array(Vec::new());
+    changes["improved"] = Value::Array(names);
+    changes
+}
+
 /// Whether everything that was told is still told; there may be more.
 fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
     match (before, now) {
@@ -519,6 +541,16 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
             );
             Ok(())
         }
+        (Value::Object(_), Value::Object(_))
+            if place.ends_with("/since_parent") && before["fixed"] != now["fixed"] =>
+        {
+            still_told(
+                &with_fixed_as_improved(before),
+                &with_fixed_as_improved(now),
+                place,
+            )
+        }
+        (Value::String(before), Value::String(now)) if *now == as_improved(before) => Ok(()),
         (Value::Object(before), Value::Object(now)) => before.iter().try_for_each(|(name, value)| {
             let place = format!("{place}/{name}");
             // A report's warnings, connections and running models do not outlast a restart.
