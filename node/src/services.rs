@@ -1,6 +1,7 @@
 //! The [`handle`] of a running node, and the services whose state it holds.
 
 pub(crate) mod cards;
+pub mod directions;
 pub mod disclosure;
 pub(crate) mod downloads;
 pub mod failure;

@@ -64,7 +64,8 @@ class Results(Connection):
     def verdicts(self, model: str, *, wait: float | None = None) -> Table:
         """Returns what became of the findings of a release's parent, waiting up to `wait` seconds for a result.
 
-        `verdict` is "fixed", "improved", "remaining", "new", "worse" or "undecided". `change` is the release's `metric` minus its parent's
+        `verdict` is "fixed", "improved", "remaining", "new", "worse" or "undecided".
+        `change` is the release's `metric` minus its parent's
         on the same records, and `lo` and `hi` bound it with simultaneous 95% confidence; they are None with too few records.
         """
         shown = self._shown(model, wait)

@@ -4,7 +4,6 @@ pub mod approval;
 pub mod campaigns;
 pub mod consent;
 pub mod contributor;
-pub mod directions;
 pub mod feedback;
 pub mod invitations;
 pub mod jobs;

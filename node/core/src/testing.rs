@@ -277,7 +277,7 @@ impl Field {
     }
 
     /// The records of a challenge and of its task.
-    pub(crate) fn sign_challenge(&mut self, name: &str, task: &Task) -> (RecordId, RecordId) {
+    fn sign_challenge(&mut self, name: &str, task: &Task) -> (RecordId, RecordId) {
         let id = self.operator.say(&mut self.store, Kind::Task, task.encode());
         let slices = &task.statistics.slices;
         let slice = |name: &String| Slice {
@@ -301,7 +301,7 @@ impl Field {
         (challenge, id)
     }
 
-    pub(crate) fn task(&mut self, releases: &[RecordId], slices: &[&str]) -> Task {
+    fn task(&mut self, releases: &[RecordId], slices: &[&str]) -> Task {
         self.opens_at_ms += 1_000;
         let committee: Vec<_> = self.nodes.iter().map(Signer::seat).collect();
         let mut task = Task::example()

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::directions::{Directions, Entry, Network};
 use fieldmark_api::marketplace::FetchStep;
-use fieldmark_node_core::series::directions::{Directions, Entry, Network};
 use fieldmark_protocol::invite::Named;
 use maud::{Html, html};
 

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use crate::directions::Directions;
 use fieldmark_api::boards::{Disclosures, Party};
 use fieldmark_api::challenges::Speed;
 use fieldmark_api::challenges::SubmissionRow;
 use fieldmark_api::marketplace::trust_command;
 use fieldmark_api::notices::Notice;
-use fieldmark_node_core::series::directions::Directions;
 use fieldmark_node_core::views::board::{Board, Cell, Estimate, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Slice;

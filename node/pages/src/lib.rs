@@ -22,6 +22,7 @@ mod comparison;
 pub mod console;
 mod contract;
 mod curves;
+pub mod directions;
 mod evidence;
 mod explanation;
 mod feed;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::directions::{Directions, Network};
 use fieldmark_api::boards::Disclosures;
 use fieldmark_api::campaigns::{CampaignSummary, JointTable};
 use fieldmark_api::challenges::{ChallengeRow, Speed, SubmissionRow};
@@ -9,7 +10,6 @@ use fieldmark_api::issues::{CollapsedRow, IssueRow};
 use fieldmark_api::marketplace::ModelOverview;
 use fieldmark_api::releases::{Releases, Search};
 use fieldmark_node_core::registry::lifecycle::Stage;
-use fieldmark_node_core::series::directions::{Directions, Network};
 use fieldmark_node_core::views::board::{Board, Trend};
 use fieldmark_node_core::views::news::News;
 use fieldmark_protocol::challenge::Slice;

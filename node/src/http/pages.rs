@@ -15,7 +15,6 @@ use fieldmark_api::marketplace::{Listing, Publisher};
 use fieldmark_api::releases::Search;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::series::campaigns;
-use fieldmark_node_core::series::directions::Directions;
 use fieldmark_node_core::specs::challenges::submissions;
 use fieldmark_node_core::views::board::{self, Board};
 use fieldmark_node_core::views::listing::is_author_listed;
@@ -35,8 +34,9 @@ use super::api::boards::{self, Format};
 use super::api::challenges::{self, Found};
 use super::api::{issues as issue_views, marketplace, search, trends};
 use super::extract::{Json, Path, Query};
-use crate::home::{Config, now_ms};
+use crate::home::now_ms;
 use crate::services::cards::Audience;
+use crate::services::directions;
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
@@ -305,19 +305,14 @@ pub(super) async fn campaign(handle: NodeHandle, Path(id): Path<String>, headers
         let members = members.chain(&summary.eligible);
         let keys = members.map(|member| member.identity).chain([summary.author]);
         let identities = identities(node, store, keys.chain(board.iter().flat_map(named_on)))?;
-        let directions = Directions::of(
-            store,
-            &view.id,
-            &network(node, &headers)?,
-            now_ms(),
-            Config::beyond_defaults,
-        )?;
+        let directions = directions::of_series(store, &view.id, &network(node, &headers)?, now_ms())?;
         let page = CampaignPage {
             campaign: &summary,
             table: table.as_ref(),
             board: board.as_ref(),
             identities: &identities,
-            directions: Some(&directions),
+            // Once the last round has run, a campaign takes no further company.
+            directions: matches!(summary.stage.as_str(), "gathering" | "training").then_some(&directions),
         };
         Ok(pages::campaign(site(node), &page))
     });
@@ -357,13 +352,7 @@ pub(super) async fn challenge_page(
             true => Vec::new(),
             false => submissions::list(store, &id)?.submissions,
         };
-        let directions = Directions::of(
-            store,
-            &id,
-            &network(node, &headers)?,
-            now_ms(),
-            Config::beyond_defaults,
-        )?;
+        let directions = directions::of_series(store, &id, &network(node, &headers)?, now_ms())?;
         let page = ChallengePage {
             directions: Some(&directions),
             board: &board,

@@ -7,7 +7,7 @@ use fieldmark_api::campaigns::{
     CampaignDetail, Campaigns, CreatedImprovement, FindingForecast, HeldOutScores, ImproveModel,
     ImprovementForecast,
 };
-use fieldmark_node_core::series::directions::campaign_command;
+use fieldmark_node::services::directions::campaign_command;
 use fieldmark_results::number::significant;
 use serde_json::json;
 

@@ -13,8 +13,8 @@ use fieldmark_api::campaigns::{
 };
 use fieldmark_api::clauses::{eligible, names};
 use fieldmark_api::per_person;
+use fieldmark_node::services::directions::campaign_command;
 use fieldmark_node::training::features::own_gain;
-use fieldmark_node_core::series::directions::campaign_command;
 use fieldmark_protocol::campaign::CampaignKind;
 
 use super::improve;

@@ -6,7 +6,7 @@ use fieldmark_api::per_person;
 use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_fl::registry::Definition;
 use fieldmark_node::home::Home;
-use fieldmark_node_core::series::directions;
+use fieldmark_node::services::directions;
 use fieldmark_node_core::series::feedback::{IMPROVEMENT_EPSILON, offers, records_allowed};
 use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_node_core::specs::spec_file::SpecFile;

@@ -1,6 +1,6 @@
 //! What an outsider sees: the first screen, the pages of a static site, badges, tables and exports.
 
-use fieldmark_node_core::series::directions::{Directions, Network};
+use fieldmark_pages::directions::{Directions, Network};
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::{

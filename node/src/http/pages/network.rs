@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use axum::http::HeaderMap;
 use axum::http::header::HOST;
 use axum::http::uri::Authority;
-use fieldmark_node_core::series::directions::{Entry, Network};
+use fieldmark_pages::directions::{Entry, Network};
 use fieldmark_protocol::defaults::PATH;
 use fieldmark_results::shell_quoted;
 

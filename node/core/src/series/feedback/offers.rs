@@ -86,6 +86,12 @@ pub struct OpenSeries {
     pub needs_trust: bool,
 }
 
+/// Whether a feedback series takes only logged predictions or ratings, which isolated mode cannot score.
+#[must_use]
+pub fn needs_trusted_mode(task: &fieldmark_protocol::task::Task) -> bool {
+    task.reports_ratings() || !task.statistics.extra.external.is_empty()
+}
+
 /// Up to `limit` series, newest first, that measure a model of this name, have windows to come, and that this node has not joined.
 ///
 /// # Errors
@@ -132,7 +138,7 @@ pub fn open_series(
             found.extend(forecast.map(|forecast| OpenSeries {
                 name: task.name.clone(),
                 forecast,
-                needs_trust: crate::series::directions::needs_trusted_mode(task),
+                needs_trust: needs_trusted_mode(task),
             }));
         }
     }

@@ -8,11 +8,11 @@ use fieldmark_api::access::Standing;
 use fieldmark_api::marketplace::{AccessTerms, CardStatus, Listing, ModelOverview, OpenIssueRow, VersionRow};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues;
-use fieldmark_node_core::series::directions::Entry;
 use fieldmark_node_core::views::listing::is_author_listed;
 use fieldmark_node_core::views::marketplace::{Directory, Reader, texts};
 use fieldmark_node_core::{registry::access, series::campaigns};
 use fieldmark_package::inspect::gguf;
+use fieldmark_pages::directions::Entry;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Access;
 
