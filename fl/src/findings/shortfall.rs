@@ -36,6 +36,7 @@ pub enum Remainder {
 }
 
 impl Shortfall {
+    /// What is left of the gap to the other records.
     #[must_use]
     pub fn remainder(&self) -> Remainder {
         let others = 1.0 - self.share.min(SHARE_MAX);
