@@ -295,7 +295,7 @@ impl<'s> Search<'s> {
             // The other rows are known exactly, so this is the gap itself.
             shortfall: Shortfall {
                 value: sign * (rest - own),
-                deviation: own_deviation.hypot(rest_deviation),
+                deviation: (own_deviation.powi(2) + rest_deviation.powi(2)).sqrt(),
                 share: 0.0,
                 overall_error: self.is_regression.then_some(overall),
             },
