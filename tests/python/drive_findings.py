@@ -90,7 +90,9 @@ def check_improvement(researcher, companies, root):
     assert acme.verify_campaign(campaign)["release"] == finished["result"]["release"]
 
     verdicts = researcher.verdicts("churn@1.1.0", wait=600)
-    assert any(row["condition"] == finding and row["verdict"] in ("fixed", "improved", "remaining") for row in verdicts), verdicts
+    assert any(row["condition"] == finding and row["verdict"] in ("fixed", "improved", "remaining") for row in verdicts), (
+        verdicts
+    )
     exact = acme.evaluate(rows, ["churn@1.0.0", "churn@1.1.0"]).verdicts
     assert any(row["parent"] == "churn@1.0.0" and row["change"] > row["lo"] > 0 for row in exact), exact
 
