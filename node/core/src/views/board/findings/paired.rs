@@ -26,13 +26,10 @@ impl Pool {
             self.position(release)?,
             ours.overall.to_f64(),
         )?;
-        let fails = |findings: &[ConditionScore], score: &ConditionScore| {
-            findings.iter().any(|own| own.overlaps(score))
-        };
         let mut former = self.earlier_findings(parent).unwrap_or_default();
         let carried = Vec::from_iter(parent.open.iter().filter_map(|open| open.in_pool(self)));
         for finding in carried.iter().chain(&theirs.findings) {
-            if !fails(&former, finding) {
+            if !former.iter().any(|own| own.overlaps(finding)) {
                 former.push(*finding);
             }
         }
@@ -46,15 +43,15 @@ impl Pool {
                 is_finding,
             })
         };
-        let mut conditions = Vec::from_iter(
-            former
-                .iter()
-                .filter_map(|own| paired(own, true, fails(&ours.findings, own))),
-        );
+        let continues = |later: &ConditionScore, earlier| is_part_of(&ours.estimates, later, earlier);
+        let mut conditions =
+            Vec::from_iter(former.iter().filter_map(|own| {
+                paired(own, true, ours.findings.iter().any(|later| continues(later, own)))
+            }));
         conditions.extend(
             ours.findings
                 .iter()
-                .filter_map(|own| paired(own, false, !fails(&former, own))),
+                .filter_map(|own| paired(own, false, !former.iter().any(|earlier| continues(own, earlier)))),
         );
         let unmeasured = parent.open.iter().filter(|open| open.in_pool(self).is_none());
         conditions.extend(unmeasured.map(|open| PairedCondition {
@@ -106,6 +103,16 @@ impl Pool {
     }
 }
 
+/// Whether most records of `own` lie within `other`, as in `evaluate`. A level without an estimate has too few records to count.
+fn is_part_of(estimates: &[ConditionScore], own: &ConditionScore, other: &ConditionScore) -> bool {
+    let levels = estimates.iter().filter(|level| level.overlaps(own));
+    let [within, outside] = [true, false].map(|is_within| {
+        let side = levels.clone().filter(|level| level.overlaps(other) == is_within);
+        side.map(|level| level.share.to_f64()).sum::<f64>()
+    });
+    own.overlaps(other) && (within > outside || outside == 0.0)
+}
+
 /// The verdicts without their figures.
 pub(in crate::views::board) fn by_name(verdicts: &Verdicts, parent: RecordId) -> WeaknessChanges {
     let names = |verdict| Vec::from_iter(verdicts.with(verdict).map(|one| one.condition.clone()));
@@ -119,5 +126,40 @@ pub(in crate::views::board) fn by_name(verdicts: &Verdicts, parent: RecordId) ->
         undecided: names(ConditionVerdict::Undecided),
         worse: names(ConditionVerdict::Worse),
         improved: names(ConditionVerdict::Improved),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_fl::interval::{Interval, Micro};
+
+    use super::*;
+
+    fn run(family: u8, level: u16, last: u16, share: f64) -> ConditionScore {
+        ConditionScore {
+            family,
+            level,
+            last_level: Some(last),
+            direction: None,
+            share: Micro::from_f64(share),
+            is_share_minimum: false,
+            value: Micro(0),
+            interval: Interval {
+                low: Micro(0),
+                high: Micro(0),
+            },
+            gap: None,
+        }
+    }
+
+    #[test]
+    fn a_finding_continues_the_one_that_has_most_of_its_records() {
+        let estimates = [run(0, 0, 0, 0.2), run(0, 1, 1, 0.1), run(0, 2, 2, 0.6)];
+        let parent = run(0, 0, 1, 0.3);
+        assert!(is_part_of(&estimates, &parent, &parent));
+        assert!(!is_part_of(&estimates, &run(0, 1, 2, 0.7), &parent));
+        assert!(is_part_of(&estimates, &run(0, 1, 2, 0.7), &run(0, 2, 2, 0.6)));
+        assert!(!is_part_of(&estimates, &run(1, 0, 1, 0.3), &parent));
+        assert!(is_part_of(&estimates, &run(0, 3, 4, 0.1), &run(0, 3, 4, 0.1)));
     }
 }
