@@ -11,7 +11,7 @@ use fieldmark_store::BlobError;
 use fieldmark_tensors::TensorError;
 
 use crate::inspect::InspectError;
-use crate::python::{EnvironmentError, InterpreterError, LockError};
+use crate::python::{EnvironmentError, InterpreterError, LockError, SELECTED_BY};
 
 /// A package that is not in order.
 #[derive(Debug, thiserror::Error)]
@@ -91,7 +91,7 @@ pub enum PackageError {
     #[error(transparent)]
     Interpreter(#[from] InterpreterError),
     /// The packages that run Transformers releases are missing, or of another version.
-    #[error("{}: {problem}; run `pip install 'fieldmark[transformers]'`, or specify another interpreter with --python", python.display())]
+    #[error("{}: {problem}; run `pip install 'fieldmark[transformers]'`, or specify another interpreter {SELECTED_BY}", python.display())]
     Transformers { python: PathBuf, problem: String },
     /// The environment could not be built.
     #[error(transparent)]

@@ -9,6 +9,7 @@ mod interpreter;
 mod lock;
 
 pub use environment::{EnvironmentError, Environments};
+pub(crate) use interpreter::SELECTED_BY;
 pub use interpreter::{Interpreter, InterpreterError};
 pub use lock::{Lock, LockError, Requirement};
 

@@ -24,19 +24,22 @@ print(json.dumps({
 }))
 "#;
 
+/// How a user selects the interpreter. A node ignores the flag of the command that calls it.
+pub(crate) const SELECTED_BY: &str = "with --python (for a node, with `python` in its config.toml)";
+
 /// No interpreter that runs models.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InterpreterError {
     /// It cannot be executed.
-    #[error("cannot run {}: {cause}; install Python 3.{MINOR_MIN} or later, or specify an interpreter with --python", path.display())]
+    #[error("cannot run {}: {cause}; install Python 3.{MINOR_MIN} or later, or specify an interpreter {SELECTED_BY}", path.display())]
     Start {
         path: PathBuf,
         /// What the system said.
         cause: String,
     },
     /// It answers something else.
-    #[error("{} is not Python 3.{MINOR_MIN} or later: {detail}; specify another interpreter with --python", path.display())]
+    #[error("{} is not Python 3.{MINOR_MIN} or later: {detail}; specify another interpreter {SELECTED_BY}", path.display())]
     Answer {
         path: PathBuf,
         /// What it said.
@@ -44,7 +47,7 @@ pub enum InterpreterError {
     },
     /// The package wants another version.
     #[error(
-        "the package requires Python {wanted}, but {} is {found}; specify a matching interpreter with --python, or change \
+        "the package requires Python {wanted}, but {} is {found}; specify a matching interpreter {SELECTED_BY}, or change \
          'python' in fieldmark.toml if the model also runs on {found}",
         path.display()
     )]
