@@ -40,7 +40,8 @@ pub(crate) enum CampaignAction {
     /// Create and sign a campaign, and open it for companies to join
     ///
     /// If the file's `model` is the path of a package, relative to the file, the package is published first. An additive
-    /// campaign publishes the constant model of its data contract.
+    /// campaign publishes the constant model of its data contract as version N.0.0, with a new N if the contract or the licence has
+    /// changed. Unless the file sets `version`, its result gets the next free minor version.
     ///
     /// With --improve, the campaign makes the next version of a model that you published, and needs no file. Its committee,
     /// companies and levels are those of the model's feedback series, or else the network's defaults and the model's own levels.
@@ -97,6 +98,9 @@ pub(crate) struct Show {
     #[arg(long)]
     pub(crate) verbose: bool,
     /// Compare a registered dataset with a table campaign's joint statistics, on this machine only
+    ///
+    /// A column is reported as different if the fraction of rows in a category or range differs by over 20 percentage points plus
+    /// four standard errors.
     #[arg(long, value_name = "NAME")]
     pub(crate) dataset: Option<String>,
     /// Write a table campaign's plots to an HTML file, with your own distributions if --dataset is given
@@ -211,6 +215,8 @@ pub(crate) struct Refit {
     #[arg(long, value_name = "MODEL")]
     pub(crate) against: Option<String>,
     /// Write that average instead of the refitted model; needs an additive campaign
+    ///
+    /// Columns that your model lacks or encodes differently go in the added inputs `joint_numbers` and `joint_categories`.
     #[arg(long, requires = "against")]
     pub(crate) average: bool,
     /// Registered dataset to score on instead of the held-out records; no model may have been trained on it
@@ -236,8 +242,8 @@ pub(crate) struct Plan {
     pub(crate) statistics: bool,
     /// Public rows similar to the companies' data, labelled or not
     ///
-    /// A CSV, Excel, Parquet or NPZ file, or an image directory. A forecast needs labels, and so does --train. For a text
-    /// model, --classes alone is enough.
+    /// A CSV, Excel, Parquet or NPZ file, or an image directory. A forecast needs labels, on at least 10 rows for a head, and so
+    /// does --train. For a text model, --classes alone is enough.
     #[arg(long, value_name = "PATH", required_unless_present_any = ["classes", "classes_file", "contract"])]
     pub(crate) dataset: Option<PathBuf>,
     /// Class names [default: the labels of --dataset]
@@ -294,6 +300,8 @@ pub(crate) struct Plan {
     )]
     pub(crate) target_range: Option<[f64; 2]>,
     /// Metric of the forecast and the comparison, such as auroc, f1 or log-loss [default: chosen for the label]
+    ///
+    /// If a class is rare, a head's default is auroc for two classes, and balanced-accuracy for 3 to 64 or with --threshold.
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub(crate) metric: Option<String>,
     /// Positive class

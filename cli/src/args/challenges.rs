@@ -24,6 +24,9 @@ pub(crate) enum ChallengeAction {
     #[command(after_help = "Example:\n  fieldmark challenge create digits-in-the-field.toml")]
     Create(Spec),
     /// Estimate the precision of a challenge's scores before creating it
+    ///
+    /// If a node is running, it also checks the file's models and identities. If some are unknown, the command prints the plan and
+    /// then fails.
     #[command(
         after_help = "Examples:\n  fieldmark challenge plan digits-in-the-field.toml\n  \
                       fieldmark challenge plan wards.toml --sites sites.csv --epsilon 1,2,4\n  \
@@ -37,6 +40,9 @@ pub(crate) enum ChallengeAction {
     #[command(after_help = "Example:\n  fieldmark challenge show digits-in-the-field")]
     Show(Reference),
     /// Contribute a dataset to a challenge, within its privacy budget
+    ///
+    /// The join downloads only the format of each model that it runs. In isolated mode, it returns without waiting for another task,
+    /// or for a download of over 20 seconds, so check `challenge show` afterwards.
     #[command(
         after_help = "Examples:\n  fieldmark challenge join digits-in-the-field --dataset ward-7 --dry-run\n  \
                       fieldmark challenge join digits-in-the-field --dataset ward-7\n  \
@@ -61,6 +67,8 @@ pub(crate) enum ChallengeAction {
     )]
     Next(Next),
     /// Submit your model to a challenge's next window
+    ///
+    /// A vendor can make at most 32 submissions to one window.
     #[command(after_help = "Example:\n  fieldmark challenge submit digits-in-the-field digits-vit")]
     Submit(Entry),
     /// List the models submitted to a challenge
@@ -210,6 +218,7 @@ pub(crate) struct Join {
     /// Accept the licences of the challenge's restricted models
     ///
     /// `fieldmark access license MODEL` prints a licence. The vendor's node then grants access until the window closes.
+    /// The join waits up to a minute for each grant.
     #[arg(long)]
     pub(crate) accept_license: bool,
     /// Also join each later window when it opens, if its terms are the same
@@ -224,6 +233,9 @@ pub(crate) struct Join {
     /// its timing or failures. By default, records are isolated from each other and the send time is private, which holds against
     /// hostile models other than Python ones.
     /// A Python model needs a trusted vendor in either mode.
+    ///
+    /// To estimate the run time, --dry-run scores 16 records, or more of a large dataset unless it sends prompts. With
+    /// --send-data-to, it scores none.
     #[arg(long)]
     pub(crate) trust_models: bool,
     /// Report scores that another tool computed, matched with the dataset by record id

@@ -43,6 +43,9 @@ pub(crate) struct Leaderboard {
     #[arg(long, value_name = "SLICE:WEIGHT,…")]
     pub(crate) weights: Option<String>,
     /// Export in this format, to stdout or --out
+    ///
+    /// model-index takes its task type from the `pipeline_tag` of the model card, and refuses a model whose score is hidden. The Hub's
+    /// other format, .eval_results, accepts only registered benchmarks, so it cannot hold results on private data.
     #[arg(long, value_enum)]
     pub(crate) format: Option<BoardFormat>,
     /// Model to export as a badge, for the Hub or for Every Eval Ever

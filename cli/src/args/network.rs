@@ -91,6 +91,8 @@ pub(crate) struct JoinNetwork {
     #[arg(long)]
     pub(crate) domain: Option<String>,
     /// Start a node in the background, unless one is running
+    ///
+    /// If all of the network's addresses are on loopback, the node listens only there, unless config.toml sets `listen`.
     #[arg(long)]
     pub(crate) start: bool,
     /// Require this person's approval before the node joins a series, and print their token

@@ -104,7 +104,7 @@ pub(crate) struct Run {
     /// Accept peers over WebSocket at this address, behind an HTTPS ingress; use with --announce https://HOST
     ///
     /// Nodes behind a firewall or an HTTP proxy then connect on port 443. To terminate TLS in the node itself, set `web_certificate`
-    /// and `web_key` in network.toml.
+    /// and `web_key` in network.toml. A node with `outbound_only` refuses --web and --announce.
     #[arg(long, value_name = "ADDR")]
     pub(crate) web: Option<SocketAddr>,
     /// External IP address, host name or libp2p address of this node, or the https:// URL that leads to --web (repeatable)
