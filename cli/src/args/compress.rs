@@ -27,7 +27,8 @@ pub(crate) struct Compress {
     pub(crate) keep_within: Option<f64>,
     /// Compression methods to try
     ///
-    /// By default, tries all four methods for ONNX and TorchScript, and q8_0 and q4_k_m for GGUF.
+    /// By default, tries all four methods for ONNX and TorchScript, and q8_0 and q4_k_m for GGUF. A variant must be at least 2%
+    /// smaller than the original.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = method())]
     pub(crate) method: Vec<Method>,
     /// New or empty output directory [default: ./NAME-METHOD]
@@ -35,8 +36,8 @@ pub(crate) struct Compress {
     pub(crate) out: Option<PathBuf>,
     /// Calibration data for int8 quantisation
     ///
-    /// The value ranges of these records end up in the weights. The records are not scored. By default, the package's own
-    /// sample input and reference are used.
+    /// The value ranges of these records end up in the weights. The records are not scored, and are at most a quarter of
+    /// the evaluation data. By default, the package's own sample input and reference are used.
     #[arg(long, value_name = "NAME|PATH")]
     pub(crate) calibrate_on: Option<String>,
     /// Declare the --calibrate-on data public, which suppresses the privacy warning

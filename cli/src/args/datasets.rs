@@ -304,6 +304,8 @@ pub(crate) struct Views {
     #[arg(long)]
     pub(crate) width: Option<usize>,
     /// Maximum feature value; shorthand for --range 0..N
+    ///
+    /// To corrupt a table of pixels, every value must lie between 0 and N.
     #[arg(long, value_name = "N", conflicts_with = "range")]
     pub(crate) max: Option<f32>,
     #[command(flatten)]

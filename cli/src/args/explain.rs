@@ -43,8 +43,9 @@ pub(crate) struct Explain {
     pub(crate) examples: Option<u32>,
     /// Maximum model calls for each explained record, and in total for permutation importance
     ///
-    /// Four times as many calls halve the estimation error. The default depends on model size, for example 600 per image for
-    /// ResNet-18.
+    /// Four times as many calls halve the estimation error. The default per record is 50,000 for a model under 5 MiB (texts and
+    /// images: 4,000), 10,000 for a larger one (texts: 800, images: 600), and 200 for a language model. For permutation importance,
+    /// it is 500,000, 100,000 and 2,000.
     #[arg(long = "max-evals", value_name = "N", value_parser = value_parser!(u32).range(1..=10_000_000))]
     pub(crate) questions: Option<u32>,
     /// Number of permutations per column [default: 10]

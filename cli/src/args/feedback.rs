@@ -54,6 +54,9 @@ pub(crate) enum FeedbackAction {
     ///
     /// Reads CSV, Parquet, JSON Lines and workbooks. Logging a row again changes nothing, and the same id at another time is another
     /// prediction. A request that was served here counts once. Invalid rows are skipped and make the command fail. If the node is not running, the rows are queued for it.
+    ///
+    /// Nothing is logged if most of the first rows are invalid or have an unknown label, or if the probabilities clearly contradict
+    /// the predicted classes. A new model has at most 1,024 classes, and is refused if the node already records 1,000 models.
     #[command(
         after_help = "Examples:\n  fieldmark feedback log fraud-model scores/ --id payment --time scored_at --prediction p_fraud\n  \
                             fieldmark feedback log eta trips.csv --id trip --time start --prediction eta --target value\n  \
@@ -72,6 +75,9 @@ pub(crate) enum FeedbackAction {
     /// Write the stored requests to a model, with their predictions and labels, as CSV or Parquet
     ///
     /// Each row has the id, the inputs under their original names, and the label. The names of all other columns start with `attr.`.
+    ///
+    /// If an input is named `label`, the label is `feedback_label`. CSV is refused if escaping formulas would change a class or a
+    /// category; use Parquet then.
     #[command(
         after_help = "Examples:\n  fieldmark feedback export churn --out requests.csv\n  \
                             fieldmark feedback export churn@1.0.0 --labelled --out train.parquet"
@@ -187,6 +193,8 @@ pub(crate) struct Import {
     #[arg(long, conflicts_with_all = ["label", "rating", "scale", "comment"])]
     pub(crate) withdraw: bool,
     /// Column with the logged times of the predictions, for ids that recur [default: the latest]
+    ///
+    /// An id with more than 10,000 stored predictions cannot be labelled.
     #[arg(long, value_name = "COLUMN")]
     pub(crate) time: Option<String>,
     /// Column with the times of the labels; the newest for an id counts [default: one such as updated_at]
@@ -293,6 +301,8 @@ pub(crate) struct RequestSeries {
     #[arg(long, short, hide_short_help = true)]
     pub(crate) verbose: bool,
     /// Why you ask for reports; companies read it before they join
+    ///
+    /// Together with --contact, it has at most 4,096 bytes.
     #[arg(long, value_name = "TEXT")]
     pub(crate) purpose: Option<String>,
     /// How companies can reach you, such as an email address
@@ -497,7 +507,7 @@ pub(crate) struct JoinWindows {
     /// Labelled file or registered dataset to report [default: your served or logged requests, including stored ones]
     ///
     /// A file needs the models' inputs and a label, and is registered with the data options. It is reported to the open window, or
-    /// else the next, and again whenever the series measures a new release.
+    /// else the next, and again whenever the series measures a new release. The consent ends after 2,048 windows.
     #[arg(long, value_name = "NAME|PATH", conflicts_with_all = ["trust_models", "model"])]
     pub(crate) dataset: Option<String>,
     /// State that no earlier report to the series had these records, and report them on the same releases

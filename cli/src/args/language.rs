@@ -70,6 +70,10 @@ pub(crate) struct Language {
     /// Accepts promptfoo JSON, Inspect .eval logs, lm-eval samples_*.jsonl, Every Eval Ever samples, files written by
     /// --predictions, or a table of scores. For a table of predictions, --labels lists the models' classes in the order of
     /// their probabilities, and --label-map translates its labels.
+    ///
+    /// Without --target, whole-number labels can be read as values: if over 50, or most, are distinct, and no model predicts a
+    /// quarter of them exactly. A label that no model predicts can be refused if it has at least 20 rows or a name such as
+    /// `pending`; map it with --label-map.
     #[arg(
         long,
         value_name = "FILE",
@@ -90,7 +94,7 @@ pub(crate) struct Language {
     /// Write all predictions and scores to a .csv, .parquet or .jsonl file
     ///
     /// The columns include id, model, prediction, probabilities, score, latency and error. --scores reads such files, so
-    /// separate runs can be compared.
+    /// separate runs can be compared. In CSV, a text that a spreadsheet would run as a formula gets a leading apostrophe.
     #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(crate) predictions: Option<PathBuf>,
     /// Write an HTML report with ranks, curves, timings and disagreements

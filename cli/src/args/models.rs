@@ -171,11 +171,14 @@ fn in_search(option: clap::Arg) -> clap::Arg {
 #[command(mut_args(in_search))]
 pub(crate) struct Search {
     /// Search terms, matched against names, summaries, tags, vendors, columns, classes and model cards [default: list all releases]
+    ///
+    /// The first 256 columns and 256 classes of a release are searchable.
     #[arg(value_name = "TEXT")]
     pub(crate) terms: Vec<String>,
     /// Find the models that fit this file, directory, registered dataset or feedback:MODEL, and rank them on it
     ///
-    /// The data stays on this machine. Candidates follow from its header, and are downloaded before any value is read.
+    /// The data stays on this machine. Candidates follow from its header, and are downloaded before any value is read. Models
+    /// with more than 2,048 columns are not matched.
     #[arg(long, value_name = "NAME|PATH", conflicts_with = "sort")]
     pub(crate) dataset: Option<String>,
     /// Maximum number of models that are downloaded and scored

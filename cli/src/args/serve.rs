@@ -22,6 +22,8 @@ pub(crate) struct Serve {
     #[arg(long, group = "recording")]
     pub(crate) feedback: bool,
     /// Record as with --feedback, and forward to a node on another machine, such as https://node.internal:8443
+    ///
+    /// Proxy variables such as HTTPS_PROXY are ignored.
     #[arg(long, value_name = "URL", group = "recording", value_parser = node_url, hide_short_help = true)]
     pub(crate) feedback_to: Option<Uri>,
     /// Token for --feedback-to, which `fieldmark feedback token --replica` prints on the node's machine
@@ -37,6 +39,8 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) feedback_ca: Option<PathBuf>,
     /// Fraction of requests to record, from 0 to 1 [default: serving.rate in config.toml, or 1]
+    ///
+    /// Requests are sampled by a keyed hash of their id, so a caller cannot steer the sample.
     #[arg(long, value_name = "FRACTION", requires = "recording", value_parser = rate, hide_short_help = true)]
     pub(crate) feedback_rate: Option<f64>,
     /// Store whole chat requests, with system prompt, earlier turns and tools, so that they can be replayed
@@ -55,6 +59,9 @@ pub(crate) struct Serve {
     )]
     pub(crate) label_map: Vec<String>,
     /// Pass inference requests through to this server, such as Ollama or vLLM
+    ///
+    /// With --feedback, at most 256 model names are recorded. A name that the server does not list is recorded only
+    /// among the first 32.
     #[arg(long, value_name = "URL")]
     pub(crate) upstream: Option<String>,
     /// Allow sending requests to this host: another machine, or another user's server on this one

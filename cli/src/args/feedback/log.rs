@@ -17,6 +17,8 @@ pub(crate) struct Log {
     #[arg(long, value_name = "COLUMN", required_unless_present = "inputs")]
     pub(crate) id: Option<String>,
     /// Column with the times: timestamps, ISO 8601 (UTC without a zone) or Unix time [default for images: modification times]
+    ///
+    /// A time before 1990 or more than a day ahead makes its row invalid, and so does an ambiguous date such as 03/04/2026.
     #[arg(long, value_name = "COLUMN", required_unless_present = "inputs")]
     pub(crate) time: Option<String>,
     /// Column with the predictions; a name such as p_fraud or score means a probability
@@ -26,6 +28,8 @@ pub(crate) struct Log {
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) probabilities: Vec<String>,
     /// Column with the probability of the predicted class, as in PyCaret
+    ///
+    /// With two classes, it gives both probabilities. With more, only the class is stored.
     #[arg(long, value_name = "COLUMN", requires = "prediction", conflicts_with_all = ["probabilities", "threshold"])]
     pub(crate) confidence: Option<String>,
     /// Classes of a new model [default: from the names of the probability columns]
@@ -55,6 +59,9 @@ pub(crate) struct Log {
     #[arg(long, value_name = "none", value_parser = [fieldmark_node_data::NO_COLUMN], hide_possible_values = true, hide_short_help = true)]
     pub(crate) weight: Option<String>,
     /// Columns with the model's inputs, or one with paths of images, so that models can be run on them
+    ///
+    /// An ambiguous value such as 1,250 is not read as a number. A relative path starts at the log's directory, or else at the
+    /// working directory.
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub(crate) inputs: Vec<String>,
     /// Store the columns that the release takes as inputs, or else all other columns
@@ -64,6 +71,9 @@ pub(crate) struct Log {
     #[arg(long = "where", value_name = "COLUMN=VALUE", value_parser = condition, hide_short_help = true)]
     pub(crate) filter: Vec<(String, String)>,
     /// Count all rows as one model, even if a column such as `variant` has several values
+    ///
+    /// Models are recognised by the names of columns. A column whose name could be a feature's, such as `model`, is ignored if it
+    /// has more than eight values.
     #[arg(long, hide_short_help = true)]
     pub(crate) one_model: bool,
     /// Replace the stored rows with the same id and time, and correct --classes and --positive
