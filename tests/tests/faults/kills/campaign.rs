@@ -93,6 +93,8 @@ fn open_and_join(people: &People, folder: &Path) -> Result<()> {
 
 /// Creates the campaign of a file, and has all companies join: those in `trusting` in trusted mode.
 fn create_and_join(people: &People, path: &Path, trusting: &[&str]) -> Result<()> {
+    // Otherwise the result is unvetted for everyone but the author, and the leaderboards differ in that.
+    people.trust(&[AUTHOR])?;
     let create = ["campaign", "create", &path.to_string_lossy()];
     people.named(AUTHOR)?.ask_until_found(&create, LIMIT, || Ok(()))?;
     let show = ["campaign", "show", CAMPAIGN];
