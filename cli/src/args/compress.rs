@@ -36,8 +36,8 @@ pub(crate) struct Compress {
     pub(crate) out: Option<PathBuf>,
     /// Calibration data for int8 quantisation
     ///
-    /// The value ranges of these records end up in the weights. The records are not scored, and are at most a quarter of
-    /// the evaluation data. By default, the package's own sample input and reference are used.
+    /// The value ranges of these records end up in the weights. Up to 128 are used, and are not scored. From the evaluation
+    /// data, at most a quarter is taken. By default, the package's own sample input and reference are used.
     #[arg(long, value_name = "NAME|PATH")]
     pub(crate) calibrate_on: Option<String>,
     /// Declare the --calibrate-on data public, which suppresses the privacy warning

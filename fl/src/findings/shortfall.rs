@@ -4,7 +4,7 @@
 
 use crate::normal::Z95;
 
-/// The gap of a larger condition to the few other records is mostly noise.
+/// The gap of a larger condition to the few other records is mostly noise, so it is never shown to be gone.
 const SHARE_MAX: f64 = 0.9;
 /// The largest gap in a score between 0 and 1 that counts as gone.
 const SCORE_TOLERANCE: f64 = 0.05;
@@ -46,7 +46,7 @@ impl Shortfall {
             .map_or(SCORE_TOLERANCE, |error| ERROR_TOLERANCE * error);
         if gap > Z95 * deviation {
             Remainder::Significant
-        } else if gap <= deviation && gap + Z95 * deviation <= tolerance {
+        } else if self.share <= SHARE_MAX && gap <= deviation && gap + Z95 * deviation <= tolerance {
             Remainder::Gone
         } else {
             Remainder::Uncertain
@@ -81,5 +81,17 @@ mod tests {
             };
             assert_eq!(shortfall.remainder(), expected, "{shortfall:?}");
         }
+    }
+
+    #[test]
+    fn a_large_gap_to_few_other_records_is_not_gone() {
+        // Six points below the other 2% of the records.
+        let shortfall = Shortfall {
+            value: 0.0012,
+            deviation: 0.0013,
+            share: 0.98,
+            overall_error: None,
+        };
+        assert_eq!(shortfall.remainder(), Uncertain);
     }
 }

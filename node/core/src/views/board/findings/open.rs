@@ -13,6 +13,7 @@ use fieldmark_protocol::task::ConditionFamily;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_results::ConditionVerdict;
 
+use super::paired::is_part_of;
 use super::{Parent, Pool};
 use crate::views::board::of_result;
 use crate::views::news::results::before;
@@ -91,7 +92,10 @@ impl Pool {
                         .is_some_and(|change| change.low > Micro(0))
                     && now.remainder(cap.map(|_| 1.0 - ours.overall.to_f64())) == Remainder::Gone
             };
-            let is_found_again = ours.findings.iter().any(|own| own.overlaps(&before));
+            let is_found_again = ours
+                .findings
+                .iter()
+                .any(|own| is_part_of(&ours.estimates, &before, own));
             !(is_found_again || one.cap == cap && ours.matching(&before).is_some_and(has_ended))
         });
         let found = ours.findings.iter().filter_map(|score| {

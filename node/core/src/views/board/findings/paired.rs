@@ -29,7 +29,7 @@ impl Pool {
         let mut former = self.earlier_findings(parent).unwrap_or_default();
         let carried = Vec::from_iter(parent.open.iter().filter_map(|open| open.in_pool(self)));
         for finding in carried.iter().chain(&theirs.findings) {
-            if !former.iter().any(|own| own.overlaps(finding)) {
+            if !former.iter().any(|own| contains(own, finding)) {
                 former.push(*finding);
             }
         }
@@ -103,14 +103,29 @@ impl Pool {
     }
 }
 
-/// Whether most records of `own` lie within `other`, as in `evaluate`. A level without an estimate has too few records to count.
-fn is_part_of(estimates: &[ConditionScore], own: &ConditionScore, other: &ConditionScore) -> bool {
-    let levels = estimates.iter().filter(|level| level.overlaps(own));
+/// Whether `own` has all levels of `other`.
+fn contains(own: &ConditionScore, other: &ConditionScore) -> bool {
+    own.family == other.family && own.level <= other.level && other.last() <= own.last()
+}
+
+/// Whether most records of `own` lie within `other`, as in `evaluate`. Levels without an estimate share the remaining records evenly.
+pub(super) fn is_part_of(estimates: &[ConditionScore], own: &ConditionScore, other: &ConditionScore) -> bool {
+    let shares = Vec::from_iter((own.level..=own.last()).map(|level| {
+        let estimate = estimates
+            .iter()
+            .find(|one| one.family == own.family && one.level == level);
+        (level, estimate.map(|one| one.share.to_f64()))
+    }));
+    let known: f64 = shares.iter().filter_map(|(_, share)| *share).sum();
+    let unknown: f64 = shares.iter().map(|(_, share)| f64::from(share.is_none())).sum();
+    let even = (own.share.to_f64() - known).max(0.0) / unknown.max(1.0);
     let [within, outside] = [true, false].map(|is_within| {
-        let side = levels.clone().filter(|level| level.overlaps(other) == is_within);
-        side.map(|level| level.share.to_f64()).sum::<f64>()
+        let side = shares
+            .iter()
+            .filter(|(level, _)| other.levels().contains(&usize::from(*level)) == is_within);
+        side.map(|(_, share)| share.unwrap_or(even)).sum::<f64>()
     });
-    own.overlaps(other) && (within > outside || outside == 0.0)
+    contains(other, own) || own.overlaps(other) && within > outside
 }
 
 /// The verdicts without their figures.
@@ -160,6 +175,18 @@ mod tests {
         assert!(!is_part_of(&estimates, &run(0, 1, 2, 0.7), &parent));
         assert!(is_part_of(&estimates, &run(0, 1, 2, 0.7), &run(0, 2, 2, 0.6)));
         assert!(!is_part_of(&estimates, &run(1, 0, 1, 0.3), &parent));
-        assert!(is_part_of(&estimates, &run(0, 3, 4, 0.1), &run(0, 3, 4, 0.1)));
+    }
+
+    #[test]
+    fn levels_without_an_estimate_still_have_records() {
+        let estimates = [run(0, 4, 4, 0.08)];
+        assert!(is_part_of(&estimates, &run(0, 0, 4, 0.28), &run(0, 0, 3, 0.2)));
+        assert!(!is_part_of(&estimates, &run(0, 0, 3, 0.2), &run(0, 3, 4, 0.13)));
+    }
+
+    #[test]
+    fn a_finding_that_only_overlaps_another_is_not_contained_in_it() {
+        assert!(contains(&run(0, 0, 3, 0.4), &run(0, 1, 3, 0.3)));
+        assert!(!contains(&run(0, 0, 1, 0.2), &run(0, 1, 3, 0.3)));
     }
 }
